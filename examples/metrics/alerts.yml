@@ -81,6 +81,13 @@ groups:
           summary: "A replica on {{ $labels.instance }} has failed"
           description: "The error of `Replica::ended` names the cause."
 
+      - alert: SeawallReplicaRebuilt
+        expr: seawall_replica_rebuilds_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has set a corrupt log aside, and rebuilt it from its peers"
+          description: "Check the disk, and remove the directory `corrupt-<n>` beside the log."
+
       - alert: SeawallReplicaNoLeader
         expr: seawall_replica_leaderless_groups > 0
         for: 1m

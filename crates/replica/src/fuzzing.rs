@@ -2,6 +2,7 @@
 //! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
 
 use crate::identity::{FileFormat as _, IdentityFile, IncarnationsFile};
+use crate::rebuild::InventoryFile;
 use crate::wire::envelope::{Payload, SystemState, check_snapshot};
 use crate::wire::frame::Frame;
 use crate::wire::introduction::{Hello, Introduction, Verdict};
@@ -65,6 +66,9 @@ pub fn envelope(input: &[u8]) {
     let checksummed = [input, &crc32fast::hash(input).to_le_bytes()].concat();
     if let Ok(file) = IdentityFile::decode(&checksummed) {
         assert_eq!(IdentityFile::decode(&file.encode()), Ok(file));
+    }
+    if let Ok(file) = InventoryFile::decode(&checksummed) {
+        assert_eq!(InventoryFile::decode(&file.encode()), Ok(file));
     }
     if let Ok(file) = IncarnationsFile::decode(&checksummed) {
         assert_eq!(IncarnationsFile::decode(&file.encode()), Ok(file));

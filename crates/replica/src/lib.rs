@@ -88,6 +88,7 @@ mod leader;
 mod mailbox;
 mod member;
 mod network;
+mod rebuild;
 mod util;
 mod wire;
 

@@ -107,13 +107,7 @@ async fn remove_member(State(queue): Queue, Path(id): Path<u64>) -> Result<(), H
 async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
     let (id, dir) = (args.id, format!("jobs-{}", args.id));
     let wal = Options::new().create_if_missing(args.is_first_start != Some(false));
-    let log = RaftOptions::new().node_id(id).wal(wal).open(&dir)?;
-    let has_run = log.group(GROUP).is_some();
-    match args.is_first_start {
-        Some(true) if has_run => return Err(format!("{dir} has been used before: pass --restart").into()),
-        None if !has_run => eprintln!("warning: assuming --first-start, which is unsafe if {dir} was lost"),
-        _ => {}
-    }
+    let log = RaftOptions::new().node_id(id).wal(wal);
     let mut options = HostOptions::new().cluster_name("jobs");
     if let Some(dir) = &args.tls {
         let read = |name: &str| {
@@ -122,7 +116,14 @@ async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
         let (certificate, key) = (read(&format!("member-{id}.pem"))?, read(&format!("member-{id}.key"))?);
         options = options.tls(Tls::from_pem(&read("ca.pem")?, &certificate, &key)?);
     }
-    let host = options.start(log, (1..=9).map(|id| (id, format!("127.0.0.1:{}", 7300 + id)))).await?;
+    let host =
+        options.start_in(&dir, log, (1..=9).map(|id| (id, format!("127.0.0.1:{}", 7300 + id)))).await?;
+    let has_run = host.log().is_some_and(|log| log.group(GROUP).is_some());
+    match args.is_first_start {
+        Some(true) if has_run => return Err(format!("{dir} has been used before: pass --restart").into()),
+        None if !has_run => eprintln!("warning: assuming --first-start, which is unsafe if {dir} was lost"),
+        _ => {}
+    }
     let database = Database::open(&format!("{dir}.sqlite"))?;
     let queue = match args.is_first_start.unwrap_or(!has_run) {
         false => host.open(GROUP, database).await?,

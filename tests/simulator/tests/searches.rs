@@ -34,7 +34,7 @@ fn a_seed_reproduces_its_run() {
 
 #[test]
 fn fixed_seeds_pass_and_reach_every_public_call() {
-    let output = simulator("search --seeds 300 --without rot-any-file --coverage");
+    let output = simulator("search --seeds 300 --coverage");
     assert_eq!(line(&output, "simulator: "), "300 passed, 0 failed", "{output}");
 
     let api =
@@ -62,7 +62,7 @@ fn known_faults_still_fail() {
 fn the_search_notices_each_missing_guard() {
     for (guard, actions, harms) in [
         ("cluster-identity", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
-        ("data-loss", "replace-disk,missing-volume,power-failure,isolate", &["NoLostWrite"]),
+        ("data-loss", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
         ("application-version", "upgrade,roll-back-application", &["EqualStates"]),
         ("live-majority", "kill,remove", &["SafeMembershipChange"]),
         ("admission", "slow-link", &["BoundedMemory"]),

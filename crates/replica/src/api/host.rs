@@ -2,21 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::io::Disk;
 use seawall::raft::raft::eraftpb::ConfState;
-use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
+use seawall::raft::{GroupStorage, RaftLog, RaftOptions, SnapshotPolicy};
 
 use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
 use crate::context::settings::Settings;
+use crate::context::telemetry::{Metrics, event};
 use crate::error::Error;
-use crate::identity::{Directories, IdentityError, Incarnations};
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link, Source};
+use crate::rebuild::open_log;
 use crate::wire::introduction::MAX_TEXT;
 use crate::wire::protocol::Protocol;
 
@@ -165,6 +168,14 @@ impl HostOptions {
         self
     }
 
+    /// Limits the total size of the corrupt logs that [`HostOptions::start_in`] sets aside. The
+    /// default is 64 GiB. With 0 the host rebuilds nothing, and refuses to start instead; choose
+    /// that if the application keeps records of its own in the log.
+    pub fn max_set_aside(mut self, bytes: u64) -> Self {
+        self.settings.max_set_aside = bytes;
+        self
+    }
+
     /// Skips the command at this log index, which [`Error::Failed`] has named, instead of applying
     /// it.
     ///
@@ -187,6 +198,43 @@ impl HostOptions {
     pub fn tiny_limits(mut self) -> Self {
         self.settings.limits = crate::context::limits::Limits::TINY;
         self
+    }
+
+    /// Opens the log in `dir`, and starts the host on it.
+    ///
+    /// If the log is too corrupt to open, and each of its groups has a majority of voters on other
+    /// hosts, its files are moved to `dir/corrupt-<n>`. The host then starts on a new log with the
+    /// same groups, which [`Host::open`] fills from their leaders.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if the log does not open; [`Error::Invalid`] with the reason if it is
+    /// corrupt and cannot be rebuilt; otherwise as [`HostOptions::start`].
+    pub async fn start_in(
+        self,
+        dir: impl AsRef<Path>,
+        log: RaftOptions,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        let dir = dir.as_ref().to_owned();
+        let options = log.clone();
+        let disk = tokio::task::spawn_blocking(move || options.disk(&dir));
+        self.start_on(disk.await.map_err(Error::invalid)??, log, addresses).await
+    }
+
+    /// Like [`HostOptions::start_in`], on any [`Disk`].
+    ///
+    /// # Errors
+    /// As [`HostOptions::start_in`].
+    pub async fn start_on(
+        self,
+        disk: Arc<dyn Disk>,
+        log: RaftOptions,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        check_settings(&self.settings)?;
+        let limit = self.settings.max_set_aside;
+        let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
+        self.start(opening.await.map_err(Error::invalid)??, addresses).await
     }
 
     /// Starts the host with these options, like [`Host::start`].
@@ -216,10 +264,11 @@ impl HostOptions {
             #[cfg(feature = "tls")]
             tls: self.tls,
         };
+        // On this thread, which may have a recorder of its own.
+        let metrics = Metrics::new(id);
         let loading = log.clone();
-        let identity = tokio::task::spawn_blocking(move || load_identity(&loading, id)).await;
-        let (directories, incarnations) = identity.map_err(Error::invalid)?.map_err(Error::invalid)?;
-        let context = Context::new(id, self.settings, directories, incarnations);
+        let context = tokio::task::spawn_blocking(move || load_context(&loading, id, self.settings, metrics));
+        let context = context.await.map_err(Error::invalid)??;
         if let rate @ 1.. = context.settings.scrub_rate {
             log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
         }
@@ -280,6 +329,13 @@ impl Host {
         self.runtime.context().id
     }
 
+    /// The host's log, for backups and archives; `None` after a shutdown. The log stays open for as
+    /// long as the application keeps this handle.
+    #[must_use]
+    pub fn log(&self) -> Option<RaftLog> {
+        self.runtime.log(0).ok()
+    }
+
     /// Sets the address of a member that is new or has moved, and closes connections to its
     /// previous address. Each group stores the address if this host leads it or adds the member to
     /// it; [`Replica::set_address`] stores it from any host.
@@ -303,7 +359,12 @@ impl Host {
         first: impl IntoIterator<Item = u64>,
         machine: M,
     ) -> Result<Replica<M>, Error> {
-        self.start_group(group, IfMissing::Create(first.into_iter().collect()), machine).await
+        let voters: Vec<u64> = first.into_iter().collect();
+        if voters == [self.id()] && self.runtime.context().directories.is_new() {
+            // An only voter needs no vote, so it must learn otherwise whether it has lost a group.
+            self.runtime.network().meet_peers().await;
+        }
+        self.start_group(group, IfMissing::Create(voters), machine).await
     }
 
     /// Starts a new member of a group that exists elsewhere. It waits to be added there
@@ -352,6 +413,8 @@ impl Host {
         let removed = context.tasks.block(move || log.remove_group(group)).await;
         removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
+        context.inventory.remove(group);
+        context.sync_inventory().await.ok();
         Ok(())
     }
 
@@ -378,13 +441,24 @@ impl Host {
     }
 }
 
-/// Reads the identity files. Blocks.
-fn load_identity(log: &RaftLog, id: u64) -> Result<(Directories, Incarnations), IdentityError> {
-    let disk = log.wal().disk();
-    let uuid = log.wal().uuid().as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
-    let directories = Directories::load(Arc::clone(disk), id, uuid)?;
-    let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), log.groups().into_iter())?;
-    Ok((directories, incarnations))
+/// Reads the files beside the log, and completes a rebuild. Blocks.
+fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) -> Result<Arc<Context>, Error> {
+    let wal = log.wal();
+    let context = Context::load(id, settings, metrics, wal.disk(), wal.uuid(), &log.groups())
+        .map_err(Error::invalid)?;
+    if let Some(directory) = context.inventory.unfinished_rebuild() {
+        // A group that is older than the identity files would count as restored.
+        context.sync_identity_blocking().map_err(Error::invalid)?;
+        context.inventory.finish_rebuild(log)?;
+        let path = wal.disk().path_of(&directory).display().to_string();
+        event!(error, "a corrupt log was set aside", member = id, directory = path);
+        context.metrics.rebuilds.increment(1);
+        context.troubles.record(format_args!(
+            "the log was corrupt, and is rebuilt from the other members. Its files are in {path}: check the \
+             disk, and remove them once all groups have caught up"
+        ));
+    }
+    Ok(context)
 }
 
 fn check_settings(settings: &Settings) -> Result<(), Error> {

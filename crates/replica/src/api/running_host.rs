@@ -64,6 +64,7 @@ impl RunningHost {
         let drivers =
             (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
         context.tasks.spawn(Arc::clone(context).keep_identity_synced());
+        context.sync_identity_soon();
         context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
         RunningHost {
             network,
@@ -107,11 +108,16 @@ impl RunningHost {
             _ => storage.snapshot_source(),
         };
         let mut state = ReplicatedState::recover(group, context, machine).map_err(failed)?;
+        if state.applied().index > storage.recovered().last_index && context.inventory.is_rebuilt(group) {
+            state.await_snapshot();
+        }
         state.restore(snapshot(state.applied().index)?).map_err(failed)?;
         let Position { index: applied, term } = state.applied();
         let has_digest = state.digest().map_err(failed)?.is_some();
         let config = NodeConfig::new(context.id)
             .repair_from_peers(repairs)
+            // The network reports the end of every transfer, and measures its progress more finely.
+            .snapshot_deadline(u64::MAX)
             .max_apply_size(context.settings.limits.apply_batch_bytes)
             .max_unapplied_size(context.settings.limits.unapplied_bytes)
             .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)

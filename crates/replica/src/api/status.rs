@@ -145,7 +145,8 @@ fn why_no_leader(node: &NodeStatus, members: &[MemberStatus], unregistered: &[u6
     } else if 2 * (voters - lost.len()) <= voters {
         format!(
             "the voters {lost:?} have lost their data, and the others are no majority. Start them on their own \
-             directories, or else use `seawall recover`"
+             directories, or else use `seawall recover`. But if they have deleted the group on purpose, delete it here \
+             too"
         )
     } else if !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters {
         format!(

@@ -80,6 +80,13 @@ impl<M: StateMachine> ReplicatedState<M> {
         })
     }
 
+    /// Forgets the recovered position, which is beyond the end of a new log. Such a log begins with
+    /// a snapshot, which replaces the state.
+    pub(crate) fn await_snapshot(&mut self) {
+        self.applied = Position::default();
+        self.system = SystemState::default();
+    }
+
     /// Loads a snapshot that is later than the recovered state, if there is one.
     pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), ApplyError> {
         if let Some(mut snapshot) = snapshot {

@@ -10,6 +10,8 @@ pub(crate) mod troubles;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::LogUuid;
+use seawall::io::Disk;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -19,6 +21,7 @@ use self::tasks::Tasks;
 use self::telemetry::Metrics;
 use self::troubles::Troubles;
 use crate::identity::{Directories, IdentityError, Incarnations};
+use crate::rebuild::Inventory;
 
 /// The pause before a failed write of the identity files is repeated.
 const IDENTITY_RETRY: Duration = Duration::from_secs(1);
@@ -30,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) tasks: Tasks,
     pub(crate) directories: Directories,
     pub(crate) incarnations: Incarnations,
+    pub(crate) inventory: Inventory,
     pub(crate) metrics: Metrics,
     /// Recent non-fatal problems of the host as a whole. Each group has such a list as well.
     pub(crate) troubles: Troubles,
@@ -38,24 +42,35 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(
+    /// Reads the files beside member `id`'s log, which has these groups. Blocks.
+    pub(crate) fn load(
         id: u64,
         settings: Settings,
-        directories: Directories,
-        incarnations: Incarnations,
-    ) -> Arc<Context> {
-        let metrics = Metrics::new(id);
-        Arc::new(Context {
+        metrics: Metrics,
+        disk: &Arc<dyn Disk>,
+        log: LogUuid,
+        groups: &[u64],
+    ) -> Result<Arc<Context>, IdentityError> {
+        let inventory = Inventory::load(Arc::clone(disk))?;
+        if inventory.unfinished_rebuild().is_none() {
+            inventory.set_groups(groups);
+        }
+        let may_rebuild = settings.max_set_aside > 0 && inventory.has_majorities_elsewhere();
+        let log = log.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
+        let directories = Directories::load(Arc::clone(disk), id, log, may_rebuild)?;
+        let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), groups.iter().copied())?;
+        Ok(Arc::new(Context {
             id,
             settings,
             tasks: Tasks::new(),
             directories,
             incarnations,
+            inventory,
             pending_bytes: ByteBudget::new(metrics.pending_bytes.clone()),
             metrics,
             troubles: Troubles::default(),
             identity_changed: Notify::new(),
-        })
+        }))
     }
 
     /// Makes the changes to both identity files durable. A failure is also recorded in `troubles`,
@@ -75,6 +90,7 @@ impl Context {
         })
     }
 
+    /// Also writes the inventory.
     pub(crate) fn sync_identity_soon(&self) {
         self.identity_changed.notify_one();
     }
@@ -83,23 +99,35 @@ impl Context {
     pub(crate) async fn keep_identity_synced(self: Arc<Self>) {
         loop {
             self.identity_changed.notified().await;
-            if self.sync_identity().await.is_err() {
+            if self.sync_identity().await.is_err() || self.sync_inventory().await.is_err() {
                 sleep(IDENTITY_RETRY).await;
             }
         }
     }
 
-    /// Prevents further writes of the identity files.
+    /// Like [`Context::sync_identity`]. No peer waits for this file, so it is written separately.
+    pub(crate) async fn sync_inventory(self: &Arc<Self>) -> Result<(), IdentityError> {
+        if self.inventory.is_synced() {
+            return Ok(());
+        }
+        let this = Arc::clone(self);
+        self.tasks.block(move || this.inventory.sync()).await?.inspect_err(|why| {
+            self.troubles.record(why);
+            self.sync_identity_soon();
+        })
+    }
+
+    /// Prevents further writes of the files beside the log.
     pub(crate) fn close_identity(&self) {
         self.directories.close();
         self.incarnations.close();
+        self.inventory.close();
     }
 
     #[cfg(test)]
     pub(crate) fn for_test() -> Arc<Context> {
-        let disk = Arc::new(seawall::io::sim::SimDisk::new());
-        let directories = Directories::load(disk.clone(), 1, 1).unwrap();
-        let incarnations = Incarnations::load(disk, directories.own(), [].into_iter()).unwrap();
-        Context::new(1, Settings::default(), directories, incarnations)
+        let disk: Arc<dyn Disk> = Arc::new(seawall::io::sim::SimDisk::new());
+        let wal = seawall::Options::new().threads(false).segment_size(64 << 10).open_on(Arc::clone(&disk));
+        Context::load(1, Settings::default(), Metrics::new(1), &disk, wal.unwrap().uuid(), &[]).unwrap()
     }
 }

@@ -48,6 +48,7 @@ pub(crate) struct Settings {
     /// In bytes per second; 0 for no scrubber.
     pub(crate) scrub_rate: u64,
     pub(crate) scrub_interval: Duration,
+    pub(crate) max_set_aside: u64,
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,
     pub(crate) limits: Limits,
@@ -73,6 +74,7 @@ impl Default for Settings {
             digest_interval: Duration::from_secs(60),
             scrub_rate: 8 << 20,
             scrub_interval: Duration::from_secs(3600),
+            max_set_aside: 64 << 30,
             skipped: BTreeSet::new(),
             limits: Limits::DEFAULT,
             disabled_guard: None,

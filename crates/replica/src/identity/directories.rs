@@ -14,6 +14,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use seawall::io::Disk;
 
@@ -35,23 +36,48 @@ pub(crate) struct Directories {
     id: u64,
     own: DirectoryId,
     file: StoredFile<IdentityFile>,
+    is_new: bool,
+    /// A peer has remembered another directory of this member, since this host started.
+    is_known_as_another: AtomicBool,
 }
 
 impl Directories {
     /// Reads the identity file of member `id`. If it is missing or belongs to another log, the
-    /// directory gets a new id.
-    pub(crate) fn load(disk: Arc<dyn Disk>, id: u64, log: u64) -> Result<Directories, IdentityError> {
-        let stored = stored_file::read::<IdentityFile>(&*disk)?;
+    /// directory gets a new id. So it does if the file is corrupt, and `may_replace_corrupt`.
+    pub(crate) fn load(
+        disk: Arc<dyn Disk>,
+        id: u64,
+        log: u64,
+        may_replace_corrupt: bool,
+    ) -> Result<Directories, IdentityError> {
+        let read = if may_replace_corrupt { stored_file::read_unless_corrupt } else { stored_file::read };
+        let stored: Option<IdentityFile> = read(&*disk)?;
         let stored = stored.filter(|stored| stored.roster.get(&id).is_some_and(|own| own.log == log));
         let own = stored.as_ref().and_then(|stored| stored.roster.get(&id).copied());
+        let is_new = own.is_none();
         let own = own.unwrap_or_else(|| DirectoryId { log, nonce: random_id() });
         let file = StoredFile::new(disk, stored.unwrap_or_default());
         file.update(|contents| contents.roster.insert(id, own).is_none());
-        Ok(Directories { id, own, file })
+        Ok(Directories { id, own, file, is_new, is_known_as_another: AtomicBool::new(false) })
     }
 
     pub(crate) fn own(&self) -> DirectoryId {
         self.own
+    }
+
+    /// Whether the directory has got its id at this start.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    pub(crate) fn is_known_as_another(&self) -> bool {
+        self.is_known_as_another.load(Ordering::Acquire)
+    }
+
+    /// Takes the roster of a peer of this cluster.
+    pub(crate) fn compare_own(&self, theirs: &Roster) {
+        let differs = theirs.get(&self.id).is_some_and(|known| *known != self.own);
+        self.is_known_as_another.fetch_or(differs, Ordering::AcqRel);
     }
 
     /// A counter that changes whenever the contents of the identity file change in memory.

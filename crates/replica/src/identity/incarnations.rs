@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use seawall::io::Disk;
 
-use super::error::{FormatError, IdentityError};
+use super::error::IdentityError;
 use super::incarnations_file::{IncarnationsFile, Origin, ReplicaRecord};
 use super::stored_file::{self, StoredFile};
 use crate::util::random::random_id;
@@ -49,10 +49,8 @@ impl Incarnations {
         directory: DirectoryId,
         existing: impl Iterator<Item = u64>,
     ) -> Result<Incarnations, IdentityError> {
-        let stored = match stored_file::read::<IncarnationsFile>(&*disk) {
-            Err(IdentityError::Format { source: FormatError::Corrupt, .. }) => None,
-            stored => stored?.filter(|stored| stored.directory == directory.nonce),
-        };
+        let stored = stored_file::read_unless_corrupt::<IncarnationsFile>(&*disk)?;
+        let stored = stored.filter(|stored| stored.directory == directory.nonce);
         let restored = ReplicaRecord { origin: Origin::Restored, ..ReplicaRecord::default() };
         let contents = stored.unwrap_or_else(|| IncarnationsFile {
             directory: directory.nonce,

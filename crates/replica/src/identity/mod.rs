@@ -57,5 +57,4 @@ pub(crate) use self::incarnations::Incarnations;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::incarnations_file::{Origin, ReplicaRecord};
-#[cfg(feature = "test-hooks")]
-pub(crate) use self::stored_file::FileFormat;
+pub(crate) use self::stored_file::{FileFormat, StoredFile, read_unless_corrupt};

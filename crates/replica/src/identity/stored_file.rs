@@ -45,7 +45,7 @@ pub(crate) trait FileFormat: Sized {
     }
 }
 
-pub(super) struct StoredFile<T> {
+pub(crate) struct StoredFile<T> {
     contents: Mutex<T>,
     /// Held while the file is written. `None` after the host has shut down.
     disk: Mutex<Option<Arc<dyn Disk>>>,
@@ -74,6 +74,14 @@ pub(super) fn read<T: FileFormat>(disk: &dyn Disk) -> Result<Option<T>, Identity
     }
 }
 
+/// Returns `None` if there is no file, or a corrupt one.
+pub(crate) fn read_unless_corrupt<T: FileFormat>(disk: &dyn Disk) -> Result<Option<T>, IdentityError> {
+    match read(disk) {
+        Err(IdentityError::Format { source: FormatError::Corrupt, .. }) => Ok(None),
+        stored => stored,
+    }
+}
+
 fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
     let dir = disk.subdir(DIRECTORY)?;
     let temporary = format!("{name}.tmp");
@@ -91,7 +99,7 @@ fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
 
 impl<T: FileFormat> StoredFile<T> {
     /// Takes the contents that are on the disk.
-    pub(super) fn new(disk: Arc<dyn Disk>, contents: T) -> StoredFile<T> {
+    pub(crate) fn new(disk: Arc<dyn Disk>, contents: T) -> StoredFile<T> {
         StoredFile {
             contents: Mutex::new(contents),
             disk: Mutex::new(Some(disk)),
@@ -101,28 +109,28 @@ impl<T: FileFormat> StoredFile<T> {
     }
 
     /// A counter that changes whenever the contents change in memory.
-    pub(super) fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
     /// Whether the changes up to this generation are durable.
-    pub(super) fn has_synced(&self, generation: u64) -> bool {
+    pub(crate) fn has_synced(&self, generation: u64) -> bool {
         self.synced_generation.load(Ordering::Acquire) >= generation
     }
 
-    pub(super) fn get<R>(&self, look: impl FnOnce(&T) -> R) -> R {
+    pub(crate) fn get<R>(&self, look: impl FnOnce(&T) -> R) -> R {
         look(&self.contents.lock())
     }
 
     /// Runs `change`, which returns whether it has modified the contents. Returns their generation.
-    pub(super) fn update(&self, change: impl FnOnce(&mut T) -> bool) -> u64 {
+    pub(crate) fn update(&self, change: impl FnOnce(&mut T) -> bool) -> u64 {
         let mut contents = self.contents.lock();
         let changes = u64::from(change(&mut contents));
         self.generation.fetch_add(changes, Ordering::AcqRel) + changes
     }
 
     /// Writes the file if its contents have changed. Blocks.
-    pub(super) fn sync(&self) -> Result<(), IdentityError> {
+    pub(crate) fn sync(&self) -> Result<(), IdentityError> {
         let wanted = self.generation();
         let disk = self.disk.lock();
         // Concurrent callers share a write.
@@ -140,7 +148,7 @@ impl<T: FileFormat> StoredFile<T> {
 
     /// Waits for a write that is in progress and prevents further ones, because the directory may
     /// be opened again as soon as the log is closed.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.disk.lock().take();
     }
 }

@@ -51,6 +51,10 @@ pub(crate) enum EventKind {
         epoch: Option<u64>,
         heartbeat: Heartbeat,
     },
+    /// A heartbeat for this member of a group with this id, and another cluster id.
+    Rival {
+        leader: u64,
+    },
     /// A follower forwards the data of an entry.
     Command {
         from: u64,

@@ -17,12 +17,24 @@ use crate::wire::stamp::Addressee;
 impl Member {
     /// Must follow every change of the metadata, the members, or the replica's record.
     pub(super) fn update_identity(&mut self) {
-        self.identity.update(&self.metadata, &self.node.conf_state().voters);
+        let voters = self.node.conf_state().voters;
+        self.identity.update(&self.metadata, &voters);
+        self.update_inventory(&voters);
         self.route.set_stamp(self.identity.stamp());
         self.outbox.set_identity(self.identity.stamp(), self.identity.credentials());
         self.update_bar();
         if self.identity.credentials().is_only_voter && self.identity.must_leave_old_terms() {
             self.leave_old_terms();
+        }
+    }
+
+    /// Records whether the group could register a new replica of this member.
+    fn update_inventory(&self, voters: &[u64]) {
+        let others = voters.iter().filter(|voter| **voter != self.node.id()).count();
+        let has_majority = self.identity.has_met_registry() && 2 * others > voters.len();
+        let has_nothing_to_lose = voters.is_empty();
+        if self.context().inventory.record(self.node.group(), has_majority || has_nothing_to_lose) {
+            self.context().sync_identity_soon();
         }
     }
 
@@ -40,6 +52,14 @@ impl Member {
     pub(super) fn update_bar(&mut self) {
         let barred = self.node.bar_from_leading(!self.identity.may_lead() || self.queue.has_snapshot());
         self.check(barred);
+    }
+
+    /// Lets an only voter found its group once it has listened for an earlier one.
+    pub(super) fn check_probation(&mut self) {
+        if self.identity.end_probation(self.now) {
+            self.update_bar();
+            self.campaign_if_first();
+        }
     }
 
     /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
@@ -106,9 +126,37 @@ impl Member {
             {
                 self.announce(sender);
             }
+            // Every leader of a group with a registry has its cluster id.
+            (Judgement::Ignore, _)
+                if event.is_from_leader()
+                    && sender.stamp.cluster_id.is_none()
+                    && self.metadata.registry.is_some() =>
+            {
+                self.report_two_groups(self.node.id(), sender.member);
+                self.outbox.answer(sender, Registration::EarlierGroup);
+            }
             _ => {}
         }
         judgement == Judgement::Accept
+    }
+
+    fn report_two_groups(&self, of_earlier: u64, of_later: u64) {
+        self.mailbox.troubles().record(format_args!(
+            "member {of_later} has created this group anew, and member {of_earlier} still has the earlier one. If \
+             that was to be deleted, call `Host::delete_group` and `Host::join` on member {of_earlier}"
+        ));
+    }
+
+    /// Takes a heartbeat of a leader that counts this member in another group with this id. A group
+    /// that this member has founded alone gives way, because its directory may have been emptied.
+    pub(super) fn hear_rival(&mut self, leader: u64) {
+        if self.identity.is_rivalled(self.now) && self.identity.credentials().is_only_voter {
+            self.mailbox.fail(format_args!(
+                "this member is the only voter of the group here, but member {leader} leads another group with \
+                 this id, and this member in it. If its directory was replaced, keep a copy of the new one, then \
+                 call `Host::delete_group` and `Host::join`"
+            ));
+        }
     }
 
     fn may_elect_founder(&self, candidate: FrameSender) -> bool {
@@ -168,6 +216,7 @@ impl Member {
                  and `Host::join`",
                 sender.member
             )),
+            (Registration::EarlierGroup, _) => self.report_two_groups(sender.member, self.node.id()),
             (Registration::NotAMember | Registration::OtherTimeline | Registration::Replaced, _) => {}
         }
     }

@@ -308,6 +308,7 @@ impl Member {
     pub(crate) fn tick(&mut self, hosts: &FailureDetector) {
         let now = self.now;
         self.restart_node();
+        self.check_probation();
         self.check_data_loss();
         if self.is_idle() {
             self.quiescence.count_idle_tick();
@@ -388,6 +389,7 @@ impl Member {
         }
         match event {
             EventKind::Registration(_) => {}
+            EventKind::Rival { leader } => self.hear_rival(leader),
             EventKind::Raft(message) => self.step(*message),
             EventKind::Heartbeat { from, epoch, heartbeat } => self.receive_heartbeat(from, epoch, heartbeat),
             EventKind::Repair(message) => {

@@ -1,5 +1,6 @@
 //! A member's [`Credentials`], and the record that keeps them across restarts.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use seawall::raft::Node;
@@ -22,6 +23,13 @@ use crate::wire::stamp::{Addressee, Stamp};
 /// is gone after a silence of as many.
 const PROOF_OF_LIFE_TICKS: u64 = 10;
 
+/// The ticks for which an only voter in a replaced directory waits before it founds a group. The
+/// group may have gained other voters since it was first created.
+const PROBATION_TICKS: u64 = 25;
+
+/// A leader that has lost its majority steps down well within this many ticks.
+const RIVAL_TICKS: u64 = 50;
+
 pub(super) struct ReplicaIdentity {
     context: Arc<Context>,
     group: u64,
@@ -43,6 +51,16 @@ pub(super) struct ReplicaIdentity {
     /// While the replica is empty and not registered, the tick at which it has last heard from the
     /// group that it waits for.
     waits_since: Option<u64>,
+    probation: Probation,
+    /// The ticks of the first and the last heartbeat of another group's leader, without a long gap.
+    rival: Option<RangeInclusive<u64>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probation {
+    Due,
+    Until(u64),
+    Over,
 }
 
 impl ReplicaIdentity {
@@ -59,7 +77,11 @@ impl ReplicaIdentity {
             is_only_voter: false,
             is_forced: false,
         };
+        let is_founding_alone = node.last_index() == 0 && node.conf_state().voters == [node.id()];
+        let is_suspect = is_founding_alone && context.directories.is_known_as_another();
         ReplicaIdentity {
+            probation: if is_suspect { Probation::Due } else { Probation::Over },
+            rival: None,
             context,
             group,
             credentials,
@@ -95,7 +117,28 @@ impl ReplicaIdentity {
 
     pub(super) fn may_lead(&self) -> bool {
         let is_checked = self.context.settings.enforces(Guard::DataLoss);
-        (!is_checked || self.credentials.electorate() != Electorate::None) && !self.record.is_removed
+        let is_eligible =
+            self.credentials.electorate() != Electorate::None && self.probation == Probation::Over;
+        (!is_checked || is_eligible) && !self.record.is_removed
+    }
+
+    /// Takes a tick. Returns whether the probation has just ended.
+    pub(super) fn end_probation(&mut self, now: u64) -> bool {
+        let before = self.probation;
+        self.probation = match before {
+            Probation::Due => Probation::Until(now + PROBATION_TICKS),
+            Probation::Until(end) if now < end => before,
+            Probation::Until(_) | Probation::Over => Probation::Over,
+        };
+        before != Probation::Over && self.probation == Probation::Over
+    }
+
+    /// Takes a heartbeat of another group's leader. Returns whether that leader has lasted.
+    pub(super) fn is_rivalled(&mut self, now: u64) -> bool {
+        let recent = self.rival.take().filter(|heard| heard.end() + PROOF_OF_LIFE_TICKS >= now);
+        let first = recent.map_or(now, |heard| *heard.start());
+        self.rival = Some(first..=now);
+        now >= first + RIVAL_TICKS
     }
 
     /// Whether the replica must skip terms before it leads, which this call counts as done. A

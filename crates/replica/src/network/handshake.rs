@@ -107,6 +107,7 @@ fn negotiate(
     {
         return Err(Refusal::OtherDirectories { own: id, peer });
     }
+    context.directories.compare_own(&theirs.roster);
     Ok(Versions { protocol, application: theirs.application_version })
 }
 

@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use seawall::raft::RaftLog;
 use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, sleep};
 
 use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
@@ -26,6 +28,10 @@ use crate::wire::heartbeat::Heartbeat;
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
 use crate::wire::starts::Start;
+
+/// The time after a host's start for which [`Network::meet_peers`] waits for a silent member.
+const MEETING_PATIENCE: Duration = Duration::from_secs(2);
+const MEETING_POLL: Duration = Duration::from_millis(5);
 
 /// How a host opens and accepts connections.
 pub(crate) struct Link {
@@ -48,6 +54,7 @@ pub(crate) struct Network {
     /// the same member id.
     run: u64,
     runs: Runs,
+    started: Instant,
     own_address: Mutex<(String, Source)>,
     peers: RwLock<HashMap<u64, Arc<Peer>>>,
     generation: Arc<AtomicU64>,
@@ -77,6 +84,7 @@ impl Network {
             log: Mutex::new(Some(log)),
             run: random_id(),
             runs: Runs::default(),
+            started: Instant::now(),
             own_address: Mutex::new((String::new(), Source::Fallback)),
             peers: RwLock::default(),
             generation: Arc::default(),
@@ -236,6 +244,16 @@ impl Network {
         match self.peer(id) {
             Some(peer) => peer.error(),
             None => (id != self.context.id).then(|| "its address is not known".to_owned()),
+        }
+    }
+
+    /// Calls every listed member, and waits briefly for each to answer or to fail.
+    pub(crate) async fn meet_peers(&self) {
+        let peers: Vec<_> = self.peers.read().values().cloned().collect();
+        let _interests: Vec<_> = peers.iter().cloned().map(Peer::register_interest).collect();
+        let is_met = |peer: &Arc<Peer>| peer.versions().is_some() || peer.error().is_some();
+        while !peers.iter().all(is_met) && self.started.elapsed() < MEETING_PATIENCE {
+            sleep(MEETING_POLL).await;
         }
     }
 

@@ -17,7 +17,7 @@ use crate::mailbox::route::{EventKind, FrameSender};
 use crate::network::transport::Connection;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
-use crate::wire::heartbeat::Heartbeat;
+use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::introduction::{Introduction, Purpose};
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
@@ -156,10 +156,27 @@ async fn deliver_heartbeats(
                 route.deliver(sender, EventKind::Heartbeat { from: caller.id, epoch, heartbeat }, None).await;
             }
             Ok(None) => {}
-            Err(why) => result = Err(why),
+            Err(why) => {
+                if matches!(why, Refusal::OtherClusterId { .. }) {
+                    report_rival(network, caller.id, &heartbeat);
+                }
+                result = Err(why);
+            }
         }
     }
     result
+}
+
+/// Tells a group of another one's leader, if that is the process at its member's address. A host
+/// of another cluster that merely has a wrong address must not disturb the group.
+fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
+    let is_from_leader = matches!(heartbeat.kind, HeartbeatKind::Request | HeartbeatKind::Quiesce);
+    if is_from_leader
+        && network.peer(leader).is_some_and(|peer| peer.connected_start().is_some())
+        && let Some(route) = network.route(heartbeat.group)
+    {
+        route.try_send(EventKind::Rival { leader });
+    }
 }
 
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.

@@ -24,6 +24,8 @@ pub(crate) enum Registration {
     OtherTimeline,
     /// The sender has replaced the replica that the receiver has last heard.
     Replaced,
+    /// The sender has an earlier group with this id than the one that the receiver leads.
+    EarlierGroup,
 }
 
 impl Registration {
@@ -38,6 +40,7 @@ impl Registration {
             Registration::NotAMember => to.push(3),
             Registration::OtherTimeline => to.push(4),
             Registration::Replaced => to.push(5),
+            Registration::EarlierGroup => to.push(6),
         }
     }
 
@@ -51,6 +54,7 @@ impl Registration {
             3 => Registration::NotAMember,
             4 => Registration::OtherTimeline,
             5 => Registration::Replaced,
+            6 => Registration::EarlierGroup,
             _ => return None,
         })
     }

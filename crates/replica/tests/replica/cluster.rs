@@ -116,13 +116,19 @@ impl Drop for Syncing {
     }
 }
 
+pub fn log_options(id: Option<u64>) -> RaftOptions {
+    let options = RaftOptions::new().wal(Options::new().threads(false).segment_size(256 << 10));
+    id.into_iter().fold(options, RaftOptions::node_id)
+}
+
 /// Opens a log on this disk.
 pub fn log(id: Option<u64>, disk: &SimDisk) -> (RaftLog, Syncing) {
-    let mut options = RaftOptions::new().wal(Options::new().threads(false).segment_size(256 << 10));
-    if let Some(id) = id {
-        options = options.node_id(id);
-    }
-    let log = options.open_on(Arc::new(disk.clone())).unwrap();
+    let log = log_options(id).open_on(Arc::new(disk.clone())).unwrap();
+    let syncing = start_syncing(&log);
+    (log, syncing)
+}
+
+pub fn start_syncing(log: &RaftLog) -> Syncing {
     let (wal, mut clock) = (log.wal().clone(), tokio::time::interval(Duration::from_millis(2)));
     let syncing = tokio::spawn(async move {
         loop {
@@ -132,7 +138,7 @@ pub fn log(id: Option<u64>, disk: &SimDisk) -> (RaftLog, Syncing) {
             }
         }
     });
-    (log, Syncing(syncing.abort_handle()))
+    Syncing(syncing.abort_handle())
 }
 
 /// A host on this disk.

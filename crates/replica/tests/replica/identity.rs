@@ -19,7 +19,7 @@ fn log(id: u64) -> (RaftLog, Syncing) {
 }
 
 async fn refusal((log, _syncing): (RaftLog, Syncing), addresses: &[(u64, &str)]) -> String {
-    let options = HostOptions::new().transport(Mesh::default().listen("a"));
+    let options = HostOptions::new().max_set_aside(0).transport(Mesh::default().listen("a"));
     match options.start(log, addresses.iter().copied()).await {
         Err(Error::Invalid { what }) => what,
         other => panic!("{other:?}"),

@@ -7,7 +7,9 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Error, HostOptions};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{self, Cluster, GROUP, How, Journal, address, fill, once, others, status_when};
+use crate::cluster::{
+    self, Cluster, GROUP, How, Journal, address, fill, once, others, status_says, status_when,
+};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -270,5 +272,61 @@ async fn two_restored_members_of_five_rejoin_although_they_meet_each_other_first
     sleep(SOON).await;
     cluster.mesh.heal();
     once(cluster.replica(1).clone(), 1).await.unwrap();
+    assert_eq!(cluster.journal().await, [1]);
+}
+
+/// Three voters that have grown from one, whose disk is then gone.
+async fn without_the_first_founder() -> Cluster {
+    let mut cluster = Cluster::new(15, |_| HostOptions::new());
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    for id in [2, 3] {
+        cluster.start(id, SimDisk::new(), How::Join).await;
+        cluster.replica(1).within(SOON).add_learner(id).await.unwrap();
+        cluster.replica(1).within(SOON).promote(id).await.unwrap();
+    }
+    cluster.settle().await;
+    cluster.kill(1, CrashStyle::LoseAll);
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wiped_founder_that_creates_its_group_alone_again_joins_it_instead() {
+    let mut cluster = without_the_first_founder().await;
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn such_a_founder_that_was_cut_off_fails_when_it_meets_the_group() {
+    let mut cluster = without_the_first_founder().await;
+    cluster.mesh.cut(&address(1));
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    cluster.mesh.heal();
+    let why = timeout(3 * SOON, cluster.replica(1).ended()).await.expect("both groups continue");
+    assert!(why.to_string().contains("leads another group with this id"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_missed_the_deletion_of_its_group_is_told_what_to_do() {
+    let mut cluster = Cluster::of_three(16).await;
+    cluster.settle().await;
+    let absent = cluster.kill(3, CrashStyle::KeepAll);
+    for server in cluster.servers.values() {
+        server.host.delete_group(GROUP).await.unwrap();
+    }
+    for server in cluster.servers.values_mut() {
+        server.replica = server.host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.start(3, absent, How::Open).await;
+    for id in [cluster.leader().await, 3] {
+        status_says(cluster.replica(id), "`Host::join` on member 3").await;
+    }
+    let late = cluster.servers.get_mut(&3).unwrap();
+    late.host.delete_group(GROUP).await.unwrap();
+    late.replica = late.host.join(GROUP, Journal::default()).await.unwrap();
     assert_eq!(cluster.journal().await, [1]);
 }

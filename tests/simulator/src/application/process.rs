@@ -84,14 +84,16 @@ impl Process {
     async fn start_service(&self) -> Result<Service, Box<dyn std::error::Error>> {
         let Boot { scenario, site, id, addresses, release, skipped, volume, conditions, .. } = &self.boot;
         let disk = Device::mount(volume.lock().disk.clone(), conditions, scenario.sync_time);
-        let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options()).open_on(disk)?;
+        let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options());
         let (_, address) = addresses.iter().find(|(member, _)| member == id).ok_or("no address")?;
         let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
         let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
         report::called("Host::start");
-        let host = options.start(log.clone(), self.boot.listed_addresses()).await?;
+        let host = options.start_on(disk, log, self.boot.listed_addresses()).await?;
+        report::called("Host::log");
+        let log = host.log().ok_or("the host has no log")?;
         report::called("Host::id");
         assert_eq!(host.id(), *id);
         Ok(Service { host, log })

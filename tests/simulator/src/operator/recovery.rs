@@ -17,11 +17,11 @@ use tokio::time::{sleep, timeout};
 use super::actions::{Action, remount};
 use super::assessment::{Assessment, assess, observe};
 use super::runbooks;
-use super::server::Server;
+use super::server::{Server, share};
 use super::world::{World, with_replica};
 use crate::application::{Cause, CommandKind, Handle, Process, clients};
-use crate::environment::Conditions;
 use crate::environment::network::{self, Death, Link, NetworkFaults};
+use crate::environment::{Conditions, Volume};
 use crate::kernel;
 use crate::oracle::Incarnation;
 use crate::random::Random;
@@ -203,13 +203,24 @@ pub(super) async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>
 
 fn restart_after_failed_start(world: &'static World, server: &'static Server) -> bool {
     let error = server.state().process.and_then(Process::startup_error).unwrap_or("it has died");
-    if !server.conditions.with(|now| now.had_disk_error || now.had_full_disk) {
+    let is_corrupt = error.contains("is not rebuilt") || error.contains("it is corrupt");
+    if server.volume().has_bit_rot && is_corrupt && may_be_needed(world, server) {
+        note(format_args!("{} gets a new disk", server.site));
+        server.swap_volume(share(Volume::empty()));
+    } else if !server.conditions.with(|now| now.had_disk_error || now.had_full_disk) {
         let property =
             if server.volume().has_bit_rot { Property::CorruptionHeals } else { Property::ExplainedFailure };
         fail(property, format!("{} cannot start: {error}", server.site));
     }
     world.start_server(server);
     true
+}
+
+/// Whether a host may know of a group that cannot do without its vote, so that it must leave its
+/// corrupt files to the operator.
+fn may_be_needed(world: &World, server: &Server) -> bool {
+    let is_needed = |group: &Incarnation| group.founders.len() <= 2 || group.membership().changes_begun() > 0;
+    world.plans(Action::changes_groups) || world.groups_on(server).into_iter().any(is_needed)
 }
 
 async fn follow_advice_for(

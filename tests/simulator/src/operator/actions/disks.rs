@@ -103,7 +103,8 @@ impl Step {
     }
 
     pub(super) async fn rot_any_file(&mut self) -> Option<()> {
-        let (server, _) = self.rotting_server().await?;
+        // A corrupt log cannot be rebuilt if the list of its groups is corrupt too.
+        let (server, _) = self.rotting_server().await.filter(|(server, _)| !server.volume().has_bit_rot)?;
         let disk = server.volume().disk.clone();
         let name = self.random.choose(disk.files())?;
         let bytes = disk.contents(&name)?;
