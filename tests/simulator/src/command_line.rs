@@ -11,7 +11,7 @@ use crate::operator::Action;
 use crate::product_events::Verbosity;
 use crate::report::{Property, Report};
 use crate::run::{DisabledGuard, Run};
-use crate::search::{CHILD_ARGUMENT, Search, perform, shrink};
+use crate::search::{CHILD_ARGUMENT, Search, child_variables, perform, shrink};
 
 /// Searches for faults in simulated clusters of seawall-replica. Exits with 1 if it finds one.
 #[derive(Parser)]
@@ -126,7 +126,9 @@ impl RunOptions {
             steps.filter(|step| run.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));
         let performed: Vec<_> = performed.map(|step| format!("{} {}", step.number, step.action)).collect();
         println!("\nsteps: {}", performed.join(", "));
-        println!("repeat: simulator {}", self.arguments(run));
+        let variables =
+            child_variables().map(|(name, value)| format!("{}={} ", name.display(), value.display()));
+        println!("repeat: {}simulator {}", variables.collect::<String>(), self.arguments(run));
         println!("trace hash: {:016x}", report.trace_hash);
         match &report.violation {
             Some(violation) => {

@@ -1,7 +1,9 @@
 //! Puts the product's trace events and panics into the timeline.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
+use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -30,6 +32,12 @@ pub fn install(verbosity: Verbosity) {
             report::fail(Property::NoPanic, message);
         }
     }));
+}
+
+/// The number of times that this warning has been seen.
+fn count_repetition(text: &str) -> u64 {
+    static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+    kernel::unaccounted(|| *COUNTS.lock().entry(text.to_owned()).and_modify(|count| *count += 1).or_insert(1))
 }
 
 struct TimelineSubscriber(Verbosity);
@@ -68,7 +76,11 @@ impl Subscriber for TimelineSubscriber {
             report::reached(&line.message);
         }
         let site = network::site_of(kernel::current_process());
-        report::note(format_args!("    {site}: {}{}", line.message, line.fields));
+        let text = format!("    {site}: {}{}", line.message, line.fields);
+        let is_warning = *event.metadata().level() <= Level::WARN;
+        if !is_warning || count_repetition(&text).is_power_of_two() {
+            report::note(text);
+        }
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -30,7 +30,7 @@ impl Schedule {
         let (clients, faults): (Vec<_>, Vec<_>) =
             Action::value_variants().iter().copied().partition(|it| it.is_client());
         let client_kinds = random.between(1..=clients.len() as u64) as usize;
-        let fault_kinds = random.one_of([1, 2, 2, 3, 3, 4, 5, 6, 8, 12, 20]);
+        let fault_kinds = random.one_of([1, 2, 2, 3, 3, 3, 4, 4, 5, 6, 8, 12, 20]);
         let mut draw = |all: Vec<Action>, count| -> Vec<Action> {
             random.sample(all, usize::MAX).into_iter().filter(|it| allowed.contains(it)).take(count).collect()
         };

@@ -397,16 +397,21 @@ impl Host {
     /// hosts. The application deletes the data of a [durable](crate::Durable) state machine itself.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the group has not been started on this host. [`Error::Storage`] if the
-    /// log fails; the replica is then stopped, and the call can be repeated.
+    /// [`Error::Invalid`] unless the group has been started on this host, or its state has failed
+    /// to load. [`Error::Storage`] if the log fails; the replica is then stopped, and the call can
+    /// be repeated.
     pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
         let log = self.runtime.log(group)?;
         let context = self.runtime.context();
-        let not_started =
-            || Error::invalid(format!("group {group} has not been started on this host; open it first"));
-        let stamp = self.runtime.stop_group(group).await.ok_or_else(not_started)?.stamp();
+        let route = self.runtime.stop_group(group).await;
+        if route.is_none() && !self.runtime.has_failed_to_start(group) {
+            return Err(Error::invalid(format!(
+                "group {group} has not been started on this host; open it first"
+            )));
+        }
+        let cluster_id = route.and_then(|route| route.stamp().cluster_id);
         let has_registry = context.incarnations.has_met_registry(group);
-        context.directories.mark_deleted(group, stamp.cluster_id.filter(|_| !has_registry));
+        context.directories.mark_deleted(group, cluster_id.filter(|_| !has_registry));
         context.incarnations.mark_deleted(group);
         // A full disk must not prevent the deletion that frees it. The write is repeated later.
         context.sync_identity().await.ok();
@@ -434,7 +439,13 @@ impl Host {
         let runtime = Arc::clone(&self.runtime);
         let log = self.runtime.log(group)?;
         let starting = self.runtime.context().tasks.block(move || {
-            let started = runtime.start_group(storage_of(&runtime, &log, group, if_missing)?, machine)?;
+            let storage = storage_of(&runtime, &log, group, if_missing)?;
+            let started = runtime.start_group(storage, machine).inspect_err(|e| {
+                // Otherwise the group may be in use by a concurrent start, or by the application.
+                if matches!(e, Error::Failed { .. }) {
+                    runtime.start_failed(group);
+                }
+            })?;
             Ok(Replica::new(runtime, started))
         });
         starting.await.map_err(|e| Error::failed(group, e))?

@@ -1,6 +1,6 @@
 //! A running host: its drivers, its network, and the log under all its groups.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use tokio::time::interval;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
 use crate::apply::error::ApplyError;
+use crate::apply::log_growth::LogGrowth;
 use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::driver::DriverHandle;
@@ -41,6 +42,8 @@ pub(crate) struct RunningHost {
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
     groups: Mutex<HashMap<u64, HostedGroup>>,
+    /// The groups in the log whose start has failed.
+    unstartable: Mutex<HashSet<u64>>,
 }
 
 /// The latest replica of a group on this host, which may have ended.
@@ -73,6 +76,7 @@ impl RunningHost {
             drivers,
             started: AtomicUsize::new(0),
             groups: Mutex::default(),
+            unstartable: Mutex::default(),
         }
     }
 
@@ -122,6 +126,7 @@ impl RunningHost {
             .max_unapplied_size(context.settings.limits.unapplied_bytes)
             .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
             .applied(applied, term);
+        let growth = LogGrowth::recover(&storage, applied);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
         if is_empty && context.incarnations.start_empty(group) {
@@ -135,7 +140,7 @@ impl RunningHost {
         node.set_waker(&wakeup.waker());
         let mailbox = Mailbox::new(group, context, wakeup, applied);
         let metadata = state.system().metadata.clone();
-        let applier = Applier::new(&mailbox, state);
+        let applier = Applier::new(&mailbox, state, growth);
         let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
         let hosted = HostedGroup {
             mailbox: Arc::clone(&mailbox),
@@ -173,8 +178,17 @@ impl RunningHost {
         Some(route)
     }
 
+    pub(crate) fn start_failed(&self, group: u64) {
+        self.unstartable.lock().insert(group);
+    }
+
+    pub(crate) fn has_failed_to_start(&self, group: u64) -> bool {
+        self.unstartable.lock().contains(&group)
+    }
+
     /// Forgets a group that has been stopped.
     pub(crate) fn unregister(&self, group: u64) {
+        self.unstartable.lock().remove(&group);
         self.network.remove_route(group);
         self.groups.lock().remove(&group);
     }

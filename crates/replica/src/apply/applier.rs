@@ -24,6 +24,7 @@ use seawall::raft::{Apply, Error as StoreError, IncomingSnapshot, NodeError, Sna
 use tokio::sync::RwLock;
 
 use super::error::ApplyError;
+use super::log_growth::LogGrowth;
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
 use crate::apply::replicated_state::ReplicatedState;
@@ -50,12 +51,6 @@ const INLINE_BACKOFF: u32 = 1000;
 
 /// Queued batches are merged up to this many entries.
 const MAX_BATCH: usize = 4096;
-
-/// A snapshot is saved after this many bytes of entries, or twice the last snapshot's size if more.
-const SNAPSHOT_AFTER: u64 = 4 << 20;
-
-/// The log space of an entry besides its data.
-const ENTRY_LOG_SPACE: u64 = 64;
 
 /// An [`Applier`] without its state machine's type, for the driver and the host.
 pub(crate) trait AnyApplier: Send + Sync {
@@ -93,12 +88,9 @@ struct WorkQueue {
     has_task: bool,
     is_saving: bool,
     is_snapshot_requested: bool,
-    /// The number and the bytes of the entries applied since the last snapshot.
-    entries: u64,
-    bytes: u64,
-    /// The index of the last snapshot saved, and the length of the last one saved or received.
+    growth: LogGrowth,
+    /// The index of the last snapshot saved.
     last_saved: u64,
-    last_snapshot_length: u64,
     snapshots_received: u64,
 }
 
@@ -136,12 +128,12 @@ impl<M: StateMachine> Write for Interruptible<'_, M> {
 }
 
 impl<M: StateMachine> Applier<M> {
-    pub(crate) fn new(mailbox: &Arc<Mailbox>, state: ReplicatedState<M>) -> Arc<Self> {
+    pub(crate) fn new(mailbox: &Arc<Mailbox>, state: ReplicatedState<M>, growth: LogGrowth) -> Arc<Self> {
         Arc::new(Applier {
             mailbox: Arc::clone(mailbox),
             is_durable: state.is_durable(),
             state: RwLock::new(Some(state)),
-            queue: Mutex::default(),
+            queue: Mutex::new(WorkQueue { growth, ..WorkQueue::default() }),
             inline_backoff: AtomicU32::new(0),
             is_slow: AtomicBool::new(false),
             is_save_superseded: AtomicBool::new(false),
@@ -195,18 +187,16 @@ impl<M: StateMachine> Applier<M> {
     }
 
     fn is_snapshot_due(&self, queue: &WorkQueue) -> bool {
-        let is_log_long = match self.context().settings.snapshot_every {
-            Some(entries) => queue.entries >= entries,
-            None => queue.bytes >= SNAPSHOT_AFTER.max(2 * queue.last_snapshot_length),
-        };
+        let is_log_long = queue.growth.is_snapshot_due(self.context().settings.snapshot_every);
         !queue.is_saving && (queue.is_snapshot_requested || is_log_long)
     }
 
     fn next(&self) -> Option<Work> {
         let mut queue = self.queue.lock();
         if self.is_snapshot_due(&queue) {
-            (queue.is_saving, queue.is_snapshot_requested) = (true, false);
-            (queue.entries, queue.bytes) = (0, 0);
+            queue.is_saving = true;
+            queue.is_snapshot_requested = false;
+            queue.growth.begin_snapshot();
             return Some(Work::Save);
         }
         let mut next = queue.work.pop_front();
@@ -285,8 +275,7 @@ impl<M: StateMachine> Applier<M> {
         self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
         self.context().metrics.apply_seconds.record(elapsed);
         let mut queue = self.queue.lock();
-        queue.entries += count;
-        queue.bytes += effects.bytes + count * ENTRY_LOG_SPACE;
+        queue.growth.add(count, effects.bytes);
         // Once a snapshot covers a skipped command, a restart no longer needs
         // `HostOptions::skip_command`.
         queue.is_snapshot_requested |= !effects.skipped.is_empty();
@@ -312,9 +301,7 @@ impl<M: StateMachine> Applier<M> {
             let loaded = state.load(Position { index, term: snapshot.term() }, &mut data);
             loaded.map_err(failed).inspect_err(|e| this.mailbox.fail(e))?;
             let mut queue = this.queue.lock();
-            queue.entries = 0;
-            queue.bytes = 0;
-            queue.last_snapshot_length = length;
+            queue.growth = LogGrowth::after_snapshot(length);
             queue.snapshots_received += 1;
             drop(queue);
             this.mailbox.snapshot_installed(index, state.system());
@@ -418,7 +405,8 @@ impl<M: StateMachine> Applier<M> {
         let mut queue = self.queue.lock();
         queue.is_saving = false;
         if let Ok(length) = length {
-            (queue.last_saved, queue.last_snapshot_length) = (index, length);
+            queue.last_saved = index;
+            queue.growth.finish_snapshot(length);
         }
         drop(queue);
         match length {
@@ -553,8 +541,11 @@ mod tests {
     async fn a_half_applied_command_is_never_read() {
         let context = Context::for_test();
         let mailbox = Mailbox::new(7, &context, Wakeup::new(0, &Arc::default()), 0);
-        let applier =
-            Applier::new(&mailbox, ReplicatedState::recover(7, &context, Accounts(100, 0)).unwrap());
+        let applier = Applier::new(
+            &mailbox,
+            ReplicatedState::recover(7, &context, Accounts(100, 0)).unwrap(),
+            LogGrowth::default(),
+        );
         applier.apply_all(entry(1, 5)).await.unwrap();
         assert_eq!(applier.read(|accounts| accounts.0 + accounts.1).await, Some(100));
         assert!(applier.apply_all(entry(2, 50)).await.unwrap_err().to_string().contains("at index 2"));

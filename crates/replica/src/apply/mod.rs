@@ -2,4 +2,5 @@
 
 pub(crate) mod applier;
 pub(crate) mod error;
+pub(crate) mod log_growth;
 pub(crate) mod replicated_state;

@@ -97,8 +97,12 @@ impl Admission {
 
     pub(crate) fn load(&self, unapplied: u64, waits: ApplyWaits) -> Load {
         match self.cost {
+            // Without a cost, no peer slows down for a state machine that has stalled.
+            Some(cost) if waits.stalled > times(cost, unapplied) => {
+                Load { lag: waits.stalled, cost: Duration::ZERO }
+            }
             // The last entries of a burst are old, but a new command would not wait long for them.
-            Some(cost) => Load { lag: times(cost, unapplied).max(waits.stalled), cost },
+            Some(cost) => Load { lag: times(cost, unapplied), cost },
             None => Load { lag: waits.oldest, cost: Duration::ZERO },
         }
     }

@@ -145,3 +145,22 @@ async fn a_database_resumes_from_its_last_transaction() {
     let answered: Vec<_> = journal.iter().copied().filter(|command| *command < 1000).collect();
     assert_eq!(answered, (0..300).collect::<Vec<_>>());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_database_that_restarts_often_still_saves_snapshots() {
+    let mut disk = SimDisk::new();
+    let tables = Tables::default();
+    let mut snapshot = None;
+    for run in 0..12 {
+        let (host, _syncing) = host(&Mesh::default(), 1, &disk).await;
+        let database = Database { tables: Arc::clone(&tables), journal: Journal::default() };
+        let replica = host.create(GROUP, [1], database).await.unwrap();
+        for command in run * 5..run * 5 + 5 {
+            replica.propose(Note(command, 100 << 10)).await.unwrap();
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        snapshot = host.log().unwrap().group(GROUP).unwrap().recovered().snapshot;
+        disk = disk.crash(CrashStyle::KeepAll);
+    }
+    assert!(snapshot.is_some_and(|(index, _)| index > 30), "{snapshot:?}");
+}

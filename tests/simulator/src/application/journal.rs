@@ -17,6 +17,8 @@ pub const INJECTED: &str = "injected fault";
 /// The first bytes of every command, by which bit rot finds it in a file.
 pub const COMMAND_MARKER: &[u8; 8] = b"COMMAND:";
 
+const SNAPSHOT_END: &[u8] = b"END";
+
 /// The time for which a snapshot may be on its way before its receiver starts.
 const IN_TRANSIT: Duration = Duration::from_secs(2);
 
@@ -100,13 +102,26 @@ impl State {
     }
 
     fn save(&self, to: &mut dyn Write, boot: &Boot) -> io::Result<()> {
-        to.write_all(&self.encode())?;
-        if boot.conditions.with(|now| now.fails_saves) {
-            report::reached("a snapshot cannot be saved");
-            assert!(self.position.commands.is_multiple_of(2), "{INJECTED}: a panic while saving");
-            return Err(io::Error::other(INJECTED));
+        let snapshot = [&self.encode()[..], &vec![0x5a; self.retained as usize], SNAPSHOT_END].concat();
+        if !boot.conditions.with(|now| now.fails_saves) {
+            return to.write_all(&snapshot);
         }
-        to.write_all(&vec![0x5a; self.retained as usize])
+        report::reached("a snapshot cannot be saved");
+        to.write_all(&snapshot[..self.position.hash as usize % snapshot.len()])?;
+        assert!(self.position.commands.is_multiple_of(2), "{INJECTED}: a panic while saving");
+        Err(io::Error::other(INJECTED))
+    }
+
+    fn load(from: &mut dyn Read) -> io::Result<State> {
+        let state = State::decode(from)?;
+        io::copy(&mut from.take(state.retained), &mut io::sink())?;
+        let mut end = Vec::new();
+        from.read_to_end(&mut end)?;
+        if end == SNAPSHOT_END {
+            Ok(state)
+        } else {
+            Err(io::Error::other("the snapshot has the wrong length"))
+        }
     }
 }
 
@@ -211,8 +226,7 @@ impl StateMachine for Journal {
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
-        self.state = State::decode(from)?;
-        io::copy(from, &mut io::sink())?;
+        self.state = State::load(from)?;
         self.report_load();
         let source = self.state.tainted_by;
         let named_at = self.incarnation.membership().named_as_diverged_at(source);

@@ -233,10 +233,14 @@ async fn follow_advice_for(
         return false;
     }
     if !group.is_placed_on(server.id) {
-        if server.volume().incarnations.contains_key(&group.group) {
-            process.call(process.delete_unplaced(group.group)).await;
+        let may_have_it = server.volume().incarnations.contains_key(&group.group);
+        let is_left = may_have_it && process.call(process.delete_unplaced(group.group)).await == Some(false);
+        // The error of a poisoned log says to open it again.
+        let must_restart = is_left && server.conditions.with(|now| now.had_disk_error);
+        if must_restart {
+            world.restart(server);
         }
-        return false;
+        return must_restart;
     }
     if process.replicas.runs(group) {
         return leave_abandoned_history(process, group).await || upgrade_if_asked(world, server, group).await;

@@ -60,6 +60,10 @@ pub struct History {
     /// By member, the commands in its state.
     progress: BTreeMap<u64, u64>,
     bytes: u64,
+    /// The commands that were submitted and not refused.
+    admitted: u64,
+    /// The largest backlog in this second and in the one before.
+    backlogs: BTreeMap<u64, u64>,
     /// The number of times that an operator has discarded the end of the history.
     forks: u64,
     /// The members that may still hold a discarded end.
@@ -80,10 +84,15 @@ impl History {
         self.bytes
     }
 
-    /// An upper bound of the commands that any member has yet to apply.
-    pub fn backlog(&self) -> u64 {
-        let admitted = self.submitted.iter().filter(|command| !command.has_no_effect).count() as u64;
-        admitted.saturating_sub(self.progress.values().copied().min().unwrap_or(0))
+    /// An upper bound of the commands that any member has lately had to apply. A report of a
+    /// backlog takes a moment to arrive and to expire.
+    pub fn backlog(&mut self) -> u64 {
+        let now = kernel::now().as_secs();
+        let backlog = self.admitted.saturating_sub(self.progress.values().copied().min().unwrap_or(0));
+        self.backlogs.retain(|second, _| second + 1 >= now);
+        let peak = self.backlogs.entry(now).or_default();
+        *peak = backlog.max(*peak);
+        self.backlogs.values().copied().max().unwrap_or(0)
     }
 
     /// The number of commands in a member's state.
@@ -101,6 +110,7 @@ impl History {
 
     pub fn submit(&mut self, proposer: Proposer, bytes: u64) -> CommandId {
         self.bytes += bytes;
+        self.admitted += 1;
         self.submitted.push(Submitted {
             proposer,
             position: None,
@@ -124,6 +134,7 @@ impl History {
 
     /// Records that a member has applied a command, and has reached `state`.
     pub fn apply(&mut self, member: u64, command: CommandId, log_index: u64, state: Position) {
+        self.backlog();
         self.progress.insert(member, state.commands);
         if self.is_stranded(member) {
             return;
@@ -182,6 +193,7 @@ impl History {
 
     pub fn refuse(&mut self, command: CommandId, bytes: u64, error: &str) {
         self.bytes -= bytes;
+        self.admitted -= 1;
         let submitted = &mut self.submitted[command.0 as usize];
         submitted.has_no_effect = true;
         if submitted.position.is_some() {

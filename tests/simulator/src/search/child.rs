@@ -1,5 +1,6 @@
 //! Starts the real process of one run.
 
+use std::ffi::OsString;
 use std::io::Read as _;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
@@ -15,12 +16,17 @@ pub const CHILD_ARGUMENT: &str = "--perform";
 /// A run that takes longer in real time is spinning.
 const MAX_REAL_TIME: Duration = Duration::from_secs(120);
 
+/// The environment variables that a run sees.
+pub fn child_variables() -> impl Iterator<Item = (OsString, OsString)> {
+    std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"SEAWALL_"))
+}
+
 pub fn perform(run: &Run) -> Report {
     // That name stays valid when a build replaces the program during a search.
     let mut command = Command::new("/proc/self/exe");
     command.arg(CHILD_ARGUMENT).arg(serde_json::to_string(run).unwrap());
     command.env_clear().stdout(Stdio::piped());
-    command.envs(std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"SEAWALL_")));
+    command.envs(child_variables());
     // One arena that keeps its memory, in huge pages, saves page faults.
     command.env("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824");
     kernel::disable_address_randomization(&mut command);

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-pub use self::child::{CHILD_ARGUMENT, perform};
+pub use self::child::{CHILD_ARGUMENT, child_variables, perform};
 use self::coverage::Coverage;
 pub use self::shrink::shrink;
 use crate::report::{Property, Violation};
@@ -55,6 +55,9 @@ impl Search {
                         let mut findings = findings.lock().unwrap();
                         findings.runs += 1;
                         findings.coverage.add(&report);
+                        if findings.runs.is_multiple_of(1000) {
+                            eprintln!("{} seeds in {} s", findings.runs, started.elapsed().as_secs());
+                        }
                         if let Some(violation) = report.violation {
                             println!(
                                 "seed {seed}: {}",

@@ -97,6 +97,8 @@ pub enum Action {
     OneWayPartition,
     /// Cuts a member off just after it has sent a command.
     InterruptProposer,
+    /// Cuts a member off just as the leader hands over to it.
+    InterruptTransfer,
     SlowLink,
     ResetConnections,
     MoveAddress,
@@ -155,6 +157,7 @@ impl Action {
             Action::Workload => step.workload().await,
             Action::FailSaves => step.fail_saves().await,
             Action::InterruptProposer => step.interrupt_proposer().await,
+            Action::InterruptTransfer => step.interrupt_transfer().await,
             Action::NeglectAddresses => step.neglect_addresses().await,
             Action::ChurnSessions => step.churn_sessions().await,
             Action::Flood => step.flood().await,

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::Step;
 use crate::application::clients::{self, expect_apply_time};
 use crate::application::{CommandKind, Process};
-use crate::environment::network::{self, Link};
+use crate::environment::network::{self, Link, Site};
 use crate::oracle::Incarnation;
 use crate::report::note;
 
@@ -78,6 +78,42 @@ impl Step {
         self.block(links).await
     }
 
+    pub(super) async fn interrupt_transfer(&mut self) -> Option<()> {
+        let world = self.world;
+        let group = world.pick_group(&mut self.random)?;
+        let leader = world.server(world.leader_of(group)?).process()?;
+        let voters = group.membership().newest().voters.clone();
+        let target = world.server(self.random.choose(voters.into_iter().filter(|id| *id != leader.id()))?);
+        self.begin(format_args!("{group}, from host {} to {}", leader.id(), target.id));
+        let handle = leader.replicas.handle(group.group)?;
+        let delay = self.random.millis(1..=1500);
+        leader.spawn(async move {
+            let insisting = async {
+                sleep(delay).await;
+                clients::insist(&handle, 0).await;
+            };
+            let hasty = handle.replica.within(Duration::from_secs(1));
+            drop(tokio::join!(hasty.transfer_leader(target.id), insisting));
+        });
+        sleep(self.round_trips()).await;
+        let links = self.links_of(target.site);
+        self.block(links).await
+    }
+
+    /// Up to a few times the delay of a message and its sync.
+    fn round_trips(&mut self) -> Duration {
+        let trip = self.world.scenario.latency + self.world.scenario.sync_time;
+        trip.mul_f64(self.random.between(0..=30) as f64 / 10.0)
+    }
+
+    /// The links to a site, and perhaps also those from it.
+    fn links_of(&mut self, site: Site) -> Vec<Link> {
+        let others = self.world.servers.iter().map(|server| server.site).filter(|other| *other != site);
+        let inbound = others.clone().map(|from| Link { from, to: site });
+        let outbound = others.map(|to| Link { from: site, to });
+        if self.random.one_in(2) { inbound.collect() } else { inbound.chain(outbound).collect() }
+    }
+
     /// Starts a command, and returns the links to cut at once, so that its proposer may not learn
     /// whether it has arrived.
     pub(super) async fn leave_command_in_doubt(
@@ -93,15 +129,10 @@ impl Step {
                 None => clients::insist(&handle, 0).await,
             }
         });
-        let trip = self.world.scenario.latency + self.world.scenario.sync_time;
-        sleep(trip.mul_f64(self.random.between(0..=30) as f64 / 10.0)).await;
-        let site = process.boot.site;
+        sleep(self.round_trips()).await;
         if self.random.one_in(3) {
-            network::reset_connections(site);
+            network::reset_connections(process.boot.site);
         }
-        let others = self.world.servers.iter().map(|server| server.site).filter(|other| *other != site);
-        let inbound = others.clone().map(|from| Link { from, to: site });
-        let outbound = others.map(|to| Link { from: site, to });
-        Some(if self.random.one_in(2) { inbound.collect() } else { inbound.chain(outbound).collect() })
+        Some(self.links_of(process.boot.site))
     }
 }
