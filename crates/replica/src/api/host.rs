@@ -359,12 +359,7 @@ impl Host {
         first: impl IntoIterator<Item = u64>,
         machine: M,
     ) -> Result<Replica<M>, Error> {
-        let voters: Vec<u64> = first.into_iter().collect();
-        if voters == [self.id()] && self.runtime.context().directories.is_new() {
-            // An only voter needs no vote, so it must learn otherwise whether it has lost a group.
-            self.runtime.network().meet_peers().await;
-        }
-        self.start_group(group, IfMissing::Create(voters), machine).await
+        self.start_group(group, IfMissing::Create(first.into_iter().collect()), machine).await
     }
 
     /// Starts a new member of a group that exists elsewhere. It waits to be added there
@@ -438,6 +433,15 @@ impl Host {
     ) -> Result<Replica<M>, Error> {
         let runtime = Arc::clone(&self.runtime);
         let log = self.runtime.log(group)?;
+        let voters = match (log.group(group), &if_missing) {
+            (Some(storage), _) => storage.conf_state().voters,
+            (None, IfMissing::Create(voters)) => voters.clone(),
+            (None, IfMissing::Join | IfMissing::Fail) => Vec::new(),
+        };
+        if voters == [self.id()] && runtime.context().directories.is_new() {
+            // An only voter asks for no vote, so it must learn otherwise that its group has moved on.
+            runtime.network().meet_peers().await;
+        }
         let starting = self.runtime.context().tasks.block(move || {
             let storage = storage_of(&runtime, &log, group, if_missing)?;
             let started = runtime.start_group(storage, machine).inspect_err(|e| {

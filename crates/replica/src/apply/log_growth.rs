@@ -9,8 +9,9 @@ const SNAPSHOT_AFTER: u64 = 4 << 20;
 /// The log space of an entry besides its data.
 const ENTRY_LOG_SPACE: u64 = 64;
 
-/// The bytes of entries from which the size of the others is estimated.
-const SAMPLE_BYTES: u64 = 256 << 10;
+/// The size of the entries is estimated from this many of the newest, up to this many bytes.
+const SAMPLE_ENTRIES: u64 = 32;
+const SAMPLE_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogGrowth {
@@ -28,7 +29,8 @@ impl LogGrowth {
         let mut growth = LogGrowth::after_snapshot(snapshot.map_or(0, |snapshot| snapshot.len()));
         let first = storage.recovered().snapshot.map_or(0, |(index, _)| index) + 1;
         if first <= applied {
-            let sample = storage.entries(first, applied + 1, SAMPLE_BYTES, GetEntriesContext::empty(false));
+            let low = first.max(applied.saturating_sub(SAMPLE_ENTRIES));
+            let sample = storage.entries(low, applied + 1, SAMPLE_BYTES, GetEntriesContext::empty(false));
             let sample = sample.unwrap_or_default();
             let bytes: u64 = sample.iter().map(|entry| entry.data.len() as u64).sum();
             let entries = applied + 1 - first;

@@ -16,6 +16,9 @@ pub(crate) const ACTIVE_TICKS: u64 = 10;
 /// counts as caught up.
 const LOAD_TICKS: u64 = 3;
 
+/// An announcement counts for two election timeouts, within which a candidate asks again.
+const ANNOUNCEMENT_TICKS: u64 = 50;
+
 /// A state machine that has applied nothing for this long, although it has work, counts as hanging.
 pub(crate) const HANGING_AFTER: Duration = Duration::from_secs(3);
 
@@ -25,6 +28,8 @@ pub(crate) struct Liveness(Vec<PeerActivity>);
 struct PeerActivity {
     id: u64,
     heard_at: Option<u64>,
+    /// When a replica that is not registered has last answered for it.
+    announced_at: Option<u64>,
     load: Option<(u64, Load)>,
 }
 
@@ -34,7 +39,7 @@ impl Liveness {
         self.0.retain(|peer| ids.contains(&peer.id));
         for &id in ids {
             if self.0.iter().all(|peer| peer.id != id) {
-                self.0.push(PeerActivity { id, heard_at: None, load: None });
+                self.0.push(PeerActivity { id, heard_at: None, announced_at: None, load: None });
             }
         }
     }
@@ -42,6 +47,19 @@ impl Liveness {
     pub(crate) fn record_message(&mut self, from: u64, tick: u64) {
         let peers = self.0.iter_mut().filter(|peer| peer.id == from);
         peers.for_each(|peer| peer.heard_at = peer.heard_at.max(Some(tick)));
+    }
+
+    pub(crate) fn record_announcement(&mut self, from: u64, now: u64) {
+        self.0.iter_mut().filter(|peer| peer.id == from).for_each(|peer| peer.announced_at = Some(now));
+    }
+
+    /// The peers whose last answer, a recent one, came from a replica that is not registered.
+    pub(crate) fn unregistered(&self, now: u64) -> impl Iterator<Item = u64> {
+        let is_recent = move |peer: &&PeerActivity| {
+            peer.announced_at > peer.heard_at
+                && peer.announced_at.is_some_and(|at| at + ANNOUNCEMENT_TICKS >= now)
+        };
+        self.0.iter().filter(is_recent).map(|peer| peer.id)
     }
 
     pub(crate) fn record_load(&mut self, from: u64, load: Load, now: u64) {

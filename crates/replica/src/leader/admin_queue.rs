@@ -38,6 +38,9 @@ pub(crate) const REPLY_TICKS: u64 = 20;
 /// that the request has left the queue before the caller repeats it.
 const EXPIRY_TICKS: u64 = REPLY_TICKS - 2;
 
+/// Ticks within which a learner that is up answers, even if the leader has to connect again.
+const LEARNER_TICKS: u64 = 15;
+
 const MAX_QUEUED: usize = 64;
 
 #[derive(Default)]
@@ -152,6 +155,7 @@ impl QueuedRequest {
                 None => retry(format!("member {id} has not received any entry yet")),
                 Some(0..=MAX_PROMOTION_LAG) => self
                     .check_majority(group, &[conf.voters, vec![id]].concat())
+                    .or_else(|| self.check_learner(group))
                     .unwrap_or_else(|| self.change(group, controller, ConfChangeType::AddNode)),
                 Some(entries) => retry(format!("member {id} still lacks {entries} entries")),
             },
@@ -228,6 +232,19 @@ impl QueuedRequest {
             Some(successor) => hand_over(group.node, successor),
             None => Step::Wait("no other voter can take over from the leader yet"),
         }
+    }
+
+    /// Returns `None` unless the learner may have lost the entries that it has acknowledged. One
+    /// that is merely down may be promoted.
+    fn check_learner(&self, group: &LedGroup<'_>) -> Option<Step> {
+        let id = self.request.member;
+        if self.request.is_forced || group.liveness.was_heard_since(id, self.arrived + 1) {
+            return None;
+        }
+        let has_lost_data = group.liveness.unregistered(group.now).any(|peer| peer == id);
+        let may_answer = group.now < self.arrived + LEARNER_TICKS;
+        (has_lost_data || may_answer)
+            .then_some(Step::Wait("the learner has not shown that it still has its data"))
     }
 
     /// Returns `None` if the change to these voters may proceed.

@@ -23,7 +23,8 @@ impl Member {
         self.route.set_stamp(self.identity.stamp());
         self.outbox.set_identity(self.identity.stamp(), self.identity.credentials());
         self.update_bar();
-        if self.identity.credentials().is_only_voter && self.identity.must_leave_old_terms() {
+        let leads_alone = self.identity.credentials().is_only_voter && self.identity.may_lead();
+        if leads_alone && self.identity.must_leave_old_terms() {
             self.leave_old_terms();
         }
     }
@@ -54,10 +55,10 @@ impl Member {
         self.check(barred);
     }
 
-    /// Lets an only voter found its group once it has listened for an earlier one.
+    /// Lets an only voter lead once it has listened for a leader of its group.
     pub(super) fn check_probation(&mut self) {
         if self.identity.end_probation(self.now) {
-            self.update_bar();
+            self.update_identity();
             self.campaign_if_first();
         }
     }
@@ -118,6 +119,14 @@ impl Member {
                 self.identity.set_removed(false);
                 self.update_identity();
             }
+            // It may have committed entries of its own, so that leader must not register it.
+            (Judgement::Misaddressed, _)
+                if self.identity.credentials().is_only_voter && self.node.is_leader() =>
+            {
+                if event.is_from_leader() {
+                    self.hear_rival(sender.member);
+                }
+            }
             // A removed member that still campaigns says nothing about the present.
             (Judgement::Misaddressed, _)
                 if !event.is_vote_request()
@@ -147,13 +156,13 @@ impl Member {
         ));
     }
 
-    /// Takes a heartbeat of a leader that counts this member in another group with this id. A group
-    /// that this member has founded alone gives way, because its directory may have been emptied.
+    /// Takes a heartbeat of a leader that counts this member in another group with this id. An
+    /// only voter gives way, because its directory may have been emptied or restored.
     pub(super) fn hear_rival(&mut self, leader: u64) {
         if self.identity.is_rivalled(self.now) && self.identity.credentials().is_only_voter {
             self.mailbox.fail(format_args!(
                 "this member is the only voter of the group here, but member {leader} leads another group with \
-                 this id, and this member in it. If its directory was replaced, keep a copy of the new one, then \
+                 this id, and this member in it. If its directory was replaced or restored, keep a copy of the new one, then \
                  call `Host::delete_group` and `Host::join`"
             ));
         }
@@ -192,7 +201,7 @@ impl Member {
         let is_addressed = sender.stamp.to == Addressee::Replica(credentials.id);
         match (message, sender.stamp.sender) {
             (Registration::Announce(announcement), Some(replica)) if self.peers.contains(sender.member) => {
-                self.unregistered.record(sender.member, self.now);
+                self.liveness.record_announcement(sender.member, self.now);
                 match self.leadership.own_mut() {
                     Some(leader) if credentials.shares_history(sender.stamp, announcement) => {
                         leader.record_announcement(sender.member, replica, self.now);

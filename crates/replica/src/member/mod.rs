@@ -15,7 +15,6 @@ mod reported_loss;
 mod retention;
 mod turn;
 mod unfit;
-mod unregistered_peers;
 
 use std::sync::Arc;
 
@@ -35,7 +34,6 @@ use self::removal::{MembershipQuestions, Removal};
 use self::replica_identity::ReplicaIdentity;
 use self::reported_loss::ReportedLoss;
 use self::retention::Retention;
-use self::unregistered_peers::UnregisteredPeers;
 use crate::apply::applier::AnyApplier;
 use crate::context::Context;
 use crate::context::telemetry::event;
@@ -92,7 +90,6 @@ pub(crate) struct Member {
     leadership: Leadership,
     peers: Peers,
     liveness: Liveness,
-    unregistered: UnregisteredPeers,
     quiescence: Quiescence,
     reads: Reads,
     loss: ReportedLoss,
@@ -137,7 +134,6 @@ impl Member {
             leadership: Leadership::new(),
             peers: Peers::default(),
             liveness: Liveness::default(),
-            unregistered: UnregisteredPeers::default(),
             quiescence: Quiescence::default(),
             reads: Reads::default(),
             loss: ReportedLoss::default(),
@@ -456,7 +452,7 @@ impl Member {
         Report {
             node,
             is_quiescent: self.is_quiescent(),
-            unregistered: self.unregistered.members(self.now),
+            unregistered: self.liveness.unregistered(self.now).collect(),
             since: self.leadership.since(),
             lags: peers.chain(own).collect(),
             diverged: self.digests.iter().flat_map(Digests::diverged).collect(),

@@ -23,8 +23,8 @@ use crate::wire::stamp::{Addressee, Stamp};
 /// is gone after a silence of as many.
 const PROOF_OF_LIFE_TICKS: u64 = 10;
 
-/// The ticks for which an only voter in a replaced directory waits before it founds a group. The
-/// group may have gained other voters since it was first created.
+/// The ticks for which an only voter in a replaced directory waits before it leads. The group may
+/// have gained other voters since it was created, or since the backup was taken.
 const PROBATION_TICKS: u64 = 25;
 
 /// A leader that has lost its majority steps down well within this many ticks.
@@ -77,8 +77,9 @@ impl ReplicaIdentity {
             is_only_voter: false,
             is_forced: false,
         };
-        let is_founding_alone = node.last_index() == 0 && node.conf_state().voters == [node.id()];
-        let is_suspect = is_founding_alone && context.directories.is_known_as_another();
+        let may_be_outdated = node.last_index() == 0 || record.origin == Origin::Restored;
+        let is_alone = node.conf_state().voters == [node.id()];
+        let is_suspect = may_be_outdated && is_alone && context.directories.is_known_as_another();
         ReplicaIdentity {
             probation: if is_suspect { Probation::Due } else { Probation::Over },
             rival: None,
@@ -278,7 +279,7 @@ impl ReplicaIdentity {
             _ if self.waits_since.is_some() && is_known_group => self.waits_since = Some(now),
             _ if self.waits_since.is_some() => return None,
             Origin::New => self.store(ReplicaRecord { origin: Origin::Joining, cluster_id, ..self.record }),
-            Origin::Restored if !self.credentials.is_only_voter => {
+            Origin::Restored if !self.credentials.is_only_voter || self.probation != Probation::Over => {
                 self.store(ReplicaRecord { origin: Origin::Rejoining, cluster_id, ..self.record });
             }
             _ => {}

@@ -275,10 +275,13 @@ async fn two_restored_members_of_five_rejoin_although_they_meet_each_other_first
     assert_eq!(cluster.journal().await, [1]);
 }
 
-/// Three voters that have grown from one, whose disk is then gone.
-async fn without_the_first_founder() -> Cluster {
+/// Three voters that have grown from one, whose disk is then gone, and a backup from when it was
+/// alone.
+async fn without_the_first_founder() -> (Cluster, SimDisk) {
     let mut cluster = Cluster::new(15, |_| HostOptions::new());
     cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.settle().await;
+    let backup = backup(&mut cluster, 1).await;
     for id in [2, 3] {
         cluster.start(id, SimDisk::new(), How::Join).await;
         cluster.replica(1).within(SOON).add_learner(id).await.unwrap();
@@ -287,26 +290,46 @@ async fn without_the_first_founder() -> Cluster {
     cluster.settle().await;
     cluster.kill(1, CrashStyle::LoseAll);
     once(cluster.replica(2).clone(), 1).await.unwrap();
-    cluster
+    (cluster, backup)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wiped_founder_that_creates_its_group_alone_again_joins_it_instead() {
-    let mut cluster = without_the_first_founder().await;
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
-    once(cluster.replica(1).clone(), 2).await.unwrap();
-    assert_eq!(cluster.journal().await, [1, 2]);
+async fn a_founder_that_returns_as_the_only_voter_joins_its_grown_group() {
+    for is_restored in [false, true] {
+        let (mut cluster, backup) = without_the_first_founder().await;
+        cluster.start(1, if is_restored { backup } else { SimDisk::new() }, How::Create(1)).await;
+        once(cluster.replica(1).clone(), 2).await.unwrap();
+        assert_eq!(cluster.journal().await, [1, 2]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn such_a_founder_that_was_cut_off_fails_when_it_meets_the_group() {
-    let mut cluster = without_the_first_founder().await;
-    cluster.mesh.cut(&address(1));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
-    once(cluster.replica(1).clone(), 2).await.unwrap();
-    cluster.mesh.heal();
-    let why = timeout(3 * SOON, cluster.replica(1).ended()).await.expect("both groups continue");
-    assert!(why.to_string().contains("leads another group with this id"), "{why}");
+    for is_restored in [false, true] {
+        let (mut cluster, backup) = without_the_first_founder().await;
+        cluster.mesh.cut(&address(1));
+        cluster.start(1, if is_restored { backup } else { SimDisk::new() }, How::Create(1)).await;
+        once(cluster.replica(1).clone(), 2).await.unwrap();
+        cluster.mesh.heal();
+        let why = timeout(3 * SOON, cluster.replica(1).ended()).await.expect("both groups continue");
+        assert!(why.to_string().contains("leads another group with this id"), "{why}");
+        once(cluster.replica(2).clone(), 3).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_learner_that_has_just_lost_its_data_is_promoted_only_when_it_has_it_again() {
+    let mut cluster = Cluster::of_three(17).await;
+    cluster.start(4, SimDisk::new(), How::Join).await;
+    let admin = cluster.replica(2).within(SOON);
+    admin.add_learner(4).await.unwrap();
+    once(cluster.replica(4).clone(), 1).await.unwrap();
+    cluster.kill(4, CrashStyle::LoseAll);
+    sleep(Duration::from_secs(3)).await;
+    cluster.start(4, SimDisk::new(), How::Join).await;
+    admin.promote(4).await.unwrap();
+    cluster.kill(1, CrashStyle::LoseAll);
+    once(admin, 2).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
