@@ -122,6 +122,7 @@ impl Scenario {
         if let Some(entries) = self.snapshot_every {
             options = options.snapshot_every(entries);
         }
+        #[cfg(not(feature = "earlier-release"))]
         if self.has_tiny_limits {
             options = options.tiny_limits();
         }

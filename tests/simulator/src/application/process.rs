@@ -1,10 +1,11 @@
 //! One lifetime of the service on one machine.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use seawall::io::Disk;
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall_replica::Host;
+use seawall_replica::{Host, HostOptions};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -39,6 +40,25 @@ struct AbortOnDrop(AbortHandle);
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
+    }
+}
+
+async fn start_host(
+    options: HostOptions,
+    disk: Arc<dyn Disk>,
+    log: RaftOptions,
+    addresses: Vec<(u64, String)>,
+) -> Result<Service, Box<dyn std::error::Error>> {
+    #[cfg(not(feature = "earlier-release"))]
+    {
+        let host = options.start_on(disk, log, addresses).await?;
+        report::called("Host::log");
+        Ok(Service { log: host.log().ok_or("the host has no log")?, host })
+    }
+    #[cfg(feature = "earlier-release")]
+    {
+        let log = log.open_on(disk)?;
+        Ok(Service { host: options.start(log.clone(), addresses).await?, log })
     }
 }
 
@@ -91,12 +111,10 @@ impl Process {
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
         report::called("Host::start");
-        let host = options.start_on(disk, log, self.boot.listed_addresses()).await?;
-        report::called("Host::log");
-        let log = host.log().ok_or("the host has no log")?;
+        let service = start_host(options, disk, log, self.boot.listed_addresses()).await?;
         report::called("Host::id");
-        assert_eq!(host.id(), *id);
-        Ok(Service { host, log })
+        assert_eq!(service.host.id(), *id);
+        Ok(service)
     }
 
     pub fn id(&self) -> u64 {

@@ -6,7 +6,7 @@ use seawall::format::DATA_START;
 use seawall::format::segment::file_name;
 use seawall::io::sim::Call;
 use seawall::io::{Access, Disk as _, read_exact_at, write_all_at};
-use seawall_archive::{Moment, Role, promote, status};
+use seawall_archive::{Moment, Role, Timeline, promote, status};
 
 use super::machine::Machine;
 use super::{DAY, KEEP_FOR, Operations};
@@ -160,7 +160,14 @@ impl Operations<'_> {
         let timeline = self.machines.remove(machine).timeline;
         let timelines = status(&*self.store).map(|status| status.timelines).unwrap_or_default();
         let side = timelines.iter().find(|found| Some(found.number) == timeline && found.role == Role::Side);
-        self.ended_sides.extend(side.map(|side| side.number));
+        let successor = |side: &Timeline| {
+            let later = timelines.iter().filter(|found| found.number > side.number);
+            later
+                .filter(|found| matches!(found.role, Role::Current | Role::Former))
+                .map(|found| found.number)
+                .min()
+        };
+        self.ended_sides.extend(side.map(|side| (side.number, successor(side))));
     }
 
     fn damage_an_object(&mut self, how: Action) {

@@ -145,8 +145,14 @@ impl Operations<'_> {
         }
         let timelines = status(&*self.store).map_err(|e| format!("status fails: {e}"))?.timelines;
         let mut revived =
-            timelines.iter().filter(|t| self.ended_sides.contains(&t.number) && t.role != Role::Side);
-        let revived = revived.find(|side| !self.may_have_run_last(side));
+            timelines.iter().filter(|t| self.ended_sides.contains_key(&t.number) && t.role != Role::Side);
+        // A timeline that production never saw is a side branch only because a later one has taken
+        // over. If production returns and contests that, both are candidates again.
+        let has_lost_its_reason = |side: &Timeline| {
+            let successor = self.ended_sides[&side.number];
+            timelines.iter().any(|found| Some(found.number) == successor && found.role == Role::Contested)
+        };
+        let revived = revived.find(|side| !self.may_have_run_last(side) && !has_lost_its_reason(side));
         ensure!(revived.is_none(), "a side branch that had ended is back: {revived:?}");
         self.count("ended side branch");
         Ok(())

@@ -13,7 +13,7 @@ mod actions;
 mod checks;
 mod machine;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use seawall::io::sim::Rng;
@@ -48,8 +48,8 @@ pub struct Operations<'a> {
     /// By the timeline, epoch and run of the restore point.
     written: BTreeMap<String, Written>,
     /// Timelines that were side branches when their machine was shut down, since the last
-    /// promotion.
-    ended_sides: BTreeSet<u32>,
+    /// promotion. Each has the later timeline that had taken over by then, if any.
+    ended_sides: BTreeMap<u32, Option<u32>>,
     history: Vec<Action>,
     tally: &'a mut Tally,
 }
@@ -65,7 +65,7 @@ impl<'a> Operations<'a> {
             now: START,
             next_record: 0,
             written: BTreeMap::new(),
-            ended_sides: BTreeSet::new(),
+            ended_sides: BTreeMap::new(),
             history: Vec::new(),
             tally,
         };
