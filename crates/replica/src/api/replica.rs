@@ -289,7 +289,8 @@ impl<M: StateMachine> Replica<M> {
     /// process.
     ///
     /// When it returns, the state machine has been dropped and the host can start the group again;
-    /// after a removal, with [`Host::join`](crate::Host::join).
+    /// after a removal, with [`Host::delete_group`](crate::Host::delete_group) and
+    /// [`Host::join`](crate::Host::join).
     pub async fn ended(&self) -> Error {
         self.shared.mailbox.finished().await;
         self.shared.applier.close().await;

@@ -183,11 +183,7 @@ fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
             Some(stored) if stored.address == address => continue,
             Some(_) if source == Source::Set => true,
             // The member has moved since the address was stored.
-            Some(stored)
-                if stored.is_update && network.confirmed_address(member).as_ref() == Some(&address) =>
-            {
-                true
-            }
+            Some(stored) if network.confirmed_address(member).as_ref() == Some(&address) => stored.is_update,
             Some(_) => continue,
         };
         updates.push(Control::SetAddress(member, StoredAddress { address, is_update }));

@@ -253,8 +253,16 @@ impl Member {
             self.removal.heard_leader(self.now);
         } else if self.removal.take_turn_to_ask(self.now) && self.may_be_removed() {
             let question = || Body::Registration(Registration::AskMembership);
-            self.peers.ids().iter().for_each(|peer| _ = self.outbox.send(*peer, question()));
+            let asked = self.peers.ids().iter().copied().chain(self.next_outsider());
+            asked.for_each(|peer| _ = self.outbox.send(peer, question()));
         }
+    }
+
+    /// One of the listed hosts that are no members here, because the group may have moved to them.
+    fn next_outsider(&self) -> Option<u64> {
+        let mut outsiders = self.network.peer_ids();
+        outsiders.retain(|id| !self.peers.contains(*id));
+        outsiders.get(self.removal.questions_asked().checked_rem(outsiders.len())?).copied()
     }
 
     pub(super) fn answer_questions(&mut self) {

@@ -336,6 +336,7 @@ impl Member {
         self.compare_digests();
         self.check_recovery();
         self.check_removal();
+        self.correct_leaders_address();
         self.hand_over_if_unfit();
         self.probe_hanging_disk();
         self.compact();
@@ -374,6 +375,18 @@ impl Member {
             && self.now.is_multiple_of(ACTIVE_TICKS)
         {
             let request = Request::new(Operation::AppendEmpty, self.node.id());
+            drop(self.network.request(leader, self.node.group(), self.outbox.stamp_for(leader), request));
+        }
+    }
+
+    /// The leader corrects the stored addresses of its peers, but cannot know where it is reached.
+    fn correct_leaders_address(&self) {
+        if let Some(leader) = self.node.leader()
+            && self.now.is_multiple_of(ACTIVE_TICKS)
+            && let Some(stored) = self.metadata.addresses.get(&leader)
+            && let Some(address) = self.network.confirmed_address(leader).filter(|it| *it != stored.address)
+        {
+            let request = Request { address: Some(address), ..Request::new(Operation::SetAddress, leader) };
             drop(self.network.request(leader, self.node.group(), self.outbox.stamp_for(leader), request));
         }
     }

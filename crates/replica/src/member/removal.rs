@@ -25,6 +25,7 @@ pub(super) struct Removal {
     leader_commit: Option<u64>,
     /// The tick of the last message from a leader, or of the last question.
     quiet_since: Option<u64>,
+    questions_asked: usize,
 }
 
 impl Removal {
@@ -55,8 +56,13 @@ impl Removal {
         let is_due = now >= *self.quiet_since.get_or_insert(now) + wait;
         if is_due {
             self.quiet_since = Some(now);
+            self.questions_asked += 1;
         }
         is_due
+    }
+
+    pub(super) fn questions_asked(&self) -> usize {
+        self.questions_asked
     }
 }
 

@@ -171,6 +171,13 @@ impl Network {
         self.peers.read().get(&id).cloned()
     }
 
+    /// The members that have an address, in ascending order.
+    pub(crate) fn peer_ids(&self) -> Vec<u64> {
+        let mut ids: Vec<_> = self.peers.read().keys().copied().collect();
+        ids.sort_unstable();
+        ids
+    }
+
     /// A counter that changes whenever a member's address or versions do.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)

@@ -234,7 +234,7 @@ impl Peer {
     /// Records that the control connection is open, until the guard is dropped.
     pub(super) fn connected(&self, dialed: Dialed) -> Connected<'_> {
         self.set_error(None);
-        if self.dialed.lock().replace(dialed).is_none() && self.addresses.borrow().alternative.is_some() {
+        if self.dialed.lock().replace(dialed).is_none() {
             // A leader may now correct the address that its group has stored.
             self.generation.fetch_add(1, Ordering::Release);
         }

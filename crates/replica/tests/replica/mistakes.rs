@@ -353,3 +353,38 @@ async fn a_member_that_missed_the_deletion_of_its_group_is_told_what_to_do() {
     late.replica = late.host.join(GROUP, Journal::default()).await.unwrap();
     assert_eq!(cluster.journal().await, [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_learns_of_its_removal_although_all_its_peers_have_left() {
+    let mut cluster = Cluster::of_three(18).await;
+    cluster.settle().await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.replica(1).within(SOON).remove(3).await.unwrap();
+    for (from, to) in [(2, 5), (1, 4)] {
+        cluster.start(to, SimDisk::new(), How::Join).await;
+        cluster.replica(1).within(SOON).add_learner(to).await.unwrap();
+        cluster.replica(1).within(SOON).promote(to).await.unwrap();
+        cluster.replica(5).within(SOON).remove(from).await.unwrap();
+        cluster.servers[&from].host.delete_group(GROUP).await.unwrap();
+    }
+    cluster.start(3, disk, How::Open).await;
+    let why = timeout(SOON, cluster.replica(3).ended()).await;
+    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_stores_the_addresses_that_all_its_hosts_have_moved_to() {
+    let mut cluster = Cluster::of_three(19).await;
+    cluster.settle().await;
+    let moved: Vec<_> = (1..=3).map(|id| (id, format!("elsewhere-{id}"))).collect();
+    for lists_all in [true, false] {
+        for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
+            cluster.addresses =
+                moved.iter().filter(|(member, _)| lists_all || *member == id).cloned().collect();
+            cluster.start(id, disk, How::Open).await;
+        }
+        sleep(SOON).await;
+        once(cluster.replica(1).clone(), u64::from(lists_all)).await.unwrap();
+        cluster.journal().await;
+    }
+}
