@@ -4,7 +4,7 @@
 //! therefore has a *sentinel*: an object whose name sorts last. A listing that lacks its sentinel,
 //! although the sentinel can be read, is incomplete and is never used.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use crate::error::{Error, Result, tolerate_damage};
@@ -32,7 +32,16 @@ pub(crate) enum Reading {
     OnePerFileSet,
 }
 
-/// The writer of `witness` has found `timeline` while it held its lease.
+/// The state of a writer when it found a later timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    WhileAlive,
+    OnReturn,
+    /// The manifests that would show it are gone.
+    Somehow,
+}
+
+/// The writer of `witness` has found `timeline`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Sighting {
     timeline: u32,
@@ -50,7 +59,7 @@ pub(crate) struct Catalog<'a> {
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
-    sightings: BTreeSet<Sighting>,
+    sightings: BTreeMap<Sighting, Found>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
     /// Sorted.
@@ -129,7 +138,7 @@ impl<'a> Catalog<'a> {
             points,
             superseded,
             heads: BTreeMap::new(),
-            sightings: BTreeSet::new(),
+            sightings: BTreeMap::new(),
             claims,
             promotion,
             retentions,
@@ -161,9 +170,8 @@ impl<'a> Catalog<'a> {
             let seen = witness.saturating_add(1)..=self.lineage(witness).seen_while_alive;
             for &timeline in timelines.iter().filter(|timeline| seen.contains(timeline)) {
                 let sighting = Sighting { timeline, witness };
-                if self.read_sighting(sighting)? {
-                    self.sightings.insert(sighting);
-                }
+                let found = self.read_sighting(sighting)?;
+                self.sightings.insert(sighting, found);
             }
         }
         Ok(all_exist)
@@ -250,15 +258,15 @@ impl<'a> Catalog<'a> {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
     }
 
-    /// Whether the writer of `witness` held its lease when it discovered `timeline`.
-    pub(crate) fn was_seen_alive(&self, timeline: u32, witness: u32) -> bool {
-        self.sightings.contains(&Sighting { timeline, witness })
+    /// How the writer of `witness` found `timeline`; `None` if certainly not while it was alive.
+    pub(crate) fn sighting(&self, timeline: u32, witness: u32) -> Option<Found> {
+        self.sightings.get(&Sighting { timeline, witness }).copied()
     }
 
-    /// Finds [`Catalog::was_seen_alive`]. A writer's two marks give only the highest timeline that
+    /// Finds [`Catalog::sighting`]. A writer's two marks give only the highest timeline that
     /// it has found in each way, so later timelines hide how it found this one. The first manifest
     /// that covers the timeline still shows it, and marks never decrease.
-    fn read_sighting(&self, Sighting { timeline, witness }: Sighting) -> Result<bool> {
+    fn read_sighting(&self, Sighting { timeline, witness }: Sighting) -> Result<Found> {
         let mut first = self.lineage(witness);
         let is_hidden = timeline <= first.seen_while_alive && timeline < first.seen_on_return;
         let mut points = if is_hidden { self.timeline(witness) } else { &[] };
@@ -271,7 +279,13 @@ impl<'a> Catalog<'a> {
                 _ => points = later,
             }
         }
-        Ok(first.seen_on_return < timeline && timeline <= first.seen_while_alive)
+        Ok(if first.seen_on_return < timeline {
+            Found::WhileAlive
+        } else if first.seen_on_return == timeline || first.seen_while_alive < timeline {
+            Found::OnReturn
+        } else {
+            Found::Somehow
+        })
     }
 
     /// The index of `point` in this catalog's sorted list of restore points.

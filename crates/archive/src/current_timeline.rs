@@ -17,11 +17,10 @@
 //! side branch that keeps running after the current timeline has ended contests it too. Leases are
 //! measured on the new timeline's own clock, so clock skew between machines cannot end one.
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Found};
 use crate::error::{Error, Result};
 use crate::layout::envelope;
 use crate::layout::identity_and_claims::{MAX_SESSION, Promotion};
-use crate::layout::manifest::Lineage;
 use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
@@ -107,10 +106,11 @@ impl Succession {
 /// Whether the writer of `other` held its lease when it discovered `timeline`. If its manifests no
 /// longer show that, a timeline that has stopped is no candidate anyway.
 fn began_beside(catalog: &Catalog<'_>, timeline: u32, other: u32) -> bool {
-    let Lineage { seen_while_alive, seen_on_return, .. } = catalog.lineage(other);
-    let is_possible = timeline <= seen_while_alive && timeline != seen_on_return;
-    catalog.was_seen_alive(timeline, other)
-        || (is_possible && catalog.latest(timeline).is_some_and(Point::has_stopped))
+    match catalog.sighting(timeline, other) {
+        Some(Found::WhileAlive) => true,
+        Some(Found::Somehow) => catalog.latest(timeline).is_some_and(Point::has_stopped),
+        Some(Found::OnReturn) | None => false,
+    }
 }
 
 /// Whether the writer of `old` had stopped, or was silent for a whole lease of `new`'s time.

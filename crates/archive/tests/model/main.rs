@@ -151,7 +151,7 @@ fn operations_that_once_failed_pass() {
     let corrupt_segment = [174, 290, 3_006_520];
     let clock_of_another_machine = [241, 622, 1370, 1_000_739, 3_004_004, 5_011_813];
     let forked_timeline = [1_000_105, 1_000_729, 1_001_014, 1_005_359];
-    let late_stop = [1_001_558, 1_001_683, 1_001_929, 5_005_061, 6_002_360, 6_024_718];
+    let late_stop = [1_001_558, 1_001_683, 1_001_929, 5_005_061, 6_002_360, 6_024_718, 6_036_829];
     for seed in [&corrupt_segment[..], &clock_of_another_machine, &forked_timeline, &late_stop].concat() {
         Operations::run(seed, None, &mut Tally::new()).unwrap();
     }
