@@ -44,6 +44,7 @@ pub struct Scenario {
     pub timeout: Duration,
     pub max_pending_bytes: u64,
     /// Whether the queues are so short that a few small commands fill them.
+    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub has_tiny_limits: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.

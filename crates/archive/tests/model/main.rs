@@ -43,7 +43,15 @@ fn nothing_recent_is_lost_and_archiving_and_expiry_resume() {
     search(8, |seed, tally| Operations::run(seed, None, tally));
 }
 
-/// Runs `history` for each seed. All `kinds` of events must occur in the tally.
+/// The same model with only the actions that begin and end timelines, whose order decides their
+/// roles.
+#[test]
+fn nothing_recent_is_lost_among_many_timelines() {
+    let actions = [Action::Restore, Action::RestoreWithSkew, Action::ShutDown, Action::Hours];
+    search(1, |seed, tally| Operations::run(seed, Some(&actions), tally));
+}
+
+/// Runs `history` for each seed. At least this many `kinds` of events must occur in the tally.
 fn search(kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome + Sync) {
     let (first, histories) = (setting("SEAWALL_SEED", 0), setting("SEAWALL_HISTORIES", 300));
     let (next, totals) = (AtomicU64::new(0), Mutex::new((Tally::new(), Vec::new())));
@@ -64,7 +72,7 @@ fn search(kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome + Sync) {
     let (tally, failures) = totals.into_inner().unwrap();
     assert!(failures.is_empty(), "{} histories fail", failures.len());
     println!("{histories} histories: {tally:#?}");
-    assert!(histories < 300 || tally.len() == kinds, "some kinds of trouble never happened: {tally:#?}");
+    assert!(histories < 300 || tally.len() >= kinds, "some kinds of trouble never happened: {tally:#?}");
 }
 
 /// Seeds from the long form. They reproduce these cases only while `World` draws the same numbers.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::stored_file::FileFormat;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
+use crate::wire::registry::Timeline;
 use crate::wire::starts::{Start, Starts};
 
 /// How a replica came to its data, which decides what it may do while it is not registered.
@@ -34,6 +35,8 @@ pub(crate) struct ReplicaRecord {
     /// The cluster id of the registry that the replica has met. For a new replica, that of its
     /// predecessor in this directory.
     pub(crate) cluster_id: Option<ClusterId>,
+    /// The timeline in which the replica was last registered.
+    pub(crate) timeline: Option<Timeline>,
     /// A peer has said that the member was removed, which the replica's own log does not show.
     pub(crate) is_removed: bool,
 }
@@ -66,6 +69,7 @@ impl FileFormat for IncarnationsFile {
             put_u64(to, *group);
             put_u64(to, record.nonce);
             ClusterId::encode(record.cluster_id, to);
+            put_u64(to, record.timeline.map_or(0, |timeline| timeline.0));
             to.extend([record.origin as u8, u8::from(record.is_removed)]);
         }
     }
@@ -77,6 +81,7 @@ impl FileFormat for IncarnationsFile {
             Some(ReplicaRecord {
                 nonce: from.u64()?,
                 cluster_id: ClusterId::decode(from)?,
+                timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
                 origin: *[New, Registered, Restored, RolledBack, Joining, Rejoining]
                     .get(usize::from(from.u8()?))?,
                 is_removed: from.bool()?,
@@ -104,6 +109,7 @@ mod tests {
             nonce: 3,
             origin: Origin::Joining,
             cluster_id: ClusterId::new(9),
+            timeline: Some(Timeline(4)),
             is_removed: true,
         };
         let contents = IncarnationsFile {

@@ -16,6 +16,7 @@ use crate::util::random::random_id;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::metadata::Metadata;
 use crate::wire::registration::Announcement;
+use crate::wire::registry::Registry;
 use crate::wire::stamp::{Addressee, Stamp};
 
 /// Frames of a deleted group may still be in flight when it is created again. The new replica
@@ -200,6 +201,7 @@ impl ReplicaIdentity {
             self.store(ReplicaRecord {
                 origin: Origin::Registered,
                 cluster_id: self.cluster_id,
+                timeline: metadata.registry.as_ref().map(Registry::timeline),
                 ..self.record
             });
         }

@@ -74,6 +74,7 @@ fn introduce(network: &Network, peer: u64) -> Introduction {
         lost_groups: Vec::new(),
         starts: has_starts.then(|| context.incarnations.starts()),
         remembered: context.incarnations.remembered(peer).filter(|_| has_starts),
+        timelines: if has_starts { network.timelines_with(peer) } else { Vec::new() },
     }
 }
 
@@ -102,9 +103,8 @@ fn negotiate(
             theirs: their_name.clone(),
         });
     }
-    if !ours.party(id).is_same_cluster(theirs.party(peer))
-        && context.settings.enforces(Guard::ClusterIdentity)
-    {
+    let is_same_cluster = ours.shares_timeline(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
+    if !is_same_cluster && context.settings.enforces(Guard::ClusterIdentity) {
         return Err(Refusal::OtherDirectories { own: id, peer });
     }
     context.directories.compare_own(&theirs.roster);

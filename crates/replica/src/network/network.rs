@@ -25,7 +25,9 @@ use crate::wire::admin_request::{Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::Heartbeat;
+use crate::wire::introduction::MAX_TIMELINES;
 use crate::wire::protocol::Protocol;
+use crate::wire::registry::Timeline;
 use crate::wire::stamp::Stamp;
 use crate::wire::starts::Start;
 
@@ -138,19 +140,27 @@ impl Network {
         log.groups().into_iter().all(|id| self.context.incarnations.is_restored(id) || is_empty(id))
     }
 
-    /// The groups in the log, running or not, that have this member, entries and no registry.
-    pub(super) fn unprotected_groups_with(&self, member: u64) -> Vec<u64> {
-        let Some(log) = self.log.lock().clone() else { return Vec::new() };
-        let has_member = |id: &u64| {
-            let group = log.group(*id).filter(|group| group.last_index() != Ok(0));
+    /// The groups in the log, running or not, that have entries and this member, in ascending
+    /// order.
+    fn groups_with(&self, member: u64) -> impl Iterator<Item = u64> {
+        let log = self.log.lock().clone();
+        let ids = log.iter().flat_map(RaftLog::groups).collect::<Vec<_>>();
+        ids.into_iter().filter(move |id| {
+            let group =
+                log.as_ref().and_then(|log| log.group(*id)).filter(|group| group.last_index() != Ok(0));
             let conf = group.map(|group| group.conf_state()).unwrap_or_default();
             [conf.voters, conf.learners, conf.voters_outgoing].iter().any(|ids| ids.contains(&member))
-        };
-        log.groups()
-            .into_iter()
-            .filter(|id| !self.context.incarnations.has_met_registry(*id))
-            .filter(has_member)
-            .collect()
+        })
+    }
+
+    /// Those of them that have no registry.
+    pub(super) fn unprotected_groups_with(&self, member: u64) -> Vec<u64> {
+        self.groups_with(member).filter(|id| !self.context.incarnations.has_met_registry(*id)).collect()
+    }
+
+    pub(super) fn timelines_with(&self, member: u64) -> Vec<Timeline> {
+        let timeline = |id| self.context.incarnations.record(id)?.timeline;
+        self.groups_with(member).filter_map(timeline).take(MAX_TIMELINES).collect()
     }
 
     /// Takes a start of this host that a peer remembers, and declares all data lost if the

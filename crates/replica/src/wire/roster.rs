@@ -1,4 +1,5 @@
 //! Decides whether two hosts belong to the same cluster, from the directory ids that they remember.
+//! That is a guess, for hosts that have no registered group in common.
 
 use std::collections::BTreeMap;
 

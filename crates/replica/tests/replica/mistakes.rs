@@ -388,3 +388,25 @@ async fn a_group_stores_the_addresses_that_all_its_hosts_have_moved_to() {
         cluster.journal().await;
     }
 }
+
+/// In the end, every host remembers the two others with directories that they no longer use.
+#[tokio::test(start_paused = true)]
+async fn hosts_recognize_each_other_after_each_has_run_without_its_volume() {
+    let mut cluster = Cluster::of_three(20).await;
+    cluster.settle().await;
+    let mut volumes = Vec::new();
+    for (id, volume) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
+        cluster.start(id, volume, How::Open).await;
+        let (second, third) = others(id);
+        let _empty = [
+            cluster::host(&cluster.mesh, second, &SimDisk::new()).await,
+            cluster::host(&cluster.mesh, third, &SimDisk::new()).await,
+        ];
+        sleep(Duration::from_secs(3)).await;
+        volumes.push(cluster.kill(id, CrashStyle::KeepAll));
+    }
+    for (id, volume) in (1..).zip(volumes) {
+        cluster.start(id, volume, How::Open).await;
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+}
