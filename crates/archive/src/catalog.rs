@@ -13,6 +13,7 @@ use crate::layout::legacy;
 use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
 use crate::layout::retention::Retention;
+use crate::layout::sighting::Sighting;
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::Seconds;
@@ -32,22 +33,6 @@ pub(crate) enum Reading {
     OnePerFileSet,
 }
 
-/// The state of a writer when it found a later timeline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
-    WhileAlive,
-    OnReturn,
-    /// The manifests that would show it are gone.
-    Somehow,
-}
-
-/// The writer of `witness` has found `timeline`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Sighting {
-    timeline: u32,
-    witness: u32,
-}
-
 pub(crate) struct Catalog<'a> {
     client: Client<'a>,
     /// `None` for an empty archive, and if the identity object is missing or corrupt.
@@ -59,7 +44,7 @@ pub(crate) struct Catalog<'a> {
     superseded: Vec<Point>,
     /// The newest readable manifest of each timeline.
     heads: BTreeMap<u32, Manifest>,
-    sightings: BTreeMap<Sighting, Found>,
+    sightings: Vec<Sighting>,
     claims: Vec<u64>,
     promotion: Option<Promotion>,
     /// Sorted.
@@ -112,6 +97,7 @@ impl<'a> Catalog<'a> {
         let mut claims = Vec::new();
         let mut promotion = None;
         let mut retentions = Vec::new();
+        let mut sightings = Vec::new();
         for name in names.iter().chain(&old_names).filter(|name| !legacy::is_known(name)) {
             if let Some(point) = Point::parse(name) {
                 listed.push(point);
@@ -120,6 +106,7 @@ impl<'a> Catalog<'a> {
             } else {
                 claims.extend(Claim::epoch_of(name));
                 retentions.extend(Retention::parse(name));
+                sightings.extend(Sighting::parse(name));
                 promotion = promotion.max(Promotion::parse(name));
             }
         }
@@ -138,7 +125,7 @@ impl<'a> Catalog<'a> {
             points,
             superseded,
             heads: BTreeMap::new(),
-            sightings: BTreeMap::new(),
+            sightings,
             claims,
             promotion,
             retentions,
@@ -164,16 +151,6 @@ impl<'a> Catalog<'a> {
             }
         }
         self.heads = heads;
-        self.sightings.clear();
-        let timelines = self.timelines();
-        for &witness in &timelines {
-            let seen = witness.saturating_add(1)..=self.lineage(witness).seen_while_alive;
-            for &timeline in timelines.iter().filter(|timeline| seen.contains(timeline)) {
-                let sighting = Sighting { timeline, witness };
-                let found = self.read_sighting(sighting)?;
-                self.sightings.insert(sighting, found);
-            }
-        }
         Ok(all_exist)
     }
 
@@ -258,34 +235,8 @@ impl<'a> Catalog<'a> {
         self.head(timeline).map(|head| head.lineage).unwrap_or_default()
     }
 
-    /// How the writer of `witness` found `timeline`; `None` if certainly not while it was alive.
-    pub(crate) fn sighting(&self, timeline: u32, witness: u32) -> Option<Found> {
-        self.sightings.get(&Sighting { timeline, witness }).copied()
-    }
-
-    /// Finds [`Catalog::sighting`]. A writer's two marks give only the highest timeline that
-    /// it has found in each way, so later timelines hide how it found this one. The first manifest
-    /// that covers the timeline still shows it, and marks never decrease.
-    fn read_sighting(&self, Sighting { timeline, witness }: Sighting) -> Result<Found> {
-        let mut first = self.lineage(witness);
-        let is_hidden = timeline <= first.seen_while_alive && timeline < first.seen_on_return;
-        let mut points = if is_hidden { self.timeline(witness) } else { &[] };
-        while let (earlier, [middle, later @ ..]) = points.split_at(points.len() / 2) {
-            match tolerate_damage(self.manifest(middle))?.map(|manifest| manifest.lineage) {
-                Ok(marks) if timeline <= marks.seen_while_alive.max(marks.seen_on_return) => {
-                    first = marks;
-                    points = earlier;
-                }
-                _ => points = later,
-            }
-        }
-        Ok(if first.seen_on_return < timeline {
-            Found::WhileAlive
-        } else if first.seen_on_return == timeline || first.seen_while_alive < timeline {
-            Found::OnReturn
-        } else {
-            Found::Somehow
-        })
+    pub(crate) fn sightings(&self) -> &[Sighting] {
+        &self.sightings
     }
 
     /// The index of `point` in this catalog's sorted list of restore points.

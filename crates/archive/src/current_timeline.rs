@@ -17,10 +17,11 @@
 //! side branch that keeps running after the current timeline has ended contests it too. Leases are
 //! measured on the new timeline's own clock, so clock skew between machines cannot end one.
 
-use crate::catalog::{Catalog, Found};
+use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::layout::envelope;
 use crate::layout::identity_and_claims::{MAX_SESSION, Promotion};
+use crate::layout::manifest::Lineage;
 use crate::layout::restore_point::Point;
 use crate::mutant::Mutant;
 use crate::store::{Client, Store};
@@ -103,14 +104,20 @@ impl Succession {
     }
 }
 
-/// Whether the writer of `other` held its lease when it discovered `timeline`. If its manifests no
-/// longer show that, a timeline that has stopped is no candidate anyway.
+/// Whether the writer of `other` held its lease when it discovered `timeline`.
 fn began_beside(catalog: &Catalog<'_>, timeline: u32, other: u32) -> bool {
-    match catalog.sighting(timeline, other) {
-        Some(Found::WhileAlive) => true,
-        Some(Found::Somehow) => catalog.latest(timeline).is_some_and(Point::has_stopped),
-        Some(Found::OnReturn) | None => false,
+    let sightings = catalog.sightings().iter().filter(|it| it.witness == other && it.covers(timeline));
+    // A run that failed before its manifest may have seen it alive, and a later one on return.
+    if let Some(is_alive) = sightings.map(|sighting| sighting.is_alive).max() {
+        return is_alive;
     }
+    // An earlier release has left only two marks: the highest timeline that it found in each way.
+    // A timeline below both is no candidate if it has stopped.
+    let Lineage { seen_while_alive, seen_on_return, .. } = catalog.lineage(other);
+    if timeline > seen_while_alive || timeline == seen_on_return {
+        return false;
+    }
+    timeline > seen_on_return || catalog.latest(timeline).is_some_and(Point::has_stopped)
 }
 
 /// Whether the writer of `old` had stopped, or was silent for a whole lease of `new`'s time.

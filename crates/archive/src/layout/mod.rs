@@ -10,6 +10,7 @@ pub(crate) mod manifest;
 pub(crate) mod parts;
 pub(crate) mod restore_point;
 pub(crate) mod retention;
+pub(crate) mod sighting;
 
 /// The objects that sort last in the two prefixes of manifests.
 pub(crate) const SENTINELS: [&str; 2] = [identity_and_claims::IDENTITY, legacy::GUARD];

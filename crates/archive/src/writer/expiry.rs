@@ -25,6 +25,7 @@ use crate::layout::identity_and_claims::Claim;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::Point;
 use crate::layout::retention::Retention;
+use crate::layout::sighting::Sighting;
 use crate::local_archiver_state::{Outage, Record};
 use crate::restorable_times::LONGEST_INTERVAL;
 use crate::store::Client;
@@ -171,7 +172,8 @@ impl Expiry {
             .iter()
             .filter(|epoch| Some(**epoch) < first_epoch && !last_epochs.contains(epoch));
         let retentions = selection.obsolete_retentions(catalog).map(Retention::name);
-        remover.remove(claims.map(|epoch| Claim::name(*epoch)).chain(retentions))
+        let sightings = selection.obsolete_sightings(catalog).map(Sighting::name);
+        remover.remove(claims.map(|epoch| Claim::name(*epoch)).chain(retentions).chain(sightings))
     }
 
     /// Removes the objects that no restore point names. A failed run or an interrupted expiry
@@ -281,6 +283,16 @@ impl<'a> Selection<'a> {
             let timeline = retention.timeline;
             let expires = catalog.latest(timeline).is_some() && !self.retained.contains_key(&timeline);
             expires || all.iter().any(|other| other.timeline == timeline && other > retention)
+        })
+    }
+
+    /// The sightings whose witness expires, or all of whose timelines do. A timeline without
+    /// restore points may still get them, unless a later one has.
+    fn obsolete_sightings(&self, catalog: &Catalog<'_>) -> impl Iterator<Item = Sighting> {
+        let newest = catalog.timelines().last().copied();
+        catalog.sightings().iter().copied().filter(move |sighting| {
+            let is_needed = self.retained.keys().any(|timeline| sighting.covers(*timeline));
+            !self.retained.contains_key(&sighting.witness) || (!is_needed && Some(sighting.last) <= newest)
         })
     }
 }

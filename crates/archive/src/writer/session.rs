@@ -13,6 +13,7 @@ use crate::layout::identity_and_claims::{Claim, Identity, MAX_SESSION};
 use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Link, Point, PointId};
 use crate::layout::retention::Retention;
+use crate::layout::sighting::Sighting;
 use crate::mutant::Mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
@@ -25,6 +26,7 @@ pub(super) struct Session {
     /// The highest epoch whose [`Claim`] has been examined.
     last_claim: u64,
     lineage: Lineage,
+    unrecorded: Vec<Sighting>,
     previous: Option<Previous>,
     /// Whether this session wrote `previous`, and has not since attempted to write a manifest that
     /// may have reached the store.
@@ -63,6 +65,7 @@ impl Session {
             attached_at: now,
             last_claim: id.epoch,
             lineage,
+            unrecorded: Vec::new(),
             previous,
             is_settled: false,
             trusts_unlinked_times: true,
@@ -97,9 +100,21 @@ impl Session {
     /// found out.
     pub(super) fn observe(&mut self, newest: u32, is_alive: bool) {
         let Lineage { seen_while_alive, seen_on_return, .. } = &mut self.lineage;
-        if newest > self.id.timeline.max(*seen_while_alive).max(*seen_on_return) {
+        let witness = self.id.timeline;
+        let known = witness.max(*seen_while_alive).max(*seen_on_return);
+        if newest > known {
             *(if is_alive { seen_while_alive } else { seen_on_return }) = newest;
+            self.unrecorded.push(Sighting { witness, first: known + 1, last: newest, is_alive });
         }
+    }
+
+    /// Must precede the manifest whose marks cover the sightings.
+    fn record_sightings(&mut self, client: Client<'_>) -> Result<()> {
+        while let Some(sighting) = self.unrecorded.last() {
+            sighting.write(client)?;
+            self.unrecorded.pop();
+        }
+        Ok(())
     }
 
     /// Records this timeline's retention, so that no other log expires its restore points sooner.
@@ -163,6 +178,7 @@ impl Session {
         if !self.holds_claim(client, draft.now_ms.to_seconds())? {
             return Err(Error::Fenced { timeline: self.id.timeline });
         }
+        self.record_sightings(client)?;
         // Without the right to delete they pile up, so one refusal ends the attempt.
         for name in self.stale.drain(..) {
             if !client.discard(&name) {

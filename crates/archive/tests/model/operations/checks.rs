@@ -116,17 +116,20 @@ impl Operations<'_> {
     }
 
     /// Whether the archive cannot tell that `side` ended before the running logs' last runs: its
-    /// clock was ahead of theirs, it ran for longer than their shortest lease, and no later claim
-    /// has a restore point. Their next session, within an hour, ends the doubt.
+    /// clock was ahead of theirs, it ran for longer than their shortest lease, and no earlier
+    /// timeline has a later claim. Their next session, within an hour, ends the doubt.
     fn may_have_run_last(&self, side: &Timeline) -> bool {
-        let last_claimed = self.stored_points().into_iter().max_by(|a, b| a[5..].cmp(&b[5..]));
         let prefix = format!("{:04}", side.number);
+        let up_to_side = self.stored_points().into_iter().filter(|id| id[..4] <= *prefix);
+        let last_claimed = up_to_side.max_by(|a, b| a[5..].cmp(&b[5..]));
         let runs =
             || self.written.iter().filter(|(id, _)| id.starts_with(&prefix)).map(|(_, written)| written);
         let ran_for =
             runs().next().zip(runs().next_back()).map_or(0, |(first, last)| last.last - first.first);
+        let began = side.ranges.first().map(|range| *range.start());
+        let spans = began.and_then(|began| side.end.1.duration_since(began).ok()).unwrap_or_default();
         last_claimed.is_some_and(|id| id.starts_with(&prefix))
-            && ran_for > 600
+            && ran_for.max(spans.as_secs()) > 600
             && self.machines.iter().any(|machine| machine.wal.now() < side.end.1)
     }
 
@@ -150,7 +153,8 @@ impl Operations<'_> {
         // over. If production returns and contests that, both are candidates again.
         let has_lost_its_reason = |side: &Timeline| {
             let successor = self.ended_sides[&side.number];
-            timelines.iter().any(|found| Some(found.number) == successor && found.role == Role::Contested)
+            let is_undone = |found: &Timeline| matches!(found.role, Role::Contested | Role::Side);
+            timelines.iter().any(|found| Some(found.number) == successor && is_undone(found))
         };
         let revived = revived.find(|side| !self.may_have_run_last(side) && !has_lost_its_reason(side));
         ensure!(revived.is_none(), "a side branch that had ended is back: {revived:?}");
