@@ -8,6 +8,7 @@ use seawall::io::sim::Call;
 use seawall::io::{Access, Disk as _, read_exact_at, write_all_at};
 use seawall_archive::{Moment, Role, Timeline, promote, status};
 
+use super::EndedSide;
 use super::machine::Machine;
 use super::{DAY, KEEP_FOR, Operations};
 use crate::node::restore;
@@ -167,7 +168,10 @@ impl Operations<'_> {
                 .map(|found| found.number)
                 .min()
         };
-        self.ended_sides.extend(side.map(|side| (side.number, successor(side))));
+        if let Some(side) = side {
+            let was_ahead = self.machines.iter().any(|machine| machine.wal.now() < side.end.1);
+            self.ended_sides.insert(side.number, EndedSide { successor: successor(side), was_ahead });
+        }
     }
 
     fn damage_an_object(&mut self, how: Action) {

@@ -130,7 +130,7 @@ impl Operations<'_> {
         let spans = began.and_then(|began| side.end.1.duration_since(began).ok()).unwrap_or_default();
         last_claimed.is_some_and(|id| id.starts_with(&prefix))
             && ran_for.max(spans.as_secs()) > 600
-            && self.machines.iter().any(|machine| machine.wal.now() < side.end.1)
+            && self.ended_sides[&side.number].was_ahead
     }
 
     pub(super) fn print_roles(&self) {
@@ -152,7 +152,7 @@ impl Operations<'_> {
         // A timeline that production never saw is a side branch only because a later one has taken
         // over. If production returns and contests that, both are candidates again.
         let has_lost_its_reason = |side: &Timeline| {
-            let successor = self.ended_sides[&side.number];
+            let successor = self.ended_sides[&side.number].successor;
             let is_undone = |found: &Timeline| matches!(found.role, Role::Contested | Role::Side);
             timelines.iter().any(|found| Some(found.number) == successor && is_undone(found))
         };

@@ -38,6 +38,14 @@ struct Written {
     keep_for: u64,
 }
 
+/// The circumstances in which a side branch ended.
+struct EndedSide {
+    /// The later timeline that had taken over by then.
+    successor: Option<u32>,
+    /// Whether its clock was ahead of that of a running log.
+    was_ahead: bool,
+}
+
 pub struct Operations<'a> {
     rng: Rng,
     store: Arc<Unreliable>,
@@ -48,8 +56,8 @@ pub struct Operations<'a> {
     /// By the timeline, epoch and run of the restore point.
     written: BTreeMap<String, Written>,
     /// Timelines that were side branches when their machine was shut down, since the last
-    /// promotion. Each has the later timeline that had taken over by then, if any.
-    ended_sides: BTreeMap<u32, Option<u32>>,
+    /// promotion.
+    ended_sides: BTreeMap<u32, EndedSide>,
     history: Vec<Action>,
     tally: &'a mut Tally,
 }
