@@ -42,6 +42,7 @@ macro_rules! links { () => { "
 [glossary]: glossary
 [health]: observing#health
 [identity]: cluster#identity
+[rebuilds]: healing#a-log-that-does-not-open
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
 [members]: membership

@@ -60,6 +60,7 @@
 /// [lost quorums]: seawall::guide::lost_quorum
 /// [options]: seawall::guide::options
 /// [recovery]: seawall::guide::recovery
+/// [rebuilds]: seawall::guide::healing#a-log-that-does-not-open
 /// [replicated service]: crate::guide
 /// [the whole cluster]: seawall::guide::lost_quorum#from-backups
 ///

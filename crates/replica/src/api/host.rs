@@ -439,7 +439,7 @@ impl Host {
             (None, IfMissing::Join | IfMissing::Fail) => Vec::new(),
         };
         if voters == [self.id()] && runtime.context().directories.is_new() {
-            // An only voter asks for no vote, so it must learn otherwise that its group has moved on.
+            // An only voter asks for no vote, so it must hear otherwise that its group has grown.
             runtime.network().meet_peers().await;
         }
         let starting = self.runtime.context().tasks.block(move || {

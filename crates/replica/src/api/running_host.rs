@@ -118,14 +118,7 @@ impl RunningHost {
         state.restore(snapshot(state.applied().index)?).map_err(failed)?;
         let Position { index: applied, term } = state.applied();
         let has_digest = state.digest().map_err(failed)?.is_some();
-        let config = NodeConfig::new(context.id)
-            .repair_from_peers(repairs)
-            // The network reports the end of every transfer, and measures its progress more finely.
-            .snapshot_deadline(u64::MAX)
-            .max_apply_size(context.settings.limits.apply_batch_bytes)
-            .max_unapplied_size(context.settings.limits.unapplied_bytes)
-            .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
-            .applied(applied, term);
+        let config = node_config(context, repairs).applied(applied, term);
         let growth = LogGrowth::recover(&storage, applied);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
@@ -230,6 +223,16 @@ impl Drop for RunningHost {
         self.context().close_identity();
         self.network.release_log();
     }
+}
+
+fn node_config(context: &Context, repairs: bool) -> NodeConfig {
+    NodeConfig::new(context.id)
+        .repair_from_peers(repairs)
+        // The network reports the end of every transfer, and measures its progress more finely.
+        .snapshot_deadline(u64::MAX)
+        .max_apply_size(context.settings.limits.apply_batch_bytes)
+        .max_unapplied_size(context.settings.limits.unapplied_bytes)
+        .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
 }
 
 /// Frees the segments that no group needs, for as long as the host runs.

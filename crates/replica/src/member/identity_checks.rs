@@ -119,34 +119,31 @@ impl Member {
                 self.identity.set_removed(false);
                 self.update_identity();
             }
-            // It may have committed entries of its own, so that leader must not register it.
-            (Judgement::Misaddressed, _)
-                if self.identity.credentials().is_only_voter && self.node.is_leader() =>
-            {
-                if event.is_from_leader() {
-                    self.hear_rival(sender.member);
-                }
-            }
-            // A removed member that still campaigns says nothing about the present.
-            (Judgement::Misaddressed, _)
-                if !event.is_vote_request()
-                    || self.peers.contains(sender.member)
-                    || self.peers.ids().is_empty() =>
-            {
-                self.announce(sender);
-            }
-            // Every leader of a group with a registry has its cluster id.
-            (Judgement::Ignore, _)
-                if event.is_from_leader()
-                    && sender.stamp.cluster_id.is_none()
-                    && self.metadata.registry.is_some() =>
-            {
-                self.report_two_groups(self.node.id(), sender.member);
-                self.outbox.answer(sender, Registration::EarlierGroup);
-            }
+            (Judgement::Misaddressed, _) => self.answer_misaddressed(sender, event),
+            (Judgement::Ignore, _) if event.is_from_leader() => self.check_for_later_group(sender),
             _ => {}
         }
         judgement == Judgement::Accept
+    }
+
+    fn answer_misaddressed(&mut self, sender: FrameSender, request: &EventKind) {
+        let leads_alone = self.identity.credentials().is_only_voter && self.node.is_leader();
+        // A removed member that still campaigns says nothing about the present.
+        let may_be_member = self.peers.contains(sender.member) || self.peers.ids().is_empty();
+        match (leads_alone, request.is_from_leader()) {
+            // It may have committed entries of its own, so that leader must not register it.
+            (true, true) => self.hear_rival(sender.member),
+            (false, is_from_leader) if is_from_leader || may_be_member => self.announce(sender),
+            _ => {}
+        }
+    }
+
+    /// Every leader of a group with a registry has its cluster id.
+    fn check_for_later_group(&self, leader: FrameSender) {
+        if leader.stamp.cluster_id.is_none() && self.metadata.registry.is_some() {
+            self.report_two_groups(self.node.id(), leader.member);
+            self.outbox.answer(leader, Registration::EarlierGroup);
+        }
     }
 
     fn report_two_groups(&self, of_earlier: u64, of_later: u64) {

@@ -63,7 +63,7 @@ impl Inventory {
         })
     }
 
-    /// Whether every group can go on without the vote of this host.
+    /// Whether every group can continue without the vote of this host.
     pub(crate) fn has_majorities_elsewhere(&self) -> bool {
         self.check_majorities().is_ok()
     }
