@@ -268,8 +268,7 @@ fn options_in_api<'a>(lists: &'a str, builder: &str) -> BTreeSet<&'a str> {
         let (name, declaration) = line.strip_prefix(builder)?.strip_prefix("::")?.split_once(": ")?;
         let is_setter = declaration.contains("(self") && !declaration.contains("#[deprecated]");
         let is_excepted = name.starts_with("open")
-            || name.starts_with("start")
-            || ["migrate", "migrate_on", "wal"].contains(&name);
+            || ["migrate", "migrate_on", "start", "start_in", "start_on", "wal"].contains(&name);
         (is_setter && !is_excepted).then_some(name)
     };
     lists.lines().filter_map(option).collect()
