@@ -149,6 +149,8 @@ pub(in crate::raft::node) struct Outgoing {
     corrupt: Arc<AtomicU64>,
     /// Ticks of this node so far.
     ticks: u64,
+    /// The commit index at this node's previous tick as a leader.
+    committed: u64,
     /// Bytes of entries written by this node so far.
     bytes: u64,
 }
@@ -157,8 +159,6 @@ pub(in crate::raft::node) struct Outgoing {
 struct Transfer {
     /// The snapshot's index, and after its installation the receiver's match index.
     index: u64,
-    /// The commit index at the previous tick.
-    committed: u64,
     progress: Arc<Progress>,
     /// The value of `progress.bytes` that was last seen, and the tick at which it changed.
     seen: (u64, u64),
@@ -180,7 +180,6 @@ impl Outgoing {
             snapshot.to(),
             Transfer {
                 index: snapshot.index(),
-                committed: u64::MAX,
                 progress: Arc::clone(&snapshot.progress),
                 seen: (0, self.ticks),
                 bytes_before: self.bytes,
@@ -249,6 +248,8 @@ impl Outgoing {
     ) -> Vec<u64> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
+        // Under steady writes even a healthy member lacks the newest entries.
+        let wanted = std::mem::replace(&mut self.committed, committed);
         self.transfers.retain(|to, sent| {
             if sent.progress.is_unreadable.load(Ordering::Relaxed) {
                 self.unreadable = self.unreadable.max(Some(sent.index));
@@ -257,7 +258,7 @@ impl Outgoing {
                 return false; // no longer a member
             };
             if member.state != ProgressState::Snapshot {
-                return sent.is_catching_up(member.matched, committed, now)
+                return sent.is_catching_up(member.matched, wanted, now)
                     && now - sent.seen.1 <= limits.hold_ticks;
             }
             let is_lost = sent.is_lost(now, limits.deadline);
@@ -281,14 +282,12 @@ impl Transfer {
         self.progress.aborted.load(Ordering::Relaxed) || now - self.seen.1 > deadline
     }
 
-    /// Whether the receiver awaits a retry, or lacks entries that were committed during the
-    /// transfer.
-    fn is_catching_up(&mut self, matched: u64, committed: u64, now: u64) -> bool {
+    /// Whether the receiver awaits a retry, or lacks entries up to `wanted`.
+    fn is_catching_up(&mut self, matched: u64, wanted: u64, now: u64) -> bool {
         if matched > self.index {
             self.index = matched;
             self.seen.1 = now;
         }
-        let wanted = std::mem::replace(&mut self.committed, committed).min(committed);
         matched < self.index.max(wanted)
     }
 }
