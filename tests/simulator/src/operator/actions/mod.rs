@@ -91,7 +91,7 @@ pub enum Action {
     PanicStateMachine,
     DivergeStateMachine,
     PoisonedCommand,
-    FailSaves,
+    BreakSaving,
 
     Isolate,
     OneWayPartition,
@@ -155,7 +155,7 @@ impl Action {
             Action::Insist => step.insist(),
             Action::CallAtElections => step.call_at_elections().await,
             Action::Workload => step.workload().await,
-            Action::FailSaves => step.fail_saves().await,
+            Action::BreakSaving => step.break_saving().await,
             Action::InterruptProposer => step.interrupt_proposer().await,
             Action::InterruptTransfer => step.interrupt_transfer().await,
             Action::NeglectAddresses => step.neglect_addresses().await,

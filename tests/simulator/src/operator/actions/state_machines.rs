@@ -51,7 +51,7 @@ impl Step {
         crate::operator::runbooks::start_replica(server, group).await.then_some(())
     }
 
-    pub(super) async fn fail_saves(&mut self) -> Option<()> {
+    pub(super) async fn break_saving(&mut self) -> Option<()> {
         let server = self.hit_server();
         server.conditions.with(|now| now.fails_saves = true);
         self.fault_lasts().await;
