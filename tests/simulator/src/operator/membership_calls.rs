@@ -54,6 +54,7 @@ pub async fn request(
         before.check(world, group, change);
     }
     if is_confirmed && !before.has_undecided_change {
+        group.membership().confirm(change, before.changes + 1);
         world.spawn(check_effect(process, group, change, before.changes + 1));
     }
     is_confirmed
@@ -87,7 +88,7 @@ struct Before {
 
 impl Before {
     fn of(world: &World, group: &Incarnation) -> Before {
-        let configuration = group.membership().newest().clone();
+        let configuration = group.membership().expected();
         let emptied =
             configuration.voters.iter().copied().filter(|voter| is_emptied(world, group, *voter)).collect();
         let membership = group.membership();
@@ -103,11 +104,7 @@ impl Before {
     /// Checks that a confirmed change has left a majority that can commit.
     fn check(&self, world: &World, group: &Incarnation, change: Change) {
         let mut after = self.configuration.clone();
-        let is_change = match change {
-            Change::AddLearner(_) => false,
-            Change::Promote(member) => after.voters.insert(member),
-            Change::Remove(member) => after.voters.remove(&member),
-        };
+        let is_change = after.change_voters(change);
         // Otherwise another call may have made the change, and this one only confirmed it.
         let is_own = !self.has_undecided_change && group.membership().changes_begun() == self.changes + 1;
         let is_able = |voter: u64| {

@@ -45,6 +45,15 @@ impl Configuration {
         }
     }
 
+    /// Makes a change to the voters. Returns whether they differ now.
+    pub fn change_voters(&mut self, change: Change) -> bool {
+        match change {
+            Change::AddLearner(_) => false,
+            Change::Promote(member) => self.voters.insert(member),
+            Change::Remove(member) => self.voters.remove(&member),
+        }
+    }
+
     pub fn has_majority(&self, counts: impl Fn(u64) -> bool) -> bool {
         2 * self.voters.iter().filter(|id| counts(**id)).count() > self.voters.len()
     }
@@ -77,6 +86,8 @@ pub struct Membership {
     changes_begun: u64,
     /// The changes that were requested, and neither confirmed nor refused.
     undecided: Vec<Change>,
+    /// The change that was confirmed last, unless another has begun since.
+    confirmed: Option<Change>,
     /// By member, when its last removal was confirmed.
     removed_at: BTreeMap<u64, Duration>,
     /// By member, since when its own status names it, and no other, as diverged.
@@ -92,6 +103,15 @@ impl Membership {
 
     pub fn newest(&self) -> &Configuration {
         &self.newest
+    }
+
+    /// The newest configuration with the last confirmed change, which no status may have shown yet.
+    pub fn expected(&self) -> Configuration {
+        let mut configuration = self.newest.clone();
+        if let Some(change) = self.confirmed.filter(|_| !configuration.voters.is_empty()) {
+            configuration.change_voters(change);
+        }
+        configuration
     }
 
     pub fn observe(&mut self, status: &Status) {
@@ -168,7 +188,13 @@ impl Membership {
 
     pub fn begin_change(&mut self, change: Change) {
         self.changes_begun += 1;
+        self.confirmed = None;
         self.undecided.push(change);
+    }
+
+    /// Records the success of a change, which was number `count` among those begun.
+    pub fn confirm(&mut self, change: Change, count: u64) {
+        self.confirmed = (count == self.changes_begun).then_some(change);
     }
 
     /// Records that the leader has confirmed or refused a change.
@@ -202,6 +228,7 @@ impl Membership {
     /// Accepts that the log continues from an earlier index.
     pub fn rewind(&mut self, configuration: Configuration) {
         self.changes_begun += 1;
+        self.confirmed = None;
         self.leaders.clear();
         self.newest = Configuration { index: 0, ..configuration };
     }
