@@ -208,6 +208,15 @@ impl<'a> Catalog<'a> {
             .map(|retention| retention.age)
     }
 
+    /// The highest timeline that a promotion, a retention or a sighting names. These objects can
+    /// outlive the timeline, and would apply to a new one with its number.
+    pub(crate) fn highest_named_timeline(&self) -> u32 {
+        let promoted = self.promotion.map(|promotion| promotion.newest);
+        let retained = self.retentions.iter().map(|retention| retention.timeline);
+        let sighted = self.sightings.iter().map(|sighting| sighting.last.max(sighting.witness));
+        retained.chain(sighted).chain(promoted).max().unwrap_or(0)
+    }
+
     /// The timelines that have restore points, ascending.
     pub(crate) fn timelines(&self) -> Vec<u32> {
         let timelines = self.points.chunk_by(|a, b| a.id.timeline == b.id.timeline);

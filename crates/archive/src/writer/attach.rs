@@ -161,6 +161,7 @@ fn last_claim(catalog: &Catalog<'_>, record: Option<Record>) -> Result<(u64, u32
     let listed = catalog.claims().last().map(|epoch| (*epoch, 0));
     let known = ids.chain(record.map(|record| (record.epoch, record.timeline))).chain(listed);
     let (mut epoch, mut newest) = known.fold((0, 0), |all, one| (one.0.max(all.0), one.1.max(all.1)));
+    newest = newest.max(catalog.highest_named_timeline());
     let mut probe = epoch.max(1);
     loop {
         match tolerate_damage(Claim::read(catalog.client(), probe))? {

@@ -89,7 +89,11 @@ fn histories_that_once_failed_pass() {
         64077, 66549, 67249, 75983, 82163, 87014, 93718, 94619,
     ];
     // A clone continues a timeline; a volume is unmounted before a new archive has been started.
-    let seeds = clock_jumps.into_iter().chain(adjacent_timelines).chain([2_011_816, 2_068_874]);
+    let clones_and_unmounts = [2_011_816, 2_068_874];
+    // A promotion outlives all other objects of its timeline.
+    let reused_number = [7_177_551];
+    let seeds = clock_jumps.into_iter().chain(adjacent_timelines).chain(clones_and_unmounts);
+    let seeds = seeds.chain(reused_number);
     let failures: Vec<String> =
         seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
