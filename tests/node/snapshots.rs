@@ -192,6 +192,27 @@ fn compaction_keeps_entries_after_snapshot_in_flight() {
 }
 
 #[test]
+fn compaction_keeps_entries_until_the_receiver_of_a_snapshot_has_them() {
+    let (mut group, index) = left_behind(10);
+    let snapshot = snapshot_for_3(&mut group);
+    group.cut.insert(3);
+    let _open = group.propose(1, b"during the transfer");
+    group.settle();
+    group.tick();
+    group.cut.remove(&3);
+    group.deliver(vec![snapshot.into_message().unwrap()]);
+    let acknowledgement = group.member(3).settle();
+    group.deliver(acknowledgement);
+    group.cut.insert(3);
+    group.tick();
+    assert_eq!(progress(&mut group).1, index);
+    let applied = group.node(1).status().applied;
+    save(&mut group, applied);
+    assert!(applied > index);
+    assert_eq!(group.node(1).compact(applied).unwrap(), index);
+}
+
+#[test]
 fn unreachable_member_does_not_hold_compaction() {
     let (mut group, index) = left_behind(10);
     let message = snapshot_for_3(&mut group).into_message().unwrap();

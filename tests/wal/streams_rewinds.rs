@@ -165,12 +165,14 @@ fn a_blocked_waiter_finds_out_about_a_truncation() {
         let mut task = pin!(stream.wait_for_async(10));
         assert!(task.as_mut().poll(&mut context).is_pending());
         let blocked = stream.clone();
-        let thread = std::thread::spawn(move || blocked.wait_for(11));
+        let (sender, outcome) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(blocked.wait_for(11)));
         // The thread fails whether or not it has blocked by the time of the truncation.
         std::thread::sleep(std::time::Duration::from_millis(50));
         streams.log().commit(truncation(&stream, 4)).unwrap();
         assert!(woken.0.load(Ordering::Relaxed));
-        assert!(matches!(thread.join().unwrap(), Err(Error::Position { offset: 11, end: 4 })));
+        let outcome = outcome.recv_timeout(std::time::Duration::from_secs(30)).unwrap();
+        assert!(matches!(outcome, Err(Error::Position { offset: 11, end: 4 })));
         append(&stream, replacements);
         let lost = task.as_mut().poll(&mut context);
         assert!(matches!(lost, Poll::Ready(Err(Error::Position { offset: 10, .. }))), "{lost:?}");
