@@ -51,7 +51,7 @@ pub(crate) enum EventKind {
         epoch: Option<u64>,
         heartbeat: Heartbeat,
     },
-    /// A heartbeat for this member of a group with this id, and another cluster id.
+    /// A heartbeat from the leader of a group with the same id, but another cluster id.
     Rival {
         leader: u64,
     },

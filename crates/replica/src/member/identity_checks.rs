@@ -153,14 +153,14 @@ impl Member {
         ));
     }
 
-    /// Takes a heartbeat of a leader that counts this member in another group with this id. An
-    /// only voter gives way, because its directory may have been emptied or restored.
+    /// Handles a heartbeat from the leader of another group that has the same id and lists this
+    /// member. A sole voter fails then, because its directory may have been emptied or restored.
     pub(super) fn hear_rival(&mut self, leader: u64) {
         if self.identity.is_rivalled(self.now) && self.identity.credentials().is_only_voter {
             self.mailbox.fail(format_args!(
                 "this member is the only voter of the group here, but member {leader} leads another group with \
-                 this id, and this member in it. If its directory was replaced or restored, keep a copy of the new one, then \
-                 call `Host::delete_group` and `Host::join`"
+                 this id, which also lists this member. If this member's directory was replaced or restored, keep a copy \
+                 of it, then call `Host::delete_group` and `Host::join`"
             ));
         }
     }
