@@ -39,6 +39,7 @@
 //!   groups.
 //! * **[`Replica`]** is the host's member of one group. Commands, reads and membership changes work
 //!   on every member, whichever one leads.
+//! * **[`Partitions`]** starts and deletes the replicas of many groups as their members change.
 //!
 //! # Exactly-once application
 //!
@@ -89,11 +90,13 @@ mod leader;
 mod mailbox;
 mod member;
 mod network;
+mod partitions;
 mod rebuild;
 mod util;
 mod wire;
 
 pub use api::host::{Host, HostOptions};
+pub use api::membership::Replacement;
 pub use api::replica::{Proposal, Replica};
 pub use api::status::{MemberStatus, Status};
 pub use application::data::Data;
@@ -110,6 +113,8 @@ pub use mailbox::view::View;
 #[cfg(feature = "tls")]
 pub use network::tls::Tls;
 pub use network::transport::{Tcp, Transport};
+pub use partitions::Partitions;
+pub use partitions::factory::Factory;
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

@@ -1,6 +1,6 @@
 //! [`Host`] and its options.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +10,8 @@ use seawall::io::Disk;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions, SnapshotPolicy};
 
+use crate::api::group_handle::GroupHandle;
+use crate::api::membership::{self, Replacement};
 use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
@@ -17,6 +19,7 @@ use crate::context::Context;
 use crate::context::settings::Settings;
 use crate::context::telemetry::{Metrics, event};
 use crate::error::Error;
+use crate::mailbox::view::View;
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link, Source};
 use crate::rebuild::open_log;
@@ -262,7 +265,7 @@ impl HostOptions {
         let link = Link {
             transport,
             #[cfg(feature = "tls")]
-            tls: self.tls,
+            tls: self.tls.as_ref().map(crate::network::tls::Tls::detached),
         };
         // On this thread, which may have a recorder of its own.
         let metrics = Metrics::new(id);
@@ -276,6 +279,10 @@ impl HostOptions {
         // error.
         context.sync_identity().await.ok();
         let network = network::start(&context, log.clone(), link, addresses);
+        #[cfg(feature = "tls")]
+        if let Some(tls) = network.tls() {
+            context.tasks.spawn(super::certificate_watch::run(tls.clone(), Arc::clone(&context)));
+        }
         Ok(Host { runtime: Arc::new(RunningHost::start(log, network)) })
     }
 }
@@ -396,14 +403,20 @@ impl Host {
     /// to load. [`Error::Storage`] if the log fails; the replica is then stopped, and the call can
     /// be repeated.
     pub async fn delete_group(&self, group: u64) -> Result<(), Error> {
-        let log = self.runtime.log(group)?;
-        let context = self.runtime.context();
-        let route = self.runtime.stop_group(group).await;
-        if route.is_none() && !self.runtime.has_failed_to_start(group) {
+        self.runtime.log(group)?;
+        if self.runtime.handle(group).is_none() && !self.runtime.has_failed_to_start(group) {
             return Err(Error::invalid(format!(
                 "group {group} has not been started on this host; open it first"
             )));
         }
+        self.delete_stored_group(group).await
+    }
+
+    /// Like [`Host::delete_group`], even if the group has not been started.
+    pub(crate) async fn delete_stored_group(&self, group: u64) -> Result<(), Error> {
+        let log = self.runtime.log(group)?;
+        let context = self.runtime.context();
+        let route = self.runtime.stop_group(group).await;
         let cluster_id = route.and_then(|route| route.stamp().cluster_id);
         let has_registry = context.incarnations.has_met_registry(group);
         context.directories.mark_deleted(group, cluster_id.filter(|_| !has_registry));
@@ -416,6 +429,60 @@ impl Host {
         context.inventory.remove(group);
         context.sync_inventory().await.ok();
         Ok(())
+    }
+
+    /// The groups in the log, each with the view of its replica, or with the reason why that does
+    /// not run: [`Error::Stopped`] (or never started), [`Error::Removed`], or the
+    /// error with which it has failed.
+    #[must_use]
+    pub fn replicas(&self) -> BTreeMap<u64, Result<View, Error>> {
+        let replicas = self.runtime.replicas().into_iter();
+        replicas.map(|(group, handle)| (group, handle.and_then(|handle| handle.view()))).collect()
+    }
+
+    /// Replaces member `old` by member `new` in all groups that run on this host, 16 at a time, and
+    /// calls `progress` after each. The new host must run [`Partitions`](crate::Partitions), or
+    /// join the groups. Call this on the old host, or if that is dead, on each of the others.
+    ///
+    /// In each group `new` catches up as a learner, and takes the role of `old`, which is removed
+    /// last. `timeout` limits each of these steps. After an error or a crash, repeat the call.
+    ///
+    /// # Errors
+    /// The first error of a group, as for [`Replica::set_members`]. The other groups are still
+    /// changed, unless `new` cannot be reached. [`Error::Refused`] for a group with an odd number
+    /// of voters that include both members, because it would shrink.
+    pub async fn replace_member(
+        &self,
+        old: u64,
+        new: u64,
+        timeout: Duration,
+        progress: impl FnMut(Replacement),
+    ) -> Result<(), Error> {
+        membership::check_replacement(old, new)?;
+        self.runtime.log(0)?;
+        let has_old =
+            |handle: &GroupHandle| handle.view().is_ok_and(|view| view.members().any(|id| id == old));
+        let handles = self.runtime.replicas().into_values().flatten().filter(has_old);
+        membership::replace_in_all(handles.map(|handle| handle.within(timeout)).collect(), old, new, progress)
+            .await
+    }
+
+    /// Replaces the certificates and the trusted authorities, for all connections that are opened
+    /// from now on. With [`Tls::from_files`](crate::Tls::from_files) the host does this by itself.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the host was started without TLS, or the certificate is not this
+    /// member's, is not valid now, or is not from one of the authorities. The host then keeps its
+    /// certificates.
+    #[cfg(feature = "tls")]
+    pub fn set_tls(&self, tls: &crate::network::tls::Tls) -> Result<(), Error> {
+        let current = self.runtime.network().tls();
+        let current = current.ok_or_else(|| Error::invalid("this host was started without TLS"))?;
+        current.replace(self.id(), tls)
+    }
+
+    pub(crate) fn runtime(&self) -> &Arc<RunningHost> {
+        &self.runtime
     }
 
     /// Shuts down gracefully: refuses new commands, waits up to 30 ticks for pending ones, hands
@@ -447,7 +514,7 @@ impl Host {
             let started = runtime.start_group(storage, machine).inspect_err(|e| {
                 // Otherwise the group may be in use by a concurrent start, or by the application.
                 if matches!(e, Error::Failed { .. }) {
-                    runtime.start_failed(group);
+                    runtime.start_failed(group, e);
                 }
             })?;
             Ok(Replica::new(runtime, started))

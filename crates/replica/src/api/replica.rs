@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
+use crate::api::group_handle::{GroupHandle, after};
+use crate::api::membership;
 use crate::api::running_host::{RunningHost, Started};
 use crate::api::status::Status;
 use crate::application::data::Data as _;
@@ -15,13 +17,12 @@ use crate::apply::applier::{AnyApplier as _, Applier};
 use crate::context::settings::Guard;
 use crate::context::telemetry::ProposalOutcome;
 use crate::error::Error;
-use crate::leader::admin_queue::REPLY_TICKS;
 use crate::mailbox::Mailbox;
-use crate::mailbox::route::{EventKind, Route};
+use crate::mailbox::route::Route;
 use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
-use crate::wire::admin_request::{Operation, Reply, Request};
+use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
 
 /// This host's member of a group. Clones are handles on the same replica.
@@ -57,11 +58,6 @@ impl<M> fmt::Debug for Replica<M> {
             .field("view", &view)
             .finish_non_exhaustive()
     }
-}
-
-fn after(time: Duration) -> Instant {
-    let now = Instant::now();
-    now.checked_add(time).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
 }
 
 impl<M: StateMachine> Replica<M> {
@@ -116,7 +112,7 @@ impl<M: StateMachine> Replica<M> {
             submitted => submitted?,
         };
         match proposal.answer_by(deadline).await {
-            Err(Error::Undecided { .. }) if proposal.withdraw() => Err(self.unavailable()),
+            Err(Error::Undecided { .. }) if proposal.withdraw() => Err(self.handle().unavailable()),
             answer => answer,
         }
     }
@@ -206,7 +202,7 @@ impl<M: StateMachine> Replica<M> {
             Ok(Ok(Ok(()))) => self.read_local(read).await,
             Ok(Ok(Err(why))) => Err(why),
             Ok(Err(_)) => Err(self.shared.mailbox.end_reason()),
-            Err(_) => Err(self.unavailable()),
+            Err(_) => Err(self.handle().unavailable()),
         }
     }
 
@@ -222,6 +218,58 @@ impl<M: StateMachine> Replica<M> {
         if is_fresh || age == Duration::MAX { self.read_local(read).await } else { self.read(read).await }
     }
 
+    /// Waits until `check` returns a value for this member's state, which may lag behind the
+    /// leader's. `check` runs at once, and again after commands have been applied; it may miss the
+    /// states in between. Commands wait until it returns.
+    ///
+    /// The call has no timeout, and can be cancelled at any time.
+    ///
+    /// ```
+    /// # use seawall_replica::{Error, InMemory, Replica};
+    /// # async fn example(counter: Replica<InMemory<u64, u64, u64>>) -> Result<u64, Error> {
+    /// counter.wait_for(|counter| (counter.state >= 100).then_some(counter.state)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The reason why the replica has ended.
+    pub async fn wait_for<T>(&self, mut check: impl FnMut(&M) -> Option<T>) -> Result<T, Error> {
+        let mailbox = &self.shared.mailbox;
+        loop {
+            // Created before the check, so that no change after it is missed.
+            let changed = mailbox.state_changed().notified();
+            if mailbox.has_ended() {
+                return Err(mailbox.end_reason());
+            }
+            if let Some(value) = self.read_local(&mut check).await? {
+                return Ok(value);
+            }
+            changed.await;
+        }
+    }
+
+    /// Changes the members to exactly these. New members are added as learners, each becomes a
+    /// voter once it has caught up, and only then does an old one leave: unreachable ones first,
+    /// and this member last. Their hosts must run [`Partitions`](crate::Partitions), or call
+    /// [`Host::join`](crate::Host::join).
+    ///
+    /// The timeout applies to each step. After an error some steps may have been done; repeat the
+    /// call, on any member, to do the rest. Concurrent calls with different members may mix.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] without a voter, or if a member is in both lists; [`Error::Refused`] if a
+    /// voter would become a learner; otherwise as [`Replica::read`], [`Replica::add_learner`],
+    /// [`Replica::promote`] and [`Replica::remove`].
+    pub async fn set_members(
+        &self,
+        voters: impl IntoIterator<Item = u64>,
+        learners: impl IntoIterator<Item = u64>,
+    ) -> Result<(), Error> {
+        let voters = voters.into_iter().collect();
+        let learners = learners.into_iter().collect();
+        membership::set_members(&self.handle(), &voters, &learners).await
+    }
+
     /// Adds a learner, which receives the log but does not vote. Start its host first, with
     /// [`Host::join`](crate::Host::join). Succeeds if `id` is already a member.
     ///
@@ -229,8 +277,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::Refused`] if neither this host nor the leader knows its address;
     /// [`Error::Undecided`].
     pub async fn add_learner(&self, id: u64) -> Result<(), Error> {
-        let address = self.shared.runtime.network().address(id);
-        self.administer(Request { address, ..Request::new(Operation::AddLearner, id) }).await
+        self.handle().add_learner(id).await
     }
 
     /// Makes a learner a voter, once it has nearly caught up.
@@ -308,114 +355,21 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// The reason why the replica has ended, if it has.
     pub async fn status(&self) -> Result<Status, Error> {
-        let (reply, report) = oneshot::channel();
-        self.shared.route.send(EventKind::Report { reply }).await;
-        let report = report.await.map_err(|_| self.shared.mailbox.end_reason())?;
-        let network = self.shared.runtime.network();
-        let received = self.shared.applier.snapshots_received();
-        Ok(Status::new(report, &self.shared.mailbox, network, self.shared.route.stamp().cluster_id, received))
+        self.handle().status(self.shared.applier.snapshots_received()).await
     }
 
     async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {
         self.shared.applier.read(read).await.ok_or_else(|| self.shared.mailbox.end_reason())
     }
 
-    /// Repeats a request to the current leader until one confirms or refuses it.
     async fn administer(&self, request: Request) -> Result<(), Error> {
-        let request = Request { is_forced: self.is_forced, ..request };
-        let context = self.shared.runtime.context();
-        let group = self.shared.mailbox.group();
-        let deadline = after(self.timeout);
-        let mut why = "no leader is known".to_owned();
-        let mut has_reason = false;
-        let mut view = self.watch();
-        loop {
-            if self.shared.mailbox.has_ended() {
-                return match self.shared.mailbox.end_reason() {
-                    Error::Removed { .. }
-                        if (request.operation, request.member) == (Operation::Remove, context.id) =>
-                    {
-                        Ok(())
-                    }
-                    ended => Err(ended),
-                };
-            }
-            let leader = view.borrow().leader;
-            if let Some(leader) = leader {
-                let reply = timeout_at(
-                    deadline.min(after(context.settings.ticks(REPLY_TICKS))),
-                    self.ask(leader, request.clone()),
-                );
-                let is_obsolete =
-                    |view: &View| view.leader != Some(leader) || self.shared.mailbox.has_ended();
-                let obsolete = async { drop(view.wait_for(is_obsolete).await) };
-                tokio::select! {
-                    biased;
-                    reply = reply => match reply {
-                        Ok(Some(Reply::Done)) => return Ok(()),
-                        Ok(Some(Reply::Refused(why))) => return Err(Error::Refused { group, why }),
-                        Ok(Some(Reply::Retry(reason))) => {
-                            why = reason;
-                            has_reason = true;
-                        }
-                        // The deadline has only cut the last attempt short.
-                        Err(_) if has_reason && Instant::now() >= deadline => {}
-                        Ok(None) | Err(_) => why = "the leader has not answered".to_owned(),
-                    },
-                    () = obsolete => why = "the leader has changed".to_owned(),
-                }
-            }
-            if Instant::now() >= deadline {
-                return Err(Error::Undecided { group, why });
-            }
-            sleep(context.settings.tick).await;
-        }
+        self.handle().administer(request).await
     }
 
-    async fn ask(&self, leader: u64, request: Request) -> Option<Reply> {
-        if leader != self.shared.runtime.context().id {
-            return self
-                .shared
-                .runtime
-                .network()
-                .request(leader, self.shared.mailbox.group(), self.shared.route.stamp(), request)
-                .await
-                .ok();
-        }
-        let (sender, reply) = oneshot::channel();
-        let responder = Box::new(move |reply| drop(sender.send(reply)));
-        self.shared.route.send(EventKind::Admin { request, responder }).await;
-        reply.await.ok()
-    }
-
-    /// The most likely reason for a timeout.
-    fn diagnose(&self) -> String {
-        let view = self.shared.mailbox.view().borrow().clone();
-        let lag = self.shared.mailbox.lag();
-        let unreachable = |id: &u64| {
-            self.shared
-                .runtime
-                .network()
-                .error(*id)
-                .map(|why| format!("member {id} cannot be reached ({why})"))
-        };
-        match view.leader {
-            Some(_) if lag > self.timeout / 2 => {
-                format!("this member is slow to apply, and is {} ms behind", lag.as_millis())
-            }
-            Some(leader) => {
-                unreachable(&leader).unwrap_or_else(|| format!("member {leader}, which leads, is slow"))
-            }
-            None => {
-                let reasons: Vec<_> = view.voters.iter().filter_map(unreachable).collect();
-                let separator = if reasons.is_empty() { "" } else { ": " };
-                format!("no leader is known{separator}{}", reasons.join(", "))
-            }
-        }
-    }
-
-    fn unavailable(&self) -> Error {
-        Error::Unavailable { group: self.shared.mailbox.group(), why: self.diagnose() }
+    pub(crate) fn handle(&self) -> GroupHandle {
+        let Shared { runtime, mailbox, route, .. } = &*self.shared;
+        let handle = GroupHandle::new(runtime.network(), mailbox, route).within(self.timeout);
+        if self.is_forced { handle.forced() } else { handle }
     }
 }
 
@@ -454,7 +408,7 @@ impl<M: StateMachine> Proposal<M> {
     async fn answer_by(&mut self, deadline: Instant) -> Result<M::Answer, Error> {
         let group = self.replica.shared.mailbox.group();
         if self.outcome.is_none() {
-            let undecided = |_| Error::Undecided { group, why: self.replica.diagnose() };
+            let undecided = |_| Error::Undecided { group, why: self.replica.handle().diagnose() };
             let received = timeout_at(deadline, &mut self.receiver).await.map_err(undecided)?;
             self.finish(received.unwrap_or(Err(Error::Stopped { group })));
         }

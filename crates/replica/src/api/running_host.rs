@@ -1,6 +1,6 @@
 //! A running host: its drivers, its network, and the log under all its groups.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use seawall::groups::Position;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
+use crate::api::group_handle::GroupHandle;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
 use crate::apply::error::ApplyError;
@@ -42,8 +43,8 @@ pub(crate) struct RunningHost {
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
     groups: Mutex<HashMap<u64, HostedGroup>>,
-    /// The groups in the log whose start has failed.
-    unstartable: Mutex<HashSet<u64>>,
+    /// The groups in the log whose start has failed, with the cause.
+    unstartable: Mutex<HashMap<u64, Error>>,
 }
 
 /// The latest replica of a group on this host, which may have ended.
@@ -156,6 +157,7 @@ impl RunningHost {
         }
         self.network.set_route(group, route.clone());
         self.groups.lock().insert(group, hosted);
+        self.unstartable.lock().remove(&group);
         Ok(Started { mailbox, applier, route })
     }
 
@@ -171,12 +173,33 @@ impl RunningHost {
         Some(route)
     }
 
-    pub(crate) fn start_failed(&self, group: u64) {
-        self.unstartable.lock().insert(group);
+    pub(crate) fn start_failed(&self, group: u64, why: &Error) {
+        self.unstartable.lock().insert(group, why.clone());
     }
 
     pub(crate) fn has_failed_to_start(&self, group: u64) -> bool {
-        self.unstartable.lock().contains(&group)
+        self.unstartable.lock().contains_key(&group)
+    }
+
+    /// The latest replica of a group, which may have ended.
+    pub(crate) fn handle(&self, group: u64) -> Option<GroupHandle> {
+        let groups = self.groups.lock();
+        groups.get(&group).map(|hosted| GroupHandle::new(&self.network, &hosted.mailbox, &hosted.route))
+    }
+
+    /// For each group in the log, its running replica, or why it has none.
+    pub(crate) fn replicas(&self) -> BTreeMap<u64, Result<GroupHandle, Error>> {
+        let stored = self.log(0).map(|log| log.groups()).unwrap_or_default();
+        stored.into_iter().map(|group| (group, self.running(group))).collect()
+    }
+
+    pub(crate) fn running(&self, group: u64) -> Result<GroupHandle, Error> {
+        let ended = match self.handle(group) {
+            Some(handle) if !handle.mailbox().has_ended() => return Ok(handle),
+            Some(handle) => handle.mailbox().end_reason(),
+            None => Error::Stopped { group },
+        };
+        Err(self.unstartable.lock().get(&group).cloned().unwrap_or(ended))
     }
 
     /// Forgets a group that has been stopped.

@@ -1,6 +1,7 @@
 //! The services that all groups and connections of a host share.
 
 pub(crate) mod byte_budget;
+pub(crate) mod invitations;
 pub(crate) mod limits;
 pub(crate) mod settings;
 pub(crate) mod tasks;
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use self::byte_budget::ByteBudget;
+use self::invitations::Invitations;
 use self::settings::Settings;
 use self::tasks::Tasks;
 use self::telemetry::Metrics;
@@ -34,6 +36,7 @@ pub(crate) struct Context {
     pub(crate) directories: Directories,
     pub(crate) incarnations: Incarnations,
     pub(crate) inventory: Inventory,
+    pub(crate) invitations: Invitations,
     pub(crate) metrics: Metrics,
     /// Recent non-fatal problems of the host as a whole. Each group has such a list as well.
     pub(crate) troubles: Troubles,
@@ -66,6 +69,7 @@ impl Context {
             directories,
             incarnations,
             inventory,
+            invitations: Invitations::default(),
             pending_bytes: ByteBudget::new(metrics.pending_bytes.clone()),
             metrics,
             troubles: Troubles::default(),

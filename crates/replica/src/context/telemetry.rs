@@ -161,6 +161,12 @@ impl Metrics {
         backend::gauge("seawall_replica_peer_unreachable", &labels)
     }
 
+    /// A gauge of the host as a whole, for a task that sets it from time to time.
+    #[cfg_attr(not(feature = "tls"), allow(dead_code))]
+    pub(crate) fn host_gauge(&self, name: &'static str) -> Gauge {
+        backend::gauge(name, &vec![("member", self.member.to_string())])
+    }
+
     pub(crate) fn group(&self, group: u64) -> GroupMetrics {
         let mut labeled = self.labeled_groups.lock();
         if cfg!(feature = "metrics") && labeled.len() < LABELED_GROUPS {

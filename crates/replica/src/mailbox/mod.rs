@@ -27,7 +27,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use seawall::raft::SnapshotWriter;
 use seawall::raft::raft::eraftpb::Entry;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use crate::context::Context;
 use crate::context::settings::Guard;
@@ -62,6 +62,8 @@ pub(crate) struct Mailbox {
     /// Whether `Inner::ended` is set. Every write of a snapshot checks it, and must not contend.
     has_ended: AtomicBool,
     view: watch::Sender<View>,
+    /// Notified when entries have been applied, and when the replica ends.
+    state_changed: Notify,
     troubles: Troubles,
 }
 
@@ -143,7 +145,16 @@ impl Mailbox {
         let inner = Mutex::new(inner);
         let view = watch::Sender::default();
         let has_ended = AtomicBool::new(false);
-        Arc::new(Mailbox { group, context, wakeup, inner, has_ended, view, troubles: Troubles::default() })
+        Arc::new(Mailbox {
+            group,
+            context,
+            wakeup,
+            inner,
+            has_ended,
+            view,
+            state_changed: Notify::new(),
+            troubles: Troubles::default(),
+        })
     }
 
     pub(crate) fn group(&self) -> u64 {
@@ -160,6 +171,10 @@ impl Mailbox {
 
     pub(crate) fn view(&self) -> &watch::Sender<View> {
         &self.view
+    }
+
+    pub(crate) fn state_changed(&self) -> &Notify {
+        &self.state_changed
     }
 
     pub(crate) fn troubles(&self) -> &Troubles {
@@ -207,6 +222,7 @@ impl Mailbox {
         let readers: Vec<_> = waiting.chain(std::mem::take(&mut inner.readers)).collect();
         drop(inner);
         readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone()))));
+        self.state_changed.notify_waiters();
         self.wakeup.wake_driver();
     }
 
@@ -401,6 +417,7 @@ impl Mailbox {
         }
         inner.session.entries_applied();
         inner.release_readers();
+        self.state_changed.notify_waiters();
         if is_news || inner.session.can_send() {
             self.wakeup.wake_driver();
         }

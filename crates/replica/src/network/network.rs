@@ -108,7 +108,7 @@ impl Network {
     }
 
     #[cfg(feature = "tls")]
-    pub(super) fn tls(&self) -> Option<&crate::network::tls::Tls> {
+    pub(crate) fn tls(&self) -> Option<&crate::network::tls::Tls> {
         self.link.tls.as_ref()
     }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::raft::raft::eraftpb::MessageType;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
@@ -13,11 +14,12 @@ use super::error::{CallerError, Refusal};
 use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
 use super::snapshots;
+use crate::context::invitations::Invitation;
 use crate::mailbox::route::{EventKind, FrameSender};
 use crate::network::transport::Connection;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
-use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
+use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
@@ -155,6 +157,9 @@ async fn deliver_heartbeats(
                 let sender = FrameSender { member: caller.id, stamp: heartbeat.stamp };
                 route.deliver(sender, EventKind::Heartbeat { from: caller.id, epoch, heartbeat }, None).await;
             }
+            Ok(None) if heartbeat.kind.is_from_leader() => {
+                invite(network, caller, Invitation { group: heartbeat.group, stamp: heartbeat.stamp });
+            }
             Ok(None) => {}
             Err(why) => {
                 if matches!(why, Refusal::OtherClusterId { .. }) {
@@ -170,8 +175,7 @@ async fn deliver_heartbeats(
 /// Tells a group of another one's leader, if that is the process at its member's address. A host
 /// of another cluster that merely has a wrong address must not disturb the group.
 fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
-    let is_from_leader = matches!(heartbeat.kind, HeartbeatKind::Request | HeartbeatKind::Quiesce);
-    if is_from_leader
+    if heartbeat.kind.is_from_leader()
         && network.peer(leader).is_some_and(|peer| peer.connected_start().is_some())
         && let Some(route) = network.route(heartbeat.group)
     {
@@ -179,9 +183,22 @@ fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
     }
 }
 
+/// Only a caller that is known to be a member may make this host start a replica.
+fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
+    if caller.unconfirmed_address.is_none() {
+        network.context().invitations.deliver(invitation);
+    }
+}
+
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
-    let Some(route) = screen(network, caller, frame.group, frame.stamp)? else { return Ok(()) };
+    let Some(route) = screen(network, caller, frame.group, frame.stamp)? else {
+        let is_from_leader = |kind| matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
+        if matches!(&frame.body, Body::Raft(message) if is_from_leader(message.get_msg_type())) {
+            invite(network, caller, Invitation { group: frame.group, stamp: frame.stamp });
+        }
+        return Ok(());
+    };
     let from = caller.id;
     let weight = frame.weight();
     let Frame { group, stamp, body } = frame;

@@ -31,6 +31,10 @@ pub(crate) enum HeartbeatKind {
 }
 
 impl HeartbeatKind {
+    pub(crate) fn is_from_leader(self) -> bool {
+        matches!(self, HeartbeatKind::Request | HeartbeatKind::Quiesce)
+    }
+
     /// The kind that can replace a Raft message, if any. A heartbeat that confirms a read has a
     /// context, and is sent as it is.
     pub(crate) fn of(message: &Message) -> Option<HeartbeatKind> {

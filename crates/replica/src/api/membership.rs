@@ -1,0 +1,143 @@
+//! Membership changes of several steps.
+//!
+//! Nothing is stored about a change in progress. Each step is idempotent, and a member is removed
+//! only after its successor votes, so the group's members always show which steps remain.
+
+use std::collections::BTreeSet;
+
+use tokio::task::JoinSet;
+
+use crate::api::group_handle::GroupHandle;
+use crate::error::Error;
+use crate::mailbox::view::View;
+use crate::wire::admin_request::{Operation, Request};
+
+/// The groups that [`replace_in_all`] changes at a time. Their snapshots compete with the clients.
+const CONCURRENT_REPLACEMENTS: usize = 16;
+
+/// The progress of [`Host::replace_member`](crate::Host::replace_member), after one of its groups.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Replacement {
+    /// The group.
+    pub group: u64,
+    /// Whether the member was replaced in it.
+    pub result: Result<(), Error>,
+    /// The number of groups that have no result yet.
+    pub remaining: usize,
+}
+
+async fn promote(handle: &GroupHandle, member: u64) -> Result<(), Error> {
+    handle.administer(Request::new(Operation::Promote, member)).await
+}
+
+async fn remove(handle: &GroupHandle, member: u64) -> Result<(), Error> {
+    handle.administer(Request::new(Operation::Remove, member)).await
+}
+
+pub(crate) async fn set_members(
+    handle: &GroupHandle,
+    voters: &BTreeSet<u64>,
+    learners: &BTreeSet<u64>,
+) -> Result<(), Error> {
+    if voters.is_empty() || voters.contains(&0) || learners.contains(&0) || !voters.is_disjoint(learners) {
+        return Err(Error::invalid(format!(
+            "group {} cannot have the voters {voters:?} and the learners {learners:?}: it needs a voter, ids \
+             begin at 1, and no member is both",
+            handle.group()
+        )));
+    }
+    let own = handle.context().id;
+    let is_wanted = |id: &u64| voters.contains(id) || learners.contains(id);
+    let view = match handle.current_view().await {
+        // This member leaves last.
+        Err(Error::Removed { .. }) if !is_wanted(&own) => return Ok(()),
+        view => view?,
+    };
+    if let Some(id) = view.voters.iter().find(|id| learners.contains(id)) {
+        let why = format!("member {id} votes, and cannot become a learner: remove it, then add it again");
+        return Err(Error::Refused { group: handle.group(), why });
+    }
+    for &id in voters.iter().chain(learners).filter(|id| !view.members().any(|member| member == **id)) {
+        handle.add_learner(id).await?;
+    }
+    // A dead member leaves first, because it counts against every quorum. The leader leaves late,
+    // to spare elections.
+    let mut leaving: Vec<_> = view.members().filter(|id| !is_wanted(id) && *id != own).collect();
+    leaving.sort_by_key(|id| (!handle.is_unreachable(*id), view.leader == Some(*id)));
+    let mut leaving = leaving.into_iter();
+    for &id in voters.iter().filter(|id| !view.voters.contains(id)) {
+        promote(handle, id).await?;
+        if let Some(predecessor) = leaving.next() {
+            remove(handle, predecessor).await?;
+        }
+    }
+    for id in leaving.chain((!is_wanted(&own)).then_some(own)) {
+        remove(handle, id).await?;
+    }
+    Ok(())
+}
+
+/// Gives `new` the role of `old`, and removes `old`. Does nothing if `old` is not a member.
+pub(crate) async fn replace(handle: &GroupHandle, old: u64, new: u64) -> Result<(), Error> {
+    let view = match handle.current_view().await {
+        Err(Error::Removed { .. }) if old == handle.context().id => return Ok(()),
+        view => view?,
+    };
+    if !view.members().any(|member| member == old) {
+        return Ok(());
+    }
+    if would_shrink(&view, old, new) {
+        let why = format!(
+            "members {old} and {new} both vote already, so the group would tolerate one failure less: move the \
+             replica of member {old} to another host"
+        );
+        return Err(Error::Refused { group: handle.group(), why });
+    }
+    handle.add_learner(new).await?;
+    if view.voters.contains(&old) {
+        promote(handle, new).await?;
+    }
+    remove(handle, old).await
+}
+
+/// An interrupted replacement leaves both members as voters, one more than before. With an even
+/// number of voters, removing one costs no fault tolerance, whatever has led there.
+fn would_shrink(view: &View, old: u64, new: u64) -> bool {
+    view.voters.contains(&old) && view.voters.contains(&new) && !view.voters.len().is_multiple_of(2)
+}
+
+pub(crate) fn check_replacement(old: u64, new: u64) -> Result<(), Error> {
+    if old == new || old == 0 || new == 0 {
+        return Err(Error::invalid(format!(
+            "member {old} cannot be replaced by member {new}: the ids must differ, and begin at 1"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the first error, after trying the other groups for as long as `new` can be reached.
+pub(crate) async fn replace_in_all(
+    handles: Vec<GroupHandle>,
+    old: u64,
+    new: u64,
+    mut progress: impl FnMut(Replacement),
+) -> Result<(), Error> {
+    let mut waiting = handles.into_iter();
+    let mut running = JoinSet::new();
+    let mut outcome = Ok(());
+    let mut is_hopeless = false;
+    loop {
+        while running.len() < CONCURRENT_REPLACEMENTS
+            && !is_hopeless
+            && let Some(handle) = waiting.next()
+        {
+            running.spawn(async move { (replace(&handle, old, new).await, handle) });
+        }
+        let Some(joined) = running.join_next().await else { return outcome };
+        let (result, handle) = joined.map_err(Error::invalid)?;
+        is_hopeless |= result.is_err() && handle.is_unreachable(new);
+        outcome = outcome.and(result.clone());
+        progress(Replacement { group: handle.group(), result, remaining: waiting.len() + running.len() });
+    }
+}

@@ -1,0 +1,131 @@
+//! [`Partitions`]: a range of groups whose replicas the host starts and deletes by itself.
+
+pub(crate) mod factory;
+mod join_policy;
+mod supervisor;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::{Bound, RangeBounds, RangeInclusive};
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use self::factory::Factory;
+use self::supervisor::Supervisor;
+use crate::api::host::Host;
+use crate::api::replica::Replica;
+use crate::application::state_machine::StateMachine;
+use crate::error::Error;
+
+/// A host's replicas of a range of groups, which follow the groups' membership. Clones are handles
+/// on the same set.
+///
+/// * The groups that the log has are opened at the start.
+/// * A group that adds this member, or has it although its directory is new, is joined.
+/// * A replica whose member is removed is deleted.
+///
+/// All this ends when the last handle is dropped. A replica that fails stays in the set, and its
+/// calls return the cause.
+///
+/// ```
+/// use seawall_replica::{Error, Host, InMemory, Partitions};
+///
+/// # async fn example(host: Host) -> Result<(), Error> {
+/// let counter = |_group| InMemory::new(0_u64, |sum: &mut u64, add: u64| { *sum += add; *sum });
+/// let partitions = Partitions::start(&host, 100.., counter).await?;
+/// partitions.create(100, [1, 2, 3]).await?; // on hosts 1, 2 and 3
+/// if let Some(replica) = partitions.get(100) {
+///     replica.propose(5).await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "groups are joined and deleted only while a handle exists"]
+pub struct Partitions<M>(Arc<Supervisor<M>>);
+
+impl<M> Clone for Partitions<M> {
+    fn clone(&self) -> Self {
+        Partitions(Arc::clone(&self.0))
+    }
+}
+
+impl<M> fmt::Debug for Partitions<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Partitions").field("groups", self.0.groups()).finish_non_exhaustive()
+    }
+}
+
+fn inclusive(groups: &impl RangeBounds<u64>) -> Option<RangeInclusive<u64>> {
+    let first = match groups.start_bound() {
+        Bound::Included(first) => *first,
+        Bound::Excluded(before) => before.checked_add(1)?,
+        Bound::Unbounded => 0,
+    };
+    let last = match groups.end_bound() {
+        Bound::Included(last) => *last,
+        Bound::Excluded(end) => end.checked_sub(1)?,
+        Bound::Unbounded => u64::MAX,
+    };
+    (first <= last).then_some(first..=last)
+}
+
+impl<M: StateMachine> Partitions<M> {
+    /// Takes over the host's groups with ids in this range, and opens those that the log has. A
+    /// group that fails to open is listed by [`Host::replicas`], and does not fail this call.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the range is empty, overlaps that of other `Partitions`, or has a
+    /// group that is running already.
+    pub async fn start(
+        host: &Host,
+        groups: impl RangeBounds<u64>,
+        factory: impl Factory<Machine = M>,
+    ) -> Result<Partitions<M>, Error> {
+        let groups = inclusive(&groups).ok_or_else(|| Error::invalid("the range of groups is empty"))?;
+        Ok(Partitions(Supervisor::start(host.clone(), groups, Arc::new(factory)).await?))
+    }
+
+    /// This host's replica of a group.
+    #[must_use]
+    pub fn get(&self, group: u64) -> Option<Replica<M>> {
+        self.0.replicas().borrow().get(&group).cloned()
+    }
+
+    /// This host's replicas by group, now and after one is added or deleted.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<BTreeMap<u64, Replica<M>>> {
+        self.0.replicas().subscribe()
+    }
+
+    /// Creates a group with these first voters. Call it on all of them, with the same list; a
+    /// majority is enough, and the others then join.
+    ///
+    /// Returns this host's replica, which may have existed before. Returns `None`, and does
+    /// nothing, if this host is not listed, or has deleted its replica. So every host may call it,
+    /// and may repeat the call, but a group's id cannot be used again.
+    ///
+    /// Do not call it at every start: if a majority of the first voters has lost its directories,
+    /// they create a second group with this id.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the group is outside the range; otherwise as [`Host::create`].
+    pub async fn create(
+        &self,
+        group: u64,
+        first: impl IntoIterator<Item = u64>,
+    ) -> Result<Option<Replica<M>>, Error> {
+        self.0.create(group, first.into_iter().collect()).await
+    }
+
+    /// Deletes this host's replica of a group, if it has one. Call it on all hosts. Those that
+    /// still have the group do not bring it back here, unless they remove this member and add it
+    /// again.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the group is outside the range; [`Error::Failed`] if
+    /// [`Factory::discard`] fails; otherwise as [`Host::delete_group`]. The call can be repeated.
+    pub async fn delete(&self, group: u64) -> Result<(), Error> {
+        self.0.delete(group).await
+    }
+}

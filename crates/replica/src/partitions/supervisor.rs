@@ -1,0 +1,330 @@
+//! Starts and deletes the replicas of [`Partitions`](crate::Partitions).
+//!
+//! Invariants:
+//!
+//! * One operation at a time works on a group. It runs in a task of its own, so that a caller's
+//!   cancellation cannot leave a running replica out of the set.
+//! * A replica with entries is deleted only on the application's call, or after its removal.
+//! * The reason of a deletion is in the replica's record before the log loses the group.
+//! * Tasks that wait hold weak references, so that dropping all handles stops the host.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use seawall::raft::raft::Storage as _;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use super::factory::Factory;
+use super::join_policy::{JoinPolicy, LASTING_TICKS};
+use crate::api::host::Host;
+use crate::api::replica::Replica;
+use crate::application::state_machine::StateMachine;
+use crate::context::Context;
+use crate::context::invitations::Invitation;
+use crate::context::telemetry::event;
+use crate::error::Error;
+use crate::identity::ReplicaRecord;
+use crate::mailbox::Mailbox;
+
+/// Groups share this many locks, which also limits the operations that run at a time.
+const GROUP_LOCKS: u64 = 64;
+
+/// Ticks after which an empty replica without a leader is deleted. Its member was removed before it
+/// received anything, or else the group's next leader invites it again.
+const ABANDONED_TICKS: u64 = 300;
+
+/// Ticks before a failed join or deletion is repeated.
+const REPEAT_TICKS: u64 = 10;
+
+pub(super) struct Supervisor<M> {
+    host: Host,
+    groups: RangeInclusive<u64>,
+    factory: Arc<dyn Factory<Machine = M>>,
+    replicas: watch::Sender<BTreeMap<u64, Replica<M>>>,
+    locks: BTreeMap<u64, tokio::sync::Mutex<()>>,
+    /// The groups whose invitation has been accepted, and that have not started yet.
+    joining: Mutex<HashSet<u64>>,
+}
+
+enum Beginning {
+    Open,
+    Join,
+    Create(Vec<u64>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DeletionCause {
+    Removal,
+    Application,
+}
+
+impl<M> Supervisor<M> {
+    pub(super) fn groups(&self) -> &RangeInclusive<u64> {
+        &self.groups
+    }
+
+    pub(super) fn replicas(&self) -> &watch::Sender<BTreeMap<u64, Replica<M>>> {
+        &self.replicas
+    }
+
+    fn context(&self) -> &Arc<Context> {
+        self.host.runtime().context()
+    }
+
+    fn is_stored(&self, group: u64) -> bool {
+        self.host.log().is_some_and(|log| log.group(group).is_some())
+    }
+
+    /// Whether the replica's record says that it was removed, and no forced recovery overrides
+    /// that.
+    fn is_removed(&self, group: u64) -> bool {
+        let storage = self.host.log().and_then(|log| log.group(group));
+        self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
+            && storage.is_some_and(|storage| storage.recovered().forced_conf.is_none())
+    }
+
+    /// A rebuilt group is empty too, but its state machine may have data.
+    fn is_empty(&self, group: u64) -> bool {
+        let storage = self.host.log().and_then(|log| log.group(group));
+        storage.is_some_and(|storage| storage.last_index() == Ok(0) && storage.conf_state().voters.is_empty())
+            && !self.context().inventory.is_rebuilt(group)
+    }
+}
+
+impl<M: StateMachine> Supervisor<M> {
+    pub(super) async fn start(
+        host: Host,
+        groups: RangeInclusive<u64>,
+        factory: Arc<dyn Factory<Machine = M>>,
+    ) -> Result<Arc<Self>, Error> {
+        let log = host.runtime().log(*groups.start())?;
+        let context = Arc::clone(host.runtime().context());
+        let invitations = context.invitations.subscribe(groups.clone()).ok_or_else(|| {
+            Error::invalid(format!("other `Partitions` of this host have some of the groups {groups:?}"))
+        })?;
+        if let Some((group, _)) = host.replicas().range(groups.clone()).find(|(_, view)| view.is_ok()) {
+            return Err(Error::invalid(format!(
+                "group {group} is running already: give `Partitions` a range without it"
+            )));
+        }
+        let this = Arc::new(Supervisor {
+            host,
+            groups,
+            factory,
+            replicas: watch::Sender::default(),
+            locks: (0..GROUP_LOCKS).map(|number| (number, tokio::sync::Mutex::default())).collect(),
+            joining: Mutex::default(),
+        });
+        let stored = log.groups().into_iter().filter(|group| this.groups.contains(group));
+        let opening: Vec<_> = stored.map(|group| this.run(group, move |this| this.reopen(group))).collect();
+        for opened in opening {
+            if let Err(e) = opened.await {
+                context.troubles.record(e);
+            }
+        }
+        context.tasks.spawn(Self::accept_invitations(
+            Arc::downgrade(&this),
+            invitations,
+            Arc::clone(&context),
+        ));
+        Ok(this)
+    }
+
+    /// Starts an operation on a group, which continues if the result is not awaited.
+    fn run<T, F, O>(
+        self: &Arc<Self>,
+        group: u64,
+        operation: O,
+    ) -> impl Future<Output = Result<T, Error>> + use<M, T, F, O>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send,
+        O: FnOnce(Arc<Self>) -> F + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        let this = Arc::clone(self);
+        self.context().tasks.spawn(async move {
+            let result = match this.locks.get(&(group % GROUP_LOCKS)) {
+                Some(lock) if this.groups.contains(&group) => {
+                    let _exclusive = lock.lock().await;
+                    operation(Arc::clone(&this)).await
+                }
+                _ => Err(Error::invalid(format!("group {group} is outside the range {:?}", this.groups))),
+            };
+            drop(this);
+            drop(sender.send(result));
+        });
+        async move { result.await.unwrap_or(Err(Error::Stopped { group })) }
+    }
+
+    pub(super) async fn create(
+        self: &Arc<Self>,
+        group: u64,
+        first: Vec<u64>,
+    ) -> Result<Option<Replica<M>>, Error> {
+        let create = move |this: Arc<Self>| async move {
+            let existing = this.replicas.borrow().get(&group).cloned();
+            let was_here = this.context().incarnations.record(group).is_some() && !this.is_stored(group);
+            if existing.is_some() || was_here || !first.contains(&this.host.id()) {
+                return Ok(existing);
+            }
+            this.start_replica(group, Beginning::Create(first)).await.map(Some)
+        };
+        self.run(group, create).await
+    }
+
+    pub(super) async fn delete(self: &Arc<Self>, group: u64) -> Result<(), Error> {
+        self.run(group, move |this| this.delete_replica(group, DeletionCause::Application)).await
+    }
+
+    async fn reopen(self: Arc<Self>, group: u64) -> Result<(), Error> {
+        if self.is_removed(group) {
+            return self.delete_replica(group, DeletionCause::Removal).await;
+        }
+        self.start_replica(group, Beginning::Open).await.map(drop)
+    }
+
+    async fn call_factory<T: Send + 'static>(
+        &self,
+        group: u64,
+        action: &str,
+        call: impl FnOnce(&dyn Factory<Machine = M>) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let factory = Arc::clone(&self.factory);
+        let result =
+            self.context().tasks.block(move || call(&*factory)).await.unwrap_or_else(|e| Err(e.into()));
+        result.map_err(|e| Error::failed(group, format_args!("its state machine cannot be {action}: {e}")))
+    }
+
+    async fn discard(&self, group: u64) -> Result<(), Error> {
+        self.call_factory(group, "discarded", move |factory| factory.discard(group)).await
+    }
+
+    async fn start_replica(self: &Arc<Self>, group: u64, beginning: Beginning) -> Result<Replica<M>, Error> {
+        let machine = self.call_factory(group, "opened", move |factory| factory.open(group)).await;
+        let started = match (machine, beginning) {
+            (Err(e), _) => Err(e),
+            (Ok(machine), Beginning::Open) => self.host.open(group, machine).await,
+            (Ok(machine), Beginning::Join) => self.host.join(group, machine).await,
+            (Ok(machine), Beginning::Create(first)) => self.host.create(group, first, machine).await,
+        };
+        let replica = started.inspect_err(|e| {
+            if self.is_stored(group) {
+                self.host.runtime().start_failed(group, e);
+            }
+        })?;
+        self.replicas.send_modify(|replicas| drop(replicas.insert(group, replica.clone())));
+        let mailbox = Arc::clone(replica.handle().mailbox());
+        self.context().tasks.spawn(Self::supervise(Arc::downgrade(self), mailbox));
+        Ok(replica)
+    }
+
+    async fn delete_replica(self: Arc<Self>, group: u64, cause: DeletionCause) -> Result<(), Error> {
+        // A running replica would overwrite its record.
+        self.host.stop_group(group).await;
+        let incarnations = &self.context().incarnations;
+        let record = incarnations.record(group).unwrap_or_default();
+        incarnations
+            .set_record(group, ReplicaRecord { is_removed: cause == DeletionCause::Removal, ..record });
+        self.replicas.send_if_modified(|replicas| replicas.remove(&group).is_some());
+        if self.is_stored(group) {
+            self.host.delete_stored_group(group).await?;
+            event!(info, "replica deleted", member = self.host.id(), group = group);
+        } else {
+            // A failed write is repeated in the background.
+            self.context().sync_identity().await.ok();
+        }
+        self.discard(group).await
+    }
+
+    async fn accept_invitations(
+        this: Weak<Self>,
+        mut invitations: mpsc::Receiver<Invitation>,
+        context: Arc<Context>,
+    ) {
+        let Some(mut dropped) = this.upgrade().map(|this| this.replicas.subscribe()) else { return };
+        let mut policy = JoinPolicy::new(context.settings.ticks(LASTING_TICKS));
+        loop {
+            let invitation = tokio::select! {
+                biased;
+                changed = dropped.changed() => if changed.is_ok() { continue } else { return },
+                invitation = invitations.recv() => invitation,
+            };
+            let (Some(invitation), Some(this)) = (invitation, this.upgrade()) else { return };
+            let group = invitation.group;
+            let predecessor = context.incarnations.record(group);
+            if this.is_stored(group)
+                || !policy.accepts(invitation, predecessor)
+                || !this.joining.lock().insert(group)
+            {
+                continue;
+            }
+            let joined = this.run(group, move |this| this.join(group, predecessor));
+            let this = Arc::downgrade(&this);
+            let shared = Arc::clone(&context);
+            context.tasks.spawn(async move {
+                if let Err(e) = joined.await {
+                    shared.troubles.record(format_args!("cannot join a group: {e}"));
+                    sleep(shared.settings.ticks(REPEAT_TICKS)).await;
+                }
+                this.upgrade().map(|this| this.joining.lock().remove(&group));
+            });
+        }
+    }
+
+    async fn join(self: Arc<Self>, group: u64, predecessor: Option<ReplicaRecord>) -> Result<(), Error> {
+        // The application may have created or deleted the group since the invitation was accepted.
+        if self.is_stored(group) || self.context().incarnations.record(group) != predecessor {
+            return Ok(());
+        }
+        if predecessor.is_some() {
+            self.discard(group).await?;
+        }
+        event!(info, "joining a group", member = self.host.id(), group = group);
+        self.start_replica(group, Beginning::Join).await.map(drop)
+    }
+
+    /// Waits until a replica has ended or is abandoned, and then cleans up.
+    async fn supervise(this: Weak<Self>, mailbox: Arc<Mailbox>) {
+        let group = mailbox.group();
+        let context = mailbox.context();
+        while timeout(context.settings.ticks(ABANDONED_TICKS), mailbox.finished()).await.is_err() {
+            if !this.upgrade().is_some_and(|this| this.is_empty(group)) {
+                mailbox.finished().await;
+            } else if mailbox.view().borrow().leader.is_none() {
+                mailbox.end(&Error::Removed { group });
+            }
+        }
+        while let Some(this) = this.upgrade() {
+            let ended = Arc::clone(&mailbox);
+            let cleaned = this.run(group, move |this| this.clean_up(ended));
+            drop(this);
+            let Err(e) = cleaned.await else { return };
+            context.troubles.record(format_args!("cannot delete a removed replica: {e}"));
+            sleep(context.settings.ticks(REPEAT_TICKS)).await;
+        }
+    }
+
+    async fn clean_up(self: Arc<Self>, ended: Arc<Mailbox>) -> Result<(), Error> {
+        let group = ended.group();
+        let latest = self.host.runtime().handle(group);
+        let is_latest = latest.is_some_and(|latest| Arc::ptr_eq(latest.mailbox(), &ended));
+        match ended.end_reason() {
+            Error::Removed { .. } if is_latest => {
+                return self.delete_replica(group, DeletionCause::Removal).await;
+            }
+            Error::Failed { .. } => {}
+            _ => {
+                let has_ended = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), &ended);
+                self.replicas.send_if_modified(|replicas| {
+                    replicas.get(&group).is_some_and(has_ended) && replicas.remove(&group).is_some()
+                });
+            }
+        }
+        Ok(())
+    }
+}
