@@ -10,6 +10,7 @@ mod mesh;
 mod mistakes;
 mod over_tcp;
 mod overload;
+mod partitions;
 mod quiescence;
 mod rebuild;
 mod settings;

@@ -42,7 +42,8 @@ impl Authority {
 struct Member {
     replica: Replica<Journal>,
     address: String,
-    _host: (Host, Syncing),
+    host: Host,
+    _syncing: Syncing,
 }
 
 async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
@@ -53,7 +54,11 @@ async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
     let addresses: Vec<_> =
         (1..).zip(listeners.iter().map(|tcp| tcp.local_addr().unwrap().to_string())).collect();
     for ((id, address), (tcp, tls)) in addresses.iter().cloned().zip(listeners.into_iter().zip(tls)) {
-        let options = HostOptions::new().transport(tcp).snapshot_every(5).timeout(Duration::from_secs(120));
+        let options = HostOptions::new()
+            .tick(Duration::from_millis(30))
+            .transport(tcp)
+            .snapshot_every(5)
+            .timeout(Duration::from_secs(120));
         let (log, syncing) = log(Some(id), &SimDisk::new());
         let host =
             tls.into_iter().fold(options, HostOptions::tls).start(log, addresses.clone()).await.unwrap();
@@ -61,7 +66,7 @@ async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
             ..=3 => host.create(GROUP, 1..=N.min(3) as u64, Journal::default()).await,
             _ => host.join(GROUP, Journal::default()).await,
         };
-        members.push(Member { replica: replica.unwrap(), address, _host: (host, syncing) });
+        members.push(Member { replica: replica.unwrap(), address, host, _syncing: syncing });
     }
     members
 }
@@ -126,6 +131,42 @@ async fn a_certificate_is_valid_for_one_member_id() {
         matches!(&started, Err(Error::Invalid { what }) if what.contains("not that of member 2")),
         "{started:?}"
     );
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
+    let authority = Authority::new();
+    let dir = tempfile::tempdir().unwrap();
+    let [ca, certificate, key_file] =
+        ["ca.pem", "member.pem", "member.key"].map(|name| dir.path().join(name));
+    let key = KeyPair::generate().unwrap();
+    let issue = |valid_for: Duration| {
+        let mut params = CertificateParams::new(["member-2".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + valid_for;
+        std::fs::write(&certificate, params.signed_by(&key, &authority.0).unwrap().pem()).unwrap();
+    };
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    let hour = Duration::from_secs(3600);
+    std::fs::write(&ca, authority.0.pem()).unwrap();
+    std::fs::write(&key_file, key.serialize_pem()).unwrap();
+    issue(now - hour);
+    let expired = Tls::from_files(&ca, &certificate, &key_file).unwrap();
+    let members = start([Some(authority.tls(1, &authority)), Some(expired.clone())]).await;
+    let Member { replica, host, .. } = &members[1];
+    assert_eq!(status_says(replica, "certificate has expired").await.leader, None);
+
+    std::fs::write(&certificate, "half a file").unwrap();
+    status_says(replica, "the previous certificates stay in use").await;
+    issue(now + 60 * hour);
+    replica.propose(Note(1, 0)).await.unwrap();
+    status_says(replica, "certificate expires within 3 days").await;
+
+    let stranger = Authority::new();
+    for unusable in [expired, authority.tls(1, &authority), stranger.tls(2, &authority)] {
+        assert!(matches!(host.set_tls(&unusable), Err(Error::Invalid { .. })));
+    }
+    host.set_tls(&authority.tls(2, &authority)).unwrap();
+    assert!(!members[0].replica.status().await.unwrap().to_string().contains("renew it"));
 }
 
 #[test]

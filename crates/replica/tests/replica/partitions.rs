@@ -1,0 +1,280 @@
+//! Calls for a whole host: partitions that follow their membership, and changes of several steps.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::{Error, Factory, Host, Partitions, Replica};
+use tokio::time::{sleep, timeout};
+
+use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, host, once};
+use crate::mesh::Mesh;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Records its calls, and cannot open group 13.
+#[derive(Clone, Default)]
+struct Recording(Arc<Mutex<Vec<String>>>);
+
+impl Factory for Recording {
+    type Machine = Journal;
+
+    fn open(&self, group: u64) -> io::Result<Journal> {
+        let mut calls = self.0.lock();
+        calls.push(format!("open {group}"));
+        if group == 13 && calls.len() > 2 { Err(io::Error::other("unlucky")) } else { Ok(Journal::default()) }
+    }
+
+    fn discard(&self, group: u64) -> io::Result<()> {
+        self.0.lock().push(format!("discard {group}"));
+        Ok(())
+    }
+}
+
+struct Node {
+    host: Host,
+    partitions: Partitions<Journal>,
+    disk: SimDisk,
+    _syncing: Syncing,
+}
+
+#[derive(Default)]
+struct Service {
+    mesh: Mesh,
+    nodes: BTreeMap<u64, Node>,
+    factories: BTreeMap<u64, Recording>,
+}
+
+impl Service {
+    /// Five hosts, of which the first three have the groups. Each group has its id as a command.
+    async fn with(groups: RangeInclusive<u64>) -> Service {
+        let mut service = Service::default();
+        for id in 1..=5 {
+            service.start(id, SimDisk::new()).await;
+        }
+        for group in groups.clone() {
+            for (id, node) in &service.nodes {
+                assert_eq!(node.partitions.create(group, 1..=3).await.unwrap().is_some(), *id <= 3);
+            }
+        }
+        for group in groups {
+            once(service.replica(1, group).await, group).await.unwrap();
+        }
+        // The groups register their replicas.
+        sleep(Duration::from_secs(3)).await;
+        service
+    }
+
+    async fn start(&mut self, id: u64, disk: SimDisk) {
+        let (host, syncing) = host(&self.mesh, id, &disk).await;
+        let factory = self.factories.entry(id).or_default().clone();
+        let partitions = Partitions::start(&host, 1..100, factory).await.unwrap();
+        self.nodes.insert(id, Node { host, partitions, disk, _syncing: syncing });
+    }
+
+    fn kill(&mut self, id: u64) -> SimDisk {
+        self.nodes.remove(&id).unwrap().disk.crash(CrashStyle::KeepAll)
+    }
+
+    async fn restart(&mut self, id: u64) {
+        let disk = self.kill(id);
+        self.start(id, disk).await;
+    }
+
+    async fn replica(&self, id: u64, group: u64) -> Replica<Journal> {
+        let mut replicas = self.nodes[&id].partitions.watch();
+        let added = timeout(PATIENCE, replicas.wait_for(|all| all.contains_key(&group))).await;
+        added.expect("the group was not added").unwrap()[&group].within(PATIENCE)
+    }
+
+    async fn journal(&self, id: u64, group: u64) -> Vec<u64> {
+        self.replica(id, group).await.read(|journal| journal.0.clone()).await.unwrap()
+    }
+
+    fn groups(&self, id: u64) -> Vec<u64> {
+        self.nodes[&id].host.replicas().into_keys().collect()
+    }
+
+    fn voters(&self, id: u64, group: u64) -> Vec<u64> {
+        self.nodes[&id].host.replicas()[&group].clone().unwrap().voters
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_follows_its_membership_away_and_back() {
+    let mut service = Service::with(1..=2).await;
+    // The caller's own member leaves too.
+    service.replica(1, 1).await.set_members([3, 4, 5], []).await.unwrap();
+    assert_eq!(service.journal(5, 1).await, [1]);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(service.voters(4, 1), [3, 4, 5]);
+    assert_eq!([service.groups(1), service.groups(2), service.groups(4)], [[2], [2], [1]]);
+
+    service.restart(1).await;
+    assert!(service.nodes[&1].partitions.create(1, 1..=3).await.unwrap().is_none());
+    for _ in 0..2 {
+        service.replica(4, 1).await.set_members([1, 4, 5], [2]).await.unwrap();
+    }
+    assert_eq!([service.journal(1, 1).await, service.journal(2, 1).await], [[1], [1]]);
+    assert_eq!(*service.factories[&2].0.lock(), ["open 1", "open 2", "discard 1", "discard 1", "open 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_group_returns_only_with_a_new_membership() {
+    let mut service = Service::with(1..=2).await;
+    service.nodes[&3].partitions.delete(1).await.unwrap();
+    service.nodes[&3].host.delete_group(2).await.unwrap();
+    for _ in 0..2 {
+        for group in 1..=2 {
+            once(service.replica(1, group).await, 100 + service.journal(1, group).await.len() as u64)
+                .await
+                .unwrap();
+            assert!(service.nodes[&3].partitions.create(group, 1..=3).await.unwrap().is_none());
+        }
+        sleep(Duration::from_secs(20)).await;
+        assert!(service.groups(3).is_empty());
+        service.restart(3).await;
+    }
+    let replica = service.replica(1, 1).await;
+    replica.remove(3).await.unwrap();
+    replica.set_members(1..=3, []).await.unwrap();
+    assert_eq!(service.journal(3, 1).await, [1, 101, 102]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wiped_host_and_a_late_founder_join_by_themselves() {
+    let mut service = Service::with(1..=3).await;
+    sleep(Duration::from_secs(20)).await;
+    service.kill(3);
+    service.start(3, SimDisk::new()).await;
+    for id in 1..=2 {
+        service.nodes[&id].partitions.create(4, 1..=3).await.unwrap();
+    }
+    once(service.replica(1, 4).await, 4).await.unwrap();
+    for group in 1..=4 {
+        assert_eq!(service.journal(3, group).await, [group]);
+    }
+    // Its votes count.
+    sleep(Duration::from_secs(3)).await;
+    service.kill(1);
+    for group in 1..=4 {
+        once(service.replica(3, group).await, 50).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_was_removed_while_it_was_down_deletes_its_replica() {
+    let mut service = Service::with(1..=1).await;
+    let disk = service.kill(3);
+    service.replica(1, 1).await.set_members([1, 2, 4], []).await.unwrap();
+    service.start(3, disk).await;
+    sleep(Duration::from_secs(20)).await;
+    assert!(service.groups(3).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_replica_that_no_leader_wants_is_deleted() {
+    let mut service = Service::with(1..=1).await;
+    // As if the member had been removed before it received anything.
+    service.nodes[&4].host.join(1, Journal::default()).await.unwrap();
+    service.restart(4).await;
+    assert_eq!(service.groups(4), [1]);
+    sleep(Duration::from_secs(40)).await;
+    assert!(service.groups(4).is_empty());
+    service.replica(1, 1).await.set_members([1, 2, 4], []).await.unwrap();
+    assert_eq!(service.journal(4, 1).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_replacement_is_completed_on_another_host() {
+    for interruption in (100..1000).step_by(150).map(Duration::from_millis) {
+        let mut service = Service::with(20..=39).await;
+        service.kill(3);
+        let host = service.nodes[&1].host.clone();
+        assert!(timeout(interruption, host.replace_member(3, 4, PATIENCE, drop)).await.is_err());
+        drop(host);
+        service.restart(1).await;
+        let mut remaining = Vec::new();
+        let host = &service.nodes[&2].host;
+        host.replace_member(3, 4, PATIENCE, |step| remaining.push(step.remaining)).await.unwrap();
+        assert!(remaining.iter().rev().copied().eq(0..remaining.len()) && !remaining.is_empty());
+        sleep(Duration::from_secs(1)).await;
+        for group in 20..=39 {
+            assert_eq!(service.journal(4, group).await, [group]);
+            assert_eq!(service.voters(4, group), [1, 2, 4]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mistaken_change_costs_no_voter() {
+    let mut service = Service::with(20..=59).await;
+    service.kill(5);
+    let host = &service.nodes[&1].host;
+    let mut tried = 0;
+    let e = host.replace_member(3, 5, Duration::from_secs(5), |_| tried += 1).await.unwrap_err();
+    assert!(e.to_string().contains("member 5 has not received any entry") && tried == 16, "{e}, {tried}");
+    let e = host.replace_member(3, 2, PATIENCE, drop).await.unwrap_err();
+    assert!(e.to_string().contains("both vote already"), "{e}");
+    assert!(matches!(host.replace_member(3, 3, PATIENCE, drop).await, Err(Error::Invalid { .. })));
+    let replica = service.replica(1, 20).await;
+    assert!(matches!(replica.set_members([], [1]).await, Err(Error::Invalid { .. })));
+    assert!(matches!(replica.set_members([1, 2], [3]).await, Err(Error::Refused { .. })));
+    assert!(matches!(replica.set_members([1, 2, 9], []).await, Err(Error::Refused { .. })));
+    assert!((20..=59).all(|group| service.voters(1, group) == [1, 2, 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_do_not_run_are_listed_with_the_reason() {
+    let mut service = Service::with(12..=13).await;
+    service.restart(1).await;
+    let Node { host, partitions, .. } = &service.nodes[&1];
+    for group in [14, 15] {
+        partitions.create(group, [1]).await.unwrap();
+    }
+    service.replica(1, 14).await.propose(Note(POISON, 0)).await.unwrap_err();
+    host.stop_group(15).await;
+    let replicas = host.replicas();
+    assert_eq!(replicas[&12].as_ref().unwrap().voters, [1, 2, 3]);
+    assert!(matches!(&replicas[&13], Err(Error::Failed { why, .. }) if why.contains("unlucky")));
+    assert!(matches!(replicas[&14], Err(Error::Failed { .. })));
+    assert!(matches!(replicas[&15], Err(Error::Stopped { .. })));
+    partitions.delete(13).await.unwrap();
+    assert_eq!(service.groups(1), [12, 14, 15]);
+
+    assert!(matches!(partitions.create(100, [1]).await, Err(Error::Invalid { .. })));
+    host.create(200, [1], Journal::default()).await.unwrap();
+    for groups in [99..101, 150..250, 300..300] {
+        let started = Partitions::start(host, groups, |_| Journal::default()).await;
+        assert!(matches!(started, Err(Error::Invalid { .. })));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_with_the_change_or_with_the_replica() {
+    let cluster = Cluster::of_three(1).await;
+    let replica = cluster.replica(2).clone();
+    let waiting = tokio::spawn(async move {
+        let mut checks = 0;
+        let first = replica
+            .wait_for(|journal| {
+                journal.0.first().copied().or_else(|| {
+                    checks += 1;
+                    None
+                })
+            })
+            .await;
+        (first, checks, replica.wait_for(|_| None::<()>).await)
+    });
+    sleep(Duration::from_secs(600)).await;
+    once(cluster.replica(1).clone(), 42).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    cluster.servers[&2].host.clone().shutdown().await;
+    let (first, checks, second) = waiting.await.unwrap();
+    assert!(first.unwrap() == 42 && checks < 20, "{checks}");
+    assert!(matches!(second, Err(Error::Stopped { .. })));
+}
