@@ -1,5 +1,6 @@
 //! This host's member of one group, as its driver runs it: the Raft node and everything around it.
 
+mod addresses;
 mod apply_queue;
 mod digests;
 pub(crate) mod driver_clock;
@@ -336,7 +337,7 @@ impl Member {
         self.compare_digests();
         self.check_recovery();
         self.check_removal();
-        self.correct_leaders_address();
+        self.maintain_addresses(hosts);
         self.hand_over_if_unfit();
         self.probe_hanging_disk();
         self.compact();
@@ -379,18 +380,6 @@ impl Member {
         }
     }
 
-    /// The leader corrects the stored addresses of its peers, but cannot know where it is reached.
-    fn correct_leaders_address(&self) {
-        if let Some(leader) = self.node.leader()
-            && self.now.is_multiple_of(ACTIVE_TICKS)
-            && let Some(stored) = self.metadata.addresses.get(&leader)
-            && let Some(address) = self.network.confirmed_address(leader).filter(|it| *it != stored.address)
-        {
-            let request = Request { address: Some(address), ..Request::new(Operation::SetAddress, leader) };
-            drop(self.network.request(leader, self.node.group(), self.outbox.stamp_for(leader), request));
-        }
-    }
-
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
         self.mailbox.wakeup().wake_driver();
         if sender.is_some_and(|sender| !self.admit(sender, &event)) {
@@ -412,7 +401,10 @@ impl Member {
             EventKind::Rejected { session, number, refusal: Some(why) } => {
                 self.mailbox.refuse(session, number, why)
             }
-            EventKind::Admin { responder, .. } if !self.leadership.is_own() => {
+            EventKind::Admin { request, responder } if !self.leadership.is_own() => {
+                if let Some(sender) = sender {
+                    self.learn_address(sender.member, request);
+                }
                 responder(Reply::Retry(format!("member {} does not lead", self.node.id())));
             }
             EventKind::Admin { request, responder }

@@ -1,0 +1,63 @@
+//! Keeps a group's stored addresses, and the peers' knowledge of them, current.
+
+use super::Member;
+use crate::health::failure_detector::FailureDetector;
+use crate::health::liveness::ACTIVE_TICKS;
+use crate::network::Source;
+use crate::wire::admin_request::{Operation, Request};
+use crate::wire::frame::Body;
+
+fn set_address(member: u64, address: String) -> Request {
+    Request { address: Some(address), ..Request::new(Operation::SetAddress, member) }
+}
+
+impl Member {
+    pub(super) fn maintain_addresses(&self, hosts: &FailureDetector) {
+        // A quiescent member skips most ticks.
+        if !self.now.is_multiple_of(ACTIVE_TICKS) && !self.is_quiescent() {
+            return;
+        }
+        match self.node.leader() {
+            Some(_) if self.leadership.is_own() => self.tell_own_address(hosts),
+            Some(leader) if self.now.is_multiple_of(ACTIVE_TICKS) => self.correct_leaders_address(leader),
+            _ => {}
+        }
+    }
+
+    /// The leader corrects the stored addresses of its peers, but cannot know where it is reached.
+    fn correct_leaders_address(&self, leader: u64) {
+        if let Some(stored) = self.metadata.addresses.get(&leader)
+            && let Some(address) = self.network.confirmed_address(leader).filter(|it| *it != stored.address)
+        {
+            let request = set_address(leader, address);
+            drop(self.network.request(leader, self.node.group(), self.outbox.stamp_for(leader), request));
+        }
+    }
+
+    /// A peer that has missed the entry with the leader's new address cannot answer, and so would
+    /// never be sent that entry.
+    fn tell_own_address(&self, hosts: &FailureDetector) {
+        let own = self.node.id();
+        let Some(stored) = self.metadata.addresses.get(&own).filter(|stored| stored.is_update) else {
+            return;
+        };
+        let is_reached_but_silent =
+            |peer: &&u64| hosts.epoch(**peer).is_none() && self.network.error(**peer).is_none();
+        for peer in self.peers.ids().iter().filter(is_reached_but_silent) {
+            if self.network.address(own).as_ref() == Some(&stored.address) {
+                let request = set_address(own, stored.address.clone());
+                self.outbox.send(*peer, Body::AdminRequest { number: 0, request });
+            }
+        }
+    }
+
+    /// Takes a request that `sender` has sent to this member, which does not lead.
+    pub(super) fn learn_address(&self, sender: u64, request: Request) {
+        if request.operation == Operation::SetAddress
+            && request.member == sender
+            && let Some(address) = request.address
+        {
+            self.network.set_address(sender, address, Source::Replicated);
+        }
+    }
+}
