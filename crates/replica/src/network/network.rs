@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use seawall::raft::RaftLog;
 use seawall::raft::raft::Storage as _;
 use seawall::raft::raft::eraftpb::MessageType;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use super::heartbeat_channel::Received;
@@ -56,6 +56,8 @@ pub(crate) struct Network {
     /// the same member id.
     run: u64,
     runs: Runs,
+    /// Notified when the directory has found itself rolled back.
+    rollbacks: watch::Sender<()>,
     started: Instant,
     own_address: Mutex<(String, Source)>,
     peers: RwLock<HashMap<u64, Arc<Peer>>>,
@@ -86,6 +88,7 @@ impl Network {
             log: Mutex::new(Some(log)),
             run: random_id(),
             runs: Runs::default(),
+            rollbacks: watch::Sender::new(()),
             started: Instant::now(),
             own_address: Mutex::new((String::new(), Source::Fallback)),
             peers: RwLock::default(),
@@ -174,7 +177,15 @@ impl Network {
             ));
             context.directories.mark_lost(&self.unprotected_groups_with(context.id));
             context.sync_identity_soon();
+            self.rollbacks.send_replace(());
         }
+    }
+
+    /// Completes at the next rollback. The host then shows another start, and a peer that is still
+    /// connected to the earlier one would take it for a second process.
+    pub(super) fn next_rollback(&self) -> impl Future<Output = ()> + use<> {
+        let mut rollbacks = self.rollbacks.subscribe();
+        async move { rollbacks.changed().await.unwrap_or_default() }
     }
 
     pub(super) fn peer(&self, id: u64) -> Option<Arc<Peer>> {

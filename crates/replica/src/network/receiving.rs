@@ -78,6 +78,7 @@ async fn serve(
     connection: Connection,
     address: Option<&str>,
 ) -> Result<(), CallerError> {
+    let rollback = network.next_rollback();
     let Incoming { stream, caller, purpose, first_frame } =
         handshake::accept(network, connection).await.map_err(|why| {
             network.context().metrics.refused_connections.increment(1);
@@ -95,6 +96,7 @@ async fn serve(
     let ended = tokio::select! {
         ended = read(network, caller, address, from, first_frame.unwrap_or_default()) => ended,
         ended = send_keepalives(to), if protocol.includes(Protocol::V2) => ended,
+        () = rollback => Ok(()),
     };
     match ended {
         Err(source) if source.kind() == io::ErrorKind::InvalidData => {
