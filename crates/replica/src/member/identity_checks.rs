@@ -12,7 +12,7 @@ use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
 use crate::wire::registry::Registry;
-use crate::wire::stamp::Addressee;
+use crate::wire::stamp::{Addressee, Stamp};
 
 impl Member {
     /// Must follow every change of the metadata, the members, or the replica's record.
@@ -88,7 +88,7 @@ impl Member {
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
         self.check_data_loss();
         self.outbox.record_sender(sender);
-        if sender.stamp.last_heard.is_some_and(|replica| replica != self.identity.credentials().id) {
+        if self.may_be_for_predecessor(sender.stamp, event) {
             self.outbox.answer(sender, Registration::Replaced);
             return false;
         }
@@ -124,6 +124,15 @@ impl Member {
             _ => {}
         }
         judgement == Judgement::Accept
+    }
+
+    /// Whether a frame of a group without a registry may be older than this replica. A frame can
+    /// outlive its group, so a leader must show that it has heard from this replica.
+    fn may_be_for_predecessor(&self, stamp: Stamp, event: &EventKind) -> bool {
+        match stamp.last_heard {
+            Some(replica) => replica != self.identity.credentials().id,
+            None => stamp.to == Addressee::Founder && stamp.sender.is_some() && event.is_from_leader(),
+        }
     }
 
     fn answer_misaddressed(&mut self, sender: FrameSender, request: &EventKind) {

@@ -22,7 +22,7 @@ pub(crate) enum Registration {
     NotAMember,
     /// The announced replica is of a timeline that the group has left.
     OtherTimeline,
-    /// The sender has replaced the replica that the receiver has last heard.
+    /// The sender is not the replica that the receiver has last heard, if it has heard any.
     Replaced,
     /// The sender has an earlier group with this id than the one that the receiver leads.
     EarlierGroup,

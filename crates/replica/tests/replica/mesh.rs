@@ -36,6 +36,8 @@ struct Links {
     random: u64,
     frames: u64,
     disconnect_all: Arc<Notify>,
+    /// By the caller's address.
+    disconnect_from: BTreeMap<String, Arc<Notify>>,
 }
 
 #[derive(Clone, Default)]
@@ -102,6 +104,11 @@ impl Mesh {
     /// Closes all connections.
     pub fn disconnect_all(&self) {
         self.0.lock().disconnect_all.notify_waiters();
+    }
+
+    /// Closes the connections that this address has opened.
+    pub fn disconnect_from(&self, address: &str) {
+        self.0.lock().disconnect_from[address].notify_waiters();
     }
 
     pub fn heal(&self) {
@@ -189,7 +196,8 @@ impl Transport for Endpoint {
             sleep(connect_time).await;
         }
         let ends = [self.address.clone(), address.to_owned()];
-        let links = self.mesh.0.lock();
+        let mut links = self.mesh.0.lock();
+        let disconnect = Arc::clone(links.disconnect_from.entry(self.address.clone()).or_default());
         let is_cut = ends.iter().any(|end| links.cut.contains(end));
         let listener = links.listeners.get(address).filter(|_| !is_cut);
         let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -205,6 +213,7 @@ impl Transport for Endpoint {
             tokio::select! {
                 _ = async { tokio::join!(there, back) } => {}
                 () = disconnect_all.notified() => {}
+                () = disconnect.notified() => {}
             }
         });
         Ok(near)

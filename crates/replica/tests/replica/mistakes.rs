@@ -410,3 +410,61 @@ async fn hosts_recognize_each_other_after_each_has_run_without_its_volume() {
     }
     once(cluster.replica(1).clone(), 1).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_has_missed_the_move_of_its_next_leader_catches_up() {
+    let mut cluster = Cluster::of_three(21).await;
+    let leader = cluster.settle().await;
+    let (moved, away) = others(leader);
+    cluster.mesh.cut(&address(away));
+    cluster.addresses[moved as usize - 1].1 = "elsewhere".to_owned();
+    cluster.restart(moved).await;
+    let admin = cluster.replica(leader).within(SOON);
+    admin.set_address(moved, "elsewhere").await.unwrap();
+    admin.transfer_leader(moved).await.unwrap();
+    once(admin, 1).await.unwrap();
+    sleep(SOON).await;
+    cluster.mesh.heal();
+    assert_eq!(cluster.journal().await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn frames_of_a_deleted_group_do_not_reach_a_member_that_never_ran_it() {
+    let mut cluster = Cluster::new(22, |_| HostOptions::new());
+    for id in [1, 2] {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    // The leader's frames wait for a connection to host 3.
+    cluster.mesh.set_connect_time(Duration::from_secs(5));
+    sleep(Duration::from_secs(2)).await;
+    for server in cluster.servers.values() {
+        server.host.delete_group(GROUP).await.unwrap();
+    }
+    let (host, _syncing) = cluster::host(&cluster.mesh, 3, &SimDisk::new()).await;
+    let later = host.create(GROUP, [3, 4, 5], Journal::default()).await.unwrap();
+    sleep(SOON).await;
+    let status = later.status().await.unwrap();
+    assert_eq!((status.node.term, status.node.last), (0, 0), "{status}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_image_is_accepted_by_a_peer_that_was_connected_before_the_rollback_was_noticed() {
+    let mut cluster = Cluster::of_three(23).await;
+    cluster.settle().await;
+    let image = cluster.servers[&3].disk.crash(CrashStyle::KeepAll);
+    let of_second = cluster.kill(2, CrashStyle::KeepAll);
+    cluster.restart(3).await;
+    cluster.settle().await;
+    let of_first = cluster.kill(1, CrashStyle::KeepAll);
+    cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start(3, image, How::Open).await;
+    cluster.start(2, of_second, How::Open).await;
+    cluster.replica(2).within(SOON).transfer_leader(2).await.unwrap();
+
+    cluster.start(1, of_first, How::Open).await;
+    status_says(cluster.replica(3), "rolled back").await;
+    sleep(SOON).await;
+    cluster.mesh.disconnect_from(&address(3));
+    once(cluster.replica(3).clone(), 1).await.unwrap();
+}
