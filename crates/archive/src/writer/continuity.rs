@@ -155,7 +155,12 @@ pub(super) fn link(
     let tail =
         tail.map(|tail| Tail { last_digest: last_block.map_or(tail.last_digest, |b| b.digest), ..tail });
     times.step_to(now);
-    let is_timed = times.are_plausible && earliest <= now && link != Link::Gap;
+    // Another copy of the log has released data that this one still has. The previous restore point
+    // is then no state of this log, and must not stand for the seconds after it.
+    let oldest = |segments: &[FileRef]| segments.first().map(FileRef::first_lsn);
+    let is_older_copy =
+        before.is_some_and(|before| oldest(&segments_of(capture)) < oldest(&before.contents.segments));
+    let is_timed = times.are_plausible && earliest <= now && link != Link::Gap && !is_older_copy;
     let first_write = is_timed.then_some(times.first.unwrap_or(now)).filter(|second| *second > Seconds::ZERO);
     Ok(Linked { link, first_write, tail, has_shared_block })
 }

@@ -92,8 +92,10 @@ fn histories_that_once_failed_pass() {
     let clones_and_unmounts = [2_011_816, 2_068_874];
     // A promotion outlives all other objects of its timeline.
     let reused_number = [7_177_551];
+    // A clone continues a timeline on which the original has released data.
+    let older_copy = [7_235_592];
     let seeds = clock_jumps.into_iter().chain(adjacent_timelines).chain(clones_and_unmounts);
-    let seeds = seeds.chain(reused_number);
+    let seeds = seeds.chain(reused_number).chain(older_copy);
     let failures: Vec<String> =
         seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
