@@ -98,6 +98,21 @@ impl HostOptions {
         self
     }
 
+    /// Limits the bytes of entries that a group keeps below its snapshot, so that a follower that
+    /// lags a little needs no snapshot. The default is 8 MiB; at most 1,000 entries are kept.
+    pub fn retained_bytes(mut self, bytes: u64) -> Self {
+        self.settings.retained_bytes = bytes;
+        self
+    }
+
+    /// Limits the bytes of entries of all groups together. Beyond it, the groups with more than an
+    /// equal part save their snapshots early and retain less. A group still waits for 64 KiB or
+    /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is 1 GiB.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_log_bytes = bytes;
+        self
+    }
+
     /// How members reach each other: [`Tcp`] on a listen address that differs from the advertised
     /// one, or the application's own streams. The default is TCP on this member's address.
     pub fn transport(mut self, transport: impl Transport) -> Self {

@@ -14,7 +14,7 @@ use crate::api::group_handle::GroupHandle;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
 use crate::apply::error::ApplyError;
-use crate::apply::log_growth::LogGrowth;
+use crate::apply::log_growth::{LogGrowth, StoredEntries};
 use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::driver::DriverHandle;
@@ -120,7 +120,8 @@ impl RunningHost {
         let Position { index: applied, term } = state.applied();
         let has_digest = state.digest().map_err(failed)?.is_some();
         let config = node_config(context, repairs).applied(applied, term);
-        let growth = LogGrowth::recover(&storage, applied);
+        let stored = StoredEntries::estimate(&storage, applied);
+        let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
         if is_empty && context.incarnations.start_empty(group) {
@@ -151,6 +152,7 @@ impl RunningHost {
             applied: Position { index: applied, term },
             metadata,
             has_digest,
+            stored,
         };
         if !driver.add(Member::new(node, parts)) {
             return Err(Error::Stopped { group });

@@ -63,6 +63,10 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// snapshot.
     fn request_snapshot(self: Arc<Self>, at_least: u64, is_corrupt: bool, activity: &Arc<Activity>);
 
+    /// Saves a snapshot if one is due without a new entry: after a restart, after a failure, or
+    /// because the host's log has become too long.
+    fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>);
+
     /// Drops the state machine, and with it any open transaction that would block other groups.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }
@@ -187,7 +191,9 @@ impl<M: StateMachine> Applier<M> {
     }
 
     fn is_snapshot_due(&self, queue: &WorkQueue) -> bool {
-        let is_log_long = queue.growth.is_snapshot_due(self.context().settings.snapshot_every);
+        let context = self.context();
+        let is_log_long =
+            queue.growth.is_snapshot_due(context.settings.snapshot_every, context.log_allowance());
         !queue.is_saving && (queue.is_snapshot_requested || is_log_long)
     }
 
@@ -319,8 +325,7 @@ impl<M: StateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Begins a snapshot, and returns as soon as entries may be applied again. After a failure, the
-    /// next attempt comes when another one is due.
+    /// Begins a snapshot, and returns as soon as entries may be applied again.
     async fn save(self: Arc<Self>, activity: &Arc<Activity>) {
         self.is_save_superseded.store(false, Ordering::Relaxed);
         let index = self.state.read().await.as_ref().map_or(0, |state| state.applied().index);
@@ -407,6 +412,8 @@ impl<M: StateMachine> Applier<M> {
         if let Ok(length) = length {
             queue.last_saved = index;
             queue.growth.finish_snapshot(length);
+        } else if !is_obsolete {
+            queue.growth.snapshot_failed();
         }
         drop(queue);
         match length {
@@ -456,6 +463,12 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
         self.schedule(activity, |queue| {
             queue.is_snapshot_requested |= !queue.is_saving && (is_corrupt || at_least > queue.last_saved);
         });
+    }
+
+    fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>) {
+        if self.is_snapshot_due(&self.queue.lock()) {
+            self.schedule(activity, |_| {});
+        }
     }
 
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

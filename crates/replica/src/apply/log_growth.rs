@@ -1,10 +1,20 @@
 //! How much a group's log has grown since its last snapshot, which decides when the next is due.
 
+use std::time::Duration;
+
 use seawall::raft::GroupStorage;
+use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
+use tokio::time::Instant;
 
 /// A snapshot is saved after this many bytes of entries, or twice the last snapshot's size if more.
 const SNAPSHOT_AFTER: u64 = 4 << 20;
+
+/// While the host's log is too long, a snapshot is saved earlier, but not before this many bytes.
+const EARLIEST_SNAPSHOT: u64 = 64 << 10;
+
+/// A snapshot that has failed is tried again after this time, or when another one is due.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The log space of an entry besides its data.
 const ENTRY_LOG_SPACE: u64 = 64;
@@ -13,34 +23,61 @@ const ENTRY_LOG_SPACE: u64 = 64;
 const SAMPLE_ENTRIES: u64 = 32;
 const SAMPLE_BYTES: u64 = 1 << 20;
 
+pub(crate) fn log_space(entries: &[Entry]) -> u64 {
+    entries.iter().map(|entry| entry.data.len() as u64 + ENTRY_LOG_SPACE).sum()
+}
+
+/// The entries in a log that its state machine has applied before the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StoredEntries {
+    /// The index before the first of them.
+    pub(crate) after: u64,
+    pub(crate) count: u64,
+    /// An estimate of their log space.
+    pub(crate) bytes: u64,
+}
+
+impl StoredEntries {
+    /// Blocks.
+    pub(crate) fn estimate(storage: &GroupStorage, applied: u64) -> StoredEntries {
+        let after = storage.recovered().first_index.saturating_sub(1);
+        let count = applied.saturating_sub(after);
+        if count == 0 {
+            return StoredEntries { after, count, bytes: 0 };
+        }
+        let low = applied + 1 - count.min(SAMPLE_ENTRIES);
+        // Whatever cannot be read merely shifts the next snapshot.
+        let sample = storage.entries(low, applied + 1, SAMPLE_BYTES, GetEntriesContext::empty(false));
+        let sample = sample.unwrap_or_default();
+        let average = log_space(&sample) / sample.len().max(1) as u64;
+        StoredEntries { after, count, bytes: count.saturating_mul(average) }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogGrowth {
     entries: u64,
     bytes: u64,
     snapshot_length: u64,
+    retry_at: Option<Instant>,
 }
 
 impl LogGrowth {
-    /// The growth up to `applied`. A durable state machine does not apply those entries again, and
+    /// The growth within `stored`. A durable state machine does not apply those entries again, and
     /// would never save a snapshot if it restarted often. Blocks.
-    pub(crate) fn recover(storage: &GroupStorage, applied: u64) -> LogGrowth {
-        // Whatever cannot be read merely shifts the next snapshot.
+    pub(crate) fn recover(storage: &GroupStorage, stored: StoredEntries) -> LogGrowth {
         let snapshot = storage.snapshot_source().ok().flatten();
-        let mut growth = LogGrowth::after_snapshot(snapshot.map_or(0, |snapshot| snapshot.len()));
-        let first = storage.recovered().snapshot.map_or(0, |(index, _)| index) + 1;
-        if first <= applied {
-            let low = first.max(applied.saturating_sub(SAMPLE_ENTRIES));
-            let sample = storage.entries(low, applied + 1, SAMPLE_BYTES, GetEntriesContext::empty(false));
-            let sample = sample.unwrap_or_default();
-            let bytes: u64 = sample.iter().map(|entry| entry.data.len() as u64).sum();
-            let entries = applied + 1 - first;
-            growth.add(entries, entries.saturating_mul(bytes / sample.len().max(1) as u64));
+        let saved = storage.recovered().snapshot.map_or(0, |(index, _)| index);
+        let entries = (stored.after + stored.count).saturating_sub(saved).min(stored.count);
+        LogGrowth {
+            entries,
+            bytes: stored.bytes / stored.count.max(1) * entries,
+            ..LogGrowth::after_snapshot(snapshot.map_or(0, |snapshot| snapshot.len()))
         }
-        growth
     }
 
     pub(super) fn after_snapshot(snapshot_length: u64) -> LogGrowth {
-        LogGrowth { entries: 0, bytes: 0, snapshot_length }
+        LogGrowth { snapshot_length, ..LogGrowth::default() }
     }
 
     pub(super) fn add(&mut self, entries: u64, bytes: u64) {
@@ -56,10 +93,17 @@ impl LogGrowth {
         self.snapshot_length = length;
     }
 
-    pub(super) fn is_snapshot_due(&self, snapshot_every: Option<u64>) -> bool {
-        match snapshot_every {
+    pub(super) fn snapshot_failed(&mut self) {
+        self.retry_at = Some(Instant::now() + RETRY_AFTER);
+    }
+
+    /// `allowance` is the group's part of the limit on the host's log.
+    pub(super) fn is_snapshot_due(&self, snapshot_every: Option<u64>, allowance: u64) -> bool {
+        let least = allowance.clamp(EARLIEST_SNAPSHOT, SNAPSHOT_AFTER);
+        let has_grown = match snapshot_every {
             Some(entries) => self.entries >= entries,
-            None => self.bytes >= SNAPSHOT_AFTER.max(2 * self.snapshot_length),
-        }
+            None => self.bytes >= least.max(2 * self.snapshot_length),
+        };
+        has_grown || self.retry_at.is_some_and(|at| at <= Instant::now())
     }
 }

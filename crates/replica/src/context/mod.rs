@@ -3,6 +3,7 @@
 pub(crate) mod byte_budget;
 pub(crate) mod invitations;
 pub(crate) mod limits;
+pub(crate) mod log_usage;
 pub(crate) mod settings;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 
 use self::byte_budget::ByteBudget;
 use self::invitations::Invitations;
+use self::log_usage::LogUsage;
 use self::settings::Settings;
 use self::tasks::Tasks;
 use self::telemetry::Metrics;
@@ -41,6 +43,7 @@ pub(crate) struct Context {
     /// Recent non-fatal problems of the host as a whole. Each group has such a list as well.
     pub(crate) troubles: Troubles,
     pub(crate) pending_bytes: Arc<ByteBudget>,
+    pub(crate) log_usage: Arc<LogUsage>,
     identity_changed: Notify,
 }
 
@@ -70,11 +73,17 @@ impl Context {
             incarnations,
             inventory,
             invitations: Invitations::default(),
+            log_usage: Arc::default(),
             pending_bytes: ByteBudget::new(metrics.pending_bytes.clone()),
             metrics,
             troubles: Troubles::default(),
             identity_changed: Notify::new(),
         }))
+    }
+
+    /// See [`LogUsage::allowance`].
+    pub(crate) fn log_allowance(&self) -> u64 {
+        self.log_usage.allowance(self.settings.max_log_bytes)
     }
 
     /// Makes the changes to both identity files durable. A failure is also recorded in `troubles`,

@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) drivers: usize,
     pub(crate) largest_command: u64,
     pub(crate) snapshot_every: Option<u64>,
+    pub(crate) retained_bytes: u64,
+    pub(crate) max_log_bytes: u64,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
     pub(crate) max_protocol: Protocol,
@@ -66,6 +68,8 @@ impl Default for Settings {
             drivers: (cores / 2).clamp(2, 4),
             largest_command: 8 << 20,
             snapshot_every: None,
+            retained_bytes: 8 << 20,
+            max_log_bytes: 1 << 30,
             cluster_name: String::new(),
             max_protocol: Protocol::NEWEST,
             application_version: 0,

@@ -79,7 +79,7 @@ impl ApplyQueue {
 
     /// The whole ticks for which the oldest batch has waited.
     pub(super) fn oldest_age(&self, now: u64) -> u64 {
-        self.batches.front().map_or(0, |batch| now - batch.arrived - 1)
+        self.batches.front().map_or(0, |batch| (now - batch.arrived).saturating_sub(1))
     }
 
     /// The ticks for which the applier has had work, and has finished none of it.
@@ -129,6 +129,10 @@ impl ApplyQueue {
         let may_have_changed = self.membership_change.is_some();
         self.membership_change.take_if(|change| *change <= applied);
         may_have_changed
+    }
+
+    pub(super) fn save_if_due(&self) {
+        Arc::clone(&self.applier).save_if_due(&self.activity);
     }
 
     pub(super) fn request_snapshot(&self, at_least: u64, is_corrupt: bool) {

@@ -36,6 +36,7 @@ use self::replica_identity::ReplicaIdentity;
 use self::reported_loss::ReportedLoss;
 use self::retention::Retention;
 use crate::apply::applier::AnyApplier;
+use crate::apply::log_growth::StoredEntries;
 use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
@@ -73,6 +74,7 @@ pub(crate) struct Parts {
     pub(crate) applied: Position,
     pub(crate) metadata: Metadata,
     pub(crate) has_digest: bool,
+    pub(crate) stored: StoredEntries,
 }
 
 pub(crate) struct Member {
@@ -114,13 +116,16 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(node: Node, parts: Parts) -> Box<Member> {
-        let Parts { network, mailbox, applier, route, applied, metadata, has_digest } = parts;
+        let Parts { network, mailbox, applier, route, applied, metadata, has_digest, stored } = parts;
+        let context = network.context();
+        let snapshot = node.storage().recovered().snapshot.map_or(0, |(index, _)| index);
         let identity = ReplicaIdentity::new(Arc::clone(network.context()), &node);
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
             is_rereading: node.status().applied < applied.index,
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.credentials().clone()),
             identity,
+            retention: Retention::new(stored, snapshot, context.log_usage.add_group()),
             removal: Removal::default(),
             questions: MembershipQuestions::default(),
             restart_at: None,
@@ -139,12 +144,8 @@ impl Member {
             reads: Reads::default(),
             loss: ReportedLoss::default(),
             digests: has_digest.then(Digests::default),
-            retention: Retention::default(),
             stop_at: None,
         });
-        if let Some((index, _)) = member.node.storage().recovered().snapshot {
-            member.retention.snapshot_saved(index, member.context().settings.retained_entries());
-        }
         member.set_metadata(metadata);
         member.update_membership();
         member.check_data_loss();
@@ -341,6 +342,9 @@ impl Member {
         self.hand_over_if_unfit();
         self.probe_hanging_disk();
         self.compact();
+        if self.is_quiescent() || now.is_multiple_of(ACTIVE_TICKS) {
+            self.queue.save_if_due();
+        }
         if self.is_rereading && self.node.status().applied >= self.queue.applied() {
             self.is_rereading = false;
             self.update_membership();

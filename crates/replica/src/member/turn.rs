@@ -2,6 +2,8 @@
 
 use super::Member;
 use super::driver_clock::DriverClock;
+use super::retention::Retained;
+use crate::apply::log_growth::log_space;
 use crate::leader::Rejection;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
@@ -50,7 +52,7 @@ impl Member {
             drop(reply.send(writer));
         }
         if let Some(index) = progress.saved {
-            self.retention.snapshot_saved(index, self.context().settings.retained_entries());
+            self.retention.snapshot_saved(index);
             self.compact();
         }
         self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
@@ -107,7 +109,11 @@ impl Member {
     }
 
     pub(super) fn compact(&mut self) {
-        let Some(target) = self.retention.target().filter(|target| *target <= self.queue.applied()) else {
+        let settings = &self.context().settings;
+        let bytes = settings.retained_bytes.min(self.context().log_allowance());
+        let retained = Retained { entries: settings.retained_entries(), bytes };
+        let Some(target) = self.retention.target(retained).filter(|target| *target <= self.queue.applied())
+        else {
             return;
         };
         if self.restart_at.is_none() && !self.is_rereading {
@@ -117,12 +123,12 @@ impl Member {
     }
 
     fn apply(&mut self, work: Apply) {
-        if let Apply::Entries(entries) = &work {
-            let (last_index, _) = work.last();
-            self.retention.committed(last_index, entries.iter().map(|entry| entry.data.len() as u64).sum());
+        let (last_index, _) = work.last();
+        match &work {
+            Apply::Entries(entries) => self.retention.committed(last_index, log_space(entries)),
+            Apply::Snapshot(_) => self.retention.snapshot_received(last_index),
         }
         if let Some(leader) = self.leadership.own_mut() {
-            let (last_index, _) = work.last();
             leader.committed(last_index, &self.network.context().metrics);
         }
         if let Some(applied) = self.queue.push(work, self.now) {
