@@ -20,6 +20,8 @@ pub(crate) struct Limits {
     pub(crate) inbound_bytes: u32,
     /// Snapshots that are sent at the same time.
     pub(crate) snapshot_transfers: usize,
+    /// Snapshots for one member that are open, to be sent now or soon.
+    pub(crate) snapshot_seats: usize,
 }
 
 impl Limits {
@@ -32,6 +34,7 @@ impl Limits {
         send_queue_bytes: 32 << 20,
         inbound_bytes: 32 << 20,
         snapshot_transfers: 8,
+        snapshot_seats: 32,
     };
 
     /// Limits that a short simulation reaches.
@@ -45,5 +48,6 @@ impl Limits {
         send_queue_bytes: 64 << 10,
         inbound_bytes: 16 << 10,
         snapshot_transfers: 1,
+        snapshot_seats: 2,
     };
 }

@@ -12,10 +12,12 @@ use tokio::time::Instant;
 
 use crate::context::limits::Limits;
 use crate::context::telemetry::Metrics;
+use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
 use crate::leader::led_group::LedGroup;
 use crate::leader::registrar::Registrar;
+use crate::mailbox::route::Seat;
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::stamp::ReplicaId;
 
@@ -33,10 +35,17 @@ struct AppendedCommand {
     forwarded: Option<CommandId>,
 }
 
+/// The seat of a postponed snapshot, which Raft offers again when the receiver next responds.
+struct HeldSeat {
+    seat: Seat,
+    last_tick: u64,
+}
+
 pub(crate) struct Leader {
     controller: Controller,
     registrar: Registrar,
     admin: AdminQueue,
+    seats: Vec<HeldSeat>,
     /// The commands appended in this term and not yet applied.
     unapplied: VecDeque<AppendedCommand>,
     unapplied_bytes: u64,
@@ -60,6 +69,7 @@ impl Leader {
             controller: Controller::new(last_index, now),
             registrar: Registrar::default(),
             admin: AdminQueue::default(),
+            seats: Vec::new(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
             max_unapplied_bytes: limits.appended_bytes,
@@ -116,8 +126,17 @@ impl Leader {
         !self.unapplied.is_empty()
     }
 
+    pub(crate) fn hold_seat(&mut self, seat: Seat, now: u64) {
+        self.seats.push(HeldSeat { seat, last_tick: now + ACTIVE_TICKS });
+    }
+
+    pub(crate) fn take_seat(&mut self, receiver: u64) -> Option<Seat> {
+        let position = self.seats.iter().position(|held| held.seat.receiver() == receiver)?;
+        Some(self.seats.swap_remove(position).seat)
+    }
+
     pub(crate) fn has_requests(&self) -> bool {
-        !self.admin.is_empty() || self.registrar.has_announcements()
+        !self.admin.is_empty() || self.registrar.has_announcements() || !self.seats.is_empty()
     }
 
     /// Records a response that counts towards a quorum.
@@ -136,6 +155,7 @@ impl Leader {
 
     /// Serves admin requests, and proposes the library's own entries.
     pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
+        self.seats.retain(|held| group.now <= held.last_tick);
         self.controller.update_metadata(group, &mut self.registrar);
         self.admin.serve(group, &mut self.controller);
         if has_digest {

@@ -84,6 +84,8 @@ pub(crate) enum EventKind {
         message: Box<Message>,
         reply: oneshot::Sender<NodeResult<SnapshotReceiving>>,
     },
+    /// A snapshot that was postponed can be sent now.
+    SnapshotSeat(Seat),
     SnapshotSent {
         to: u64,
         delivered: bool,
@@ -97,6 +99,22 @@ pub(crate) enum EventKind {
     },
     /// Hand over leadership and stop this replica.
     Stop,
+}
+
+/// The right to wait with an open snapshot for a transfer to one member.
+pub(crate) struct Seat {
+    receiver: u64,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Seat {
+    pub(crate) fn new(receiver: u64, permit: Option<OwnedSemaphorePermit>) -> Seat {
+        Seat { receiver, _permit: permit }
+    }
+
+    pub(crate) fn receiver(&self) -> u64 {
+        self.receiver
+    }
 }
 
 /// The driver's part of a [`Status`](crate::Status).

@@ -428,6 +428,12 @@ impl Member {
                 // The connection that waits for this reply may be gone.
                 drop(reply.send(self.node.receive_snapshot(*message)));
             }
+            EventKind::SnapshotSeat(seat) => {
+                let to = seat.receiver();
+                self.as_leader(|leader, group| leader.hold_seat(seat, group.now));
+                // Fails only for a peer that was removed meanwhile, or a node that has failed.
+                drop(self.node.report_snapshot(to, false));
+            }
             EventKind::SnapshotSent { to, delivered } => {
                 let reported = self.node.report_snapshot(to, delivered);
                 self.check(reported);

@@ -7,7 +7,7 @@ use crate::apply::log_growth::log_space;
 use crate::leader::Rejection;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
-use crate::network::send_snapshot;
+use crate::network::{SnapshotOrigin, send_snapshot};
 use crate::wire::frame::Body;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{Apply, Output};
@@ -188,14 +188,15 @@ impl Member {
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
         out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
         // The node counts a dropped snapshot as failed.
-        for snapshot in out.snapshots.into_iter().filter(|_| !self.is_outvoted(self.node.id())) {
-            send_snapshot(
-                &self.network,
-                self.route.clone(),
-                out.group,
-                self.outbox.stamp_for(snapshot.to()),
-                snapshot,
-            );
+        let is_diverged = self.is_outvoted(self.node.id());
+        for snapshot in out.snapshots.into_iter().filter(|_| !is_diverged) {
+            let origin = SnapshotOrigin {
+                route: self.route.clone(),
+                group: out.group,
+                stamp: self.outbox.stamp_for(snapshot.to()),
+                seat: self.leadership.own_mut().and_then(|leader| leader.take_seat(snapshot.to())),
+            };
+            send_snapshot(&self.network, origin, snapshot);
         }
         let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
         out.apply.into_iter().for_each(|work| self.apply(work));

@@ -103,6 +103,8 @@ pub(crate) struct UnreachablePeer {
 pub(crate) enum TransferError {
     #[error("its address is not known")]
     NoAddress,
+    #[error("{0}")]
+    Disconnected(String),
     #[error("the member did not accept it. {0}")]
     NotAccepted(String),
     #[error("group {0} does not run here")]

@@ -20,6 +20,7 @@ mod peer;
 mod receiving;
 mod runs;
 mod sending;
+mod snapshot_queue;
 mod snapshots;
 #[cfg(feature = "tls")]
 pub(crate) mod tls;
@@ -32,7 +33,7 @@ use seawall::raft::RaftLog;
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::network::{Link, Network};
 pub(crate) use self::peer::{Interest, Source};
-pub(crate) use self::snapshots::send_snapshot;
+pub(crate) use self::snapshots::{SnapshotOrigin, send_snapshot};
 use crate::context::Context;
 
 /// Starts to accept connections from these members.

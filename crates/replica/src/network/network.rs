@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
+use super::snapshot_queue::SnapshotQueue;
 use crate::context::Context;
 use crate::context::settings::Guard;
 use crate::context::telemetry::event;
@@ -66,7 +67,7 @@ pub(crate) struct Network {
     routes: RwLock<HashMap<u64, Route>>,
     /// Admin requests that wait for a reply, by their random number.
     requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
-    snapshot_permits: Arc<Semaphore>,
+    snapshots: SnapshotQueue,
     inbound_bytes: Arc<Semaphore>,
     /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
     has_heartbeats: AtomicBool,
@@ -95,7 +96,7 @@ impl Network {
             generation: Arc::default(),
             routes: RwLock::default(),
             requests: Mutex::default(),
-            snapshot_permits: Arc::new(Semaphore::new(context.settings.limits.snapshot_transfers)),
+            snapshots: SnapshotQueue::new(context.settings.limits),
             inbound_bytes: Arc::new(Semaphore::new(context.settings.limits.inbound_bytes as usize)),
             has_heartbeats: AtomicBool::new(false),
             ticked: Mutex::default(),
@@ -123,8 +124,8 @@ impl Network {
         &self.runs
     }
 
-    pub(super) fn snapshot_permits(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.snapshot_permits)
+    pub(super) fn snapshots(&self) -> &SnapshotQueue {
+        &self.snapshots
     }
 
     pub(super) fn inbound_bytes(&self) -> Arc<Semaphore> {

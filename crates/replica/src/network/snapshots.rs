@@ -12,7 +12,7 @@ use super::cluster_id_check::screen;
 use super::error::{CallerError, TransferError};
 use super::handshake::{Caller, Outgoing, connect};
 use super::network::Network;
-use crate::mailbox::route::{EventKind, FrameSender, Route};
+use crate::mailbox::route::{EventKind, FrameSender, Route, Seat};
 use crate::network::transport::Connection;
 use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
@@ -26,22 +26,32 @@ const STALL: Duration = Duration::from_secs(60);
 /// Raft retries as soon as a failure is reported, so the report is delayed by this much.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// Sends a snapshot in the background, and reports the result to the group's driver.
-pub(crate) fn send_snapshot(
-    network: &Arc<Network>,
-    route: Route,
-    group: u64,
-    stamp: Stamp,
-    snapshot: OutgoingSnapshot,
-) {
-    // The node counts a dropped snapshot as failed, and Raft asks for another one soon.
-    let Ok(permit) = network.snapshot_permits().try_acquire_owned() else { return };
+/// The group that sends a snapshot.
+pub(crate) struct SnapshotOrigin {
+    pub(crate) route: Route,
+    pub(crate) group: u64,
+    pub(crate) stamp: Stamp,
+    /// The seat that the group has waited for, if any.
+    pub(crate) seat: Option<Seat>,
+}
+
+/// Sends a snapshot in the background when its turn comes, and reports the result to the group's
+/// driver. If it has to wait for a seat, the driver gets that instead.
+pub(crate) fn send_snapshot(network: &Arc<Network>, origin: SnapshotOrigin, snapshot: OutgoingSnapshot) {
+    let SnapshotOrigin { route, group, stamp, seat } = origin;
     let this = Arc::clone(network);
     let to = snapshot.to();
+    let Some(seat) = seat.or_else(|| network.snapshots().free_seat(to)) else {
+        snapshot.postpone();
+        return network.context().tasks.spawn(async move {
+            route.send(EventKind::SnapshotSeat(this.snapshots().seat(to).await)).await;
+        });
+    };
     network.context().tasks.spawn(async move {
         let context = this.context();
+        let turn = this.snapshots().turn(seat).await;
         let sent = send(&this, group, stamp, snapshot).await;
-        drop(permit);
+        drop(turn);
         match &sent {
             Ok(()) => context.metrics.snapshots_sent.increment(1),
             Err(why) => {
@@ -75,6 +85,10 @@ async fn send(
     snapshot: OutgoingSnapshot,
 ) -> Result<(), TransferError> {
     let peer = network.peer(snapshot.to()).ok_or(TransferError::NoAddress)?;
+    // Each snapshot in the queue would otherwise wait for its own connection to time out.
+    if let Some(why) = peer.error() {
+        return Err(TransferError::Disconnected(why));
+    }
     let body = Body::Snapshot { length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
     let Outgoing { stream: mut connection, versions, .. } =
         connect(network, &peer, Purpose::Snapshot).await?;

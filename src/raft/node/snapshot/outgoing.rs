@@ -93,6 +93,13 @@ impl OutgoingSnapshot {
         self.data.is_empty()
     }
 
+    /// Closes the snapshot without failing its transfer. The node waits for
+    /// [`Node::report_snapshot`], after which it offers a snapshot again.
+    #[doc(hidden)]
+    pub fn postpone(mut self) {
+        self.progress = Arc::default();
+    }
+
     /// The message with all data in it, for a small snapshot; the receiver gives it to
     /// [`Node::step`](crate::raft::node::Node::step).
     ///
