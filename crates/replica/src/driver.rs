@@ -8,8 +8,13 @@
 //! The driver owns its nodes, and never waits for anything but its next input. A tick skips the
 //! [quiescent](crate::member::quiescence) members, apart from a few that are checked in rotation,
 //! and all of them when a peer or the log has changed.
+//!
+//! The members get their ticks in a *sweep*, a few in each turn, and each turn handles many more
+//! messages than that. So a host with more awake groups than it can serve slows their timers down,
+//! instead of spending its time on heartbeats and elections that time out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +34,7 @@ use crate::network::Network;
 const INBOX: usize = 4096;
 
 /// The maximum number of events that are handled before the nodes are driven.
-const EVENTS_PER_TURN: usize = 512;
+const EVENTS_PER_TURN: usize = 1024;
 
 /// The number of groups that a tick checks even if they are quiescent. The checks serve slow
 /// timers, such as those of gauges and digests.
@@ -51,6 +56,19 @@ struct LogCondition {
     corrupt_ranges: usize,
 }
 
+/// The members that get a tick.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    Awake,
+    All,
+}
+
+struct Sweep {
+    next_slot: usize,
+    /// The slots whose members get a tick even if they are quiescent.
+    checked: Range<usize>,
+}
+
 /// The host's handle on a driver.
 pub(crate) struct DriverHandle {
     wakeups: Arc<Wakeups>,
@@ -69,6 +87,9 @@ struct Driver {
     clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
+    sweep: Option<Sweep>,
+    /// The sweep for the ticks that have passed since the present one began.
+    next_sweep: Option<Scope>,
     /// As of the last tick.
     log_condition: LogCondition,
     /// The slots of the members that hold commit notices.
@@ -93,6 +114,8 @@ impl DriverHandle {
             slots: Vec::new(),
             clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
+            sweep: None,
+            next_sweep: None,
             log_condition: LogCondition::default(),
             with_notices: BTreeSet::new(),
             has_concurrent_work: false,
@@ -131,6 +154,7 @@ impl Driver {
         let mut notices_due = std::pin::pin!(sleep(Duration::ZERO));
         while self.stoppers.is_empty() || !self.slots.iter().flatten().all(|member| member.can_stop()) {
             let mut control = None;
+            let is_sweeping = self.sweep.is_some() || self.next_sweep.is_some();
             tokio::select! {
                 () = self.wakeups.wait() => {}
                 _ = self.inbox.recv_many(&mut events, EVENTS_PER_TURN) => {}
@@ -140,12 +164,19 @@ impl Driver {
                 },
                 _ = ticks.tick() => self.tick(),
                 () = &mut notices_due, if !self.with_notices.is_empty() => self.send_notices(),
+                () = std::future::ready(()), if is_sweeping => {}
             }
             // Clients that were just answered are likely to propose again. Let them run first, so
             // that their proposals share one sync. A lone client would only pay for the system
             // call.
-            if self.has_concurrent_work {
+            if self.has_concurrent_work || is_sweeping {
                 tokio::task::yield_now().await;
+            }
+            while is_sweeping
+                && events.len() < EVENTS_PER_TURN
+                && let Ok(event) = self.inbox.try_recv()
+            {
+                events.push(event);
             }
             // A group is added before any event for it is sent, so control messages come first.
             while let Some(next) = control.take().or_else(|| self.control.try_recv().ok()) {
@@ -157,8 +188,10 @@ impl Driver {
                     member.handle(event.kind, event.sender);
                 }
             }
+            self.continue_sweep();
             let had_notices = !self.with_notices.is_empty();
             self.turn();
+            self.start_elections();
             if !had_notices && !self.with_notices.is_empty() {
                 notices_due.as_mut().reset(Instant::now() + NOTICE_DELAY.min(tick));
             }
@@ -176,16 +209,45 @@ impl Driver {
     fn tick(&mut self) {
         let has_peer_changed = self.clock.tick();
         let condition = self.read_log_condition();
-        let checks_all =
-            std::mem::replace(&mut self.log_condition, condition) != condition || has_peer_changed;
+        let has_log_changed = std::mem::replace(&mut self.log_condition, condition) != condition;
+        let scope = if has_log_changed || has_peer_changed { Scope::All } else { Scope::Awake };
+        self.next_sweep = self.next_sweep.max(Some(scope));
+    }
+
+    fn begin_sweep(&mut self) -> Option<Sweep> {
+        if self.next_sweep.take()? == Scope::All {
+            return Some(Sweep { next_slot: 0, checked: 0..usize::MAX });
+        }
         let checked = self.next_check..self.next_check + CHECKS_PER_TICK;
         self.next_check = if checked.end < self.slots.len() { checked.end } else { 0 };
-        for (slot, member) in self.slots.iter_mut().enumerate() {
+        Some(Sweep { next_slot: 0, checked })
+    }
+
+    fn continue_sweep(&mut self) {
+        let Some(sweep) = self.sweep.take().or_else(|| self.begin_sweep()) else { return };
+        let mut ticks_left = self.network.context().settings.limits.ticks_per_turn;
+        for (slot, member) in self.slots.iter_mut().enumerate().skip(sweep.next_slot) {
+            if ticks_left == 0 {
+                self.sweep = Some(Sweep { next_slot: slot, ..sweep });
+                return;
+            }
             if let Some(member) = member
-                && (checks_all || checked.contains(&slot) || !member.is_quiescent())
+                && (sweep.checked.contains(&slot) || !(member.is_quiescent() || member.is_parked()))
             {
                 member.set_clock(&self.clock);
-                member.tick(self.clock.hosts());
+                member.tick(&mut self.clock);
+                ticks_left -= 1;
+            }
+        }
+    }
+
+    fn start_elections(&mut self) {
+        while let Some(slot) = self.clock.next_candidate() {
+            if let Some(Some(member)) = self.slots.get_mut(slot)
+                && member.is_parked()
+            {
+                member.set_clock(&self.clock);
+                member.unpark(&mut self.clock);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Many groups on three members: the time until all have a leader, and their cost while idle.
 //!
-//! Each member creates its groups one after the other, and that time counts.
+//! Each member starts all its groups at once, and that time counts.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::server_process::{Server, peer_addresses};
 use crate::{Failure, arguments};
 
-const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 
 /// The time between the last election and the measurement of idle groups.
 const SETTLING: Duration = Duration::from_secs(2);

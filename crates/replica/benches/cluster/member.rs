@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use seawall::raft::RaftOptions;
 use seawall_replica::{HostOptions, InMemory, Replica, Tcp};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use crate::server_process::{answer_questions, exchange_addresses};
 use crate::{Failure, arguments, client_protocol};
@@ -29,10 +30,14 @@ pub(crate) async fn serve() -> Result<(), Failure> {
         let count = |id: u64| leaders.iter().filter(|leader| **leader == Some(id)).count().to_string();
         [1, 2, 3].map(count).join(" ")
     });
+    let mut starts = JoinSet::new();
     for group in 1..=groups {
+        let host = host.clone();
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        let replica = host.create(group, [1, 2, 3], counter).await?;
-        replicas.lock().push(replica);
+        starts.spawn(async move { host.create(group, [1, 2, 3], counter).await });
+    }
+    while let Some(started) = starts.join_next().await {
+        replicas.lock().push(started??);
     }
     let first = replicas.lock().first().cloned().ok_or("--groups must not be 0")?;
     client_protocol::serve(clients, move |command| {

@@ -22,6 +22,10 @@ pub(crate) struct Limits {
     pub(crate) snapshot_transfers: usize,
     /// Snapshots for one member that are open, to be sent now or soon.
     pub(crate) snapshot_seats: usize,
+    /// The members that a driver ticks before it handles messages again.
+    pub(crate) ticks_per_turn: usize,
+    /// The members of a driver that run an election, or wait for one with a running timer.
+    pub(crate) elections: usize,
 }
 
 impl Limits {
@@ -35,6 +39,8 @@ impl Limits {
         inbound_bytes: 32 << 20,
         snapshot_transfers: 8,
         snapshot_seats: 32,
+        ticks_per_turn: 128,
+        elections: 128,
     };
 
     /// Limits that a short simulation reaches.
@@ -49,5 +55,7 @@ impl Limits {
         inbound_bytes: 16 << 10,
         snapshot_transfers: 1,
         snapshot_seats: 2,
+        ticks_per_turn: 2,
+        elections: 4,
     };
 }

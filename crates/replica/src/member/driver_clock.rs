@@ -2,14 +2,10 @@
 
 use std::sync::Arc;
 
+use super::election_queue::ElectionQueue;
 use crate::context::settings::Guard;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
-
-/// The most groups of a driver that begin an election in one tick. When thousands lose their leader
-/// together, elections beyond the hosts' capacity would time out and begin again without end. The
-/// other groups try again after their next election timeout.
-const ELECTIONS_PER_TICK: u32 = 256;
 
 pub(crate) struct DriverClock {
     network: Arc<Network>,
@@ -20,25 +16,24 @@ pub(crate) struct DriverClock {
     /// The change counters of the peers' addresses and versions and of the identity file, and the
     /// directory's incarnation.
     generations: [u64; 3],
-    elections: u32,
+    elections: ElectionQueue,
 }
 
 impl DriverClock {
     pub(crate) fn new(network: Arc<Network>, driver: usize) -> DriverClock {
         DriverClock {
+            elections: ElectionQueue::new(network.context().settings.limits.elections),
             network,
             driver,
             now: 0,
             hosts: FailureDetector::default(),
             generations: [0; 3],
-            elections: 0,
         }
     }
 
     /// Returns whether something has changed that concerns quiescent members.
     pub(crate) fn tick(&mut self) -> bool {
         self.now += 1;
-        self.elections = 0;
         self.network.driver_ticked(self.driver);
         let context = self.network.context();
         let generations =
@@ -60,9 +55,12 @@ impl DriverClock {
         &self.hosts
     }
 
-    /// Counts an election that is about to begin. Returns false if this tick has had too many.
-    pub(crate) fn admit_election(&mut self) -> bool {
-        self.elections = self.elections.saturating_add(1);
-        self.elections <= ELECTIONS_PER_TICK
+    pub(super) fn elections(&mut self) -> &mut ElectionQueue {
+        &mut self.elections
+    }
+
+    /// The slot of the next parked member whose turn has come.
+    pub(crate) fn next_candidate(&mut self) -> Option<usize> {
+        self.elections.next_due(self.now)
     }
 }

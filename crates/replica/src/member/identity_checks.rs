@@ -64,12 +64,11 @@ impl Member {
     }
 
     /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
-    /// group. Which one depends on the group, to spread the leaders.
+    /// group.
     pub(super) fn campaign_if_first(&mut self) {
-        let mut voters = self.node.conf_state().voters;
-        voters.sort_unstable();
-        let first = voters.iter().min_by_key(|id| id.wrapping_add(self.node.group()) % voters.len() as u64);
-        if first == Some(&self.node.id()) && (self.node.last_index() == 0 || voters.len() == 1) {
+        let voters = self.node.conf_state().voters;
+        let is_first = voters.contains(&self.node.id()) && self.rank(&voters) == 0;
+        if is_first && (self.node.last_index() == 0 || voters.len() == 1) {
             // If the node cannot campaign now, it waits for its election timeout like the others.
             self.node.campaign().ok();
         }

@@ -2,8 +2,10 @@
 
 mod addresses;
 mod apply_queue;
+mod candidacy;
 mod digests;
 pub(crate) mod driver_clock;
+mod election_queue;
 mod gauges;
 mod identity_checks;
 mod leadership;
@@ -24,6 +26,7 @@ use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{Forgotten, Membership, Node, NodeError, NodeResult};
 
 use self::apply_queue::ApplyQueue;
+use self::candidacy::Candidacy;
 use self::digests::Digests;
 use self::driver_clock::DriverClock;
 use self::gauges::Gauges;
@@ -91,6 +94,7 @@ pub(crate) struct Member {
     removal: Removal,
     questions: MembershipQuestions,
     leadership: Leadership,
+    candidacy: Candidacy,
     peers: Peers,
     liveness: Liveness,
     quiescence: Quiescence,
@@ -138,6 +142,7 @@ impl Member {
             metadata: Metadata::default(),
             now: 0,
             leadership: Leadership::new(),
+            candidacy: Candidacy::None,
             peers: Peers::default(),
             liveness: Liveness::default(),
             quiescence: Quiescence::default(),
@@ -303,7 +308,9 @@ impl Member {
 
 /// Ticks and events.
 impl Member {
-    pub(crate) fn tick(&mut self, hosts: &FailureDetector) {
+    pub(crate) fn tick(&mut self, clock: &mut DriverClock) {
+        self.tick_candidacy(clock);
+        let hosts = clock.hosts();
         let now = self.now;
         self.restart_node();
         self.check_probation();

@@ -158,6 +158,7 @@ impl Member {
             self.act_on(output, clock);
         }
         self.review_quiescence(clock.hosts());
+        self.review_candidacy();
     }
 
     fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
@@ -165,7 +166,7 @@ impl Member {
         if has(MessageType::MsgRequestVote) {
             self.context().metrics.elections.increment(1);
         }
-        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !clock.admit_election()) {
+        if has(MessageType::MsgRequestPreVote) && (self.defers_campaign() || !self.admit_campaign(clock)) {
             messages.retain(|message| message.get_msg_type() != MessageType::MsgRequestPreVote);
         }
         // Only the commit of a command can wait. Operators expect to see other changes everywhere.
