@@ -209,6 +209,9 @@ impl Driver {
     fn tick(&mut self) {
         let has_peer_changed = self.clock.tick();
         let condition = self.read_log_condition();
+        if condition.is_unusable || !self.stoppers.is_empty() {
+            self.network.context().balancer.set_unready();
+        }
         let has_log_changed = std::mem::replace(&mut self.log_condition, condition) != condition;
         let scope = if has_log_changed || has_peer_changed { Scope::All } else { Scope::Awake };
         self.next_sweep = self.next_sweep.max(Some(scope));

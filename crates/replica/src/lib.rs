@@ -78,6 +78,7 @@ pub mod guide {}
 mod api;
 mod application;
 mod apply;
+mod balance;
 mod context;
 mod driver;
 mod error;

@@ -82,6 +82,11 @@ impl GroupHandle {
         report
     }
 
+    /// Lets a leader check at once whether it should hand over.
+    pub(crate) async fn place_leader(&self) {
+        self.route.send(EventKind::PlaceLeader).await;
+    }
+
     async fn report(&self) -> Result<Report, Error> {
         self.request_report().await.await.map_err(|_| self.mailbox.end_reason())
     }

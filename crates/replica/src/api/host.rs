@@ -10,6 +10,7 @@ use seawall::io::Disk;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions, SnapshotPolicy};
 
+use crate::api::drain;
 use crate::api::group_handle::GroupHandle;
 use crate::api::membership::{self, Replacement};
 use crate::api::replica::Replica;
@@ -110,6 +111,13 @@ impl HostOptions {
     /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is 1 GiB.
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
+        self
+    }
+
+    /// Whether this host hands leaderships over to hosts that lead less than their share. The
+    /// default is true. A leader that [`Replica::transfer_leader`] has chosen is never moved.
+    pub fn balance_leaders(mut self, is_on: bool) -> Self {
+        self.settings.balances_leaders = is_on;
         self
     }
 
@@ -480,6 +488,32 @@ impl Host {
         let handles = self.runtime.replicas().into_values().flatten().filter(has_old);
         membership::replace_in_all(handles.map(|handle| handle.within(timeout)).collect(), old, new, progress)
             .await
+    }
+
+    /// Hands over every group that this host leads, for maintenance. Until [`Host::resume`], even
+    /// after a restart, the host leads a group only while no other voter can. Its replicas still
+    /// vote and serve. Returns when it leads only groups that have no other voter.
+    ///
+    /// # Errors
+    /// [`Error::Undecided`] if no group was handed over within the [timeout](HostOptions::timeout),
+    /// or the state cannot be stored. The host is drained all the same, and keeps trying.
+    pub async fn drain(&self) -> Result<(), Error> {
+        let stored = drain::set_drained(&self.runtime, true).await;
+        drain::await_handovers(&self.runtime).await.and(stored)
+    }
+
+    /// Ends [`Host::drain`]. The other hosts give this one its share of leaders within seconds.
+    ///
+    /// # Errors
+    /// [`Error::Undecided`] if the state cannot be stored. The host is resumed all the same.
+    pub async fn resume(&self) -> Result<(), Error> {
+        drain::set_drained(&self.runtime, false).await
+    }
+
+    /// Whether the host is [drained](Host::drain).
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        self.runtime.context().balancer.is_drained()
     }
 
     /// Replaces the certificates and the trusted authorities, for all connections that are opened

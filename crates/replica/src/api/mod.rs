@@ -2,6 +2,7 @@
 
 #[cfg(feature = "tls")]
 mod certificate_watch;
+mod drain;
 pub(crate) mod group_handle;
 pub(crate) mod host;
 pub(crate) mod membership;

@@ -298,12 +298,23 @@ impl<M: StateMachine> Replica<M> {
         self.administer(Request::new(Operation::Remove, id)).await
     }
 
-    /// Makes a voter the leader, for example before maintenance on the current one.
+    /// Makes a voter the leader. It stays the leader until it stops, fails or is
+    /// [drained](crate::Host::drain), or until the next call of this or [`Replica::prefer_leader`].
     ///
     /// # Errors
     /// [`Error::Refused`] if it is not a voter, or has diverged; [`Error::Undecided`].
     pub async fn transfer_leader(&self, id: u64) -> Result<(), Error> {
         self.administer(Request::new(Operation::TransferLeader, id)).await
+    }
+
+    /// Stores the voter that is to lead whenever it is healthy and not drained, or with `None` that
+    /// any may. Leadership moves within a few seconds, and again after each restart of that member.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`], also until every member
+    /// speaks protocol 3.
+    pub async fn prefer_leader(&self, id: Option<u64>) -> Result<(), Error> {
+        self.administer(Request::new(Operation::PreferLeader, id.unwrap_or(0))).await
     }
 
     /// Stores a member's new address in the group. Every member then uses it, even after a restart

@@ -24,6 +24,7 @@ use self::settings::Settings;
 use self::tasks::Tasks;
 use self::telemetry::Metrics;
 use self::troubles::Troubles;
+use crate::balance::Balancer;
 use crate::identity::{Directories, IdentityError, Incarnations};
 use crate::rebuild::Inventory;
 
@@ -44,6 +45,7 @@ pub(crate) struct Context {
     pub(crate) troubles: Troubles,
     pub(crate) pending_bytes: Arc<ByteBudget>,
     pub(crate) log_usage: Arc<LogUsage>,
+    pub(crate) balancer: Arc<Balancer>,
     identity_changed: Notify,
 }
 
@@ -71,6 +73,7 @@ impl Context {
             tasks: Tasks::new(),
             directories,
             incarnations,
+            balancer: Arc::new(Balancer::new(inventory.is_drained())),
             inventory,
             invitations: Invitations::default(),
             log_usage: Arc::default(),

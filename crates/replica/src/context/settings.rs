@@ -40,6 +40,7 @@ pub(crate) struct Settings {
     pub(crate) snapshot_every: Option<u64>,
     pub(crate) retained_bytes: u64,
     pub(crate) max_log_bytes: u64,
+    pub(crate) balances_leaders: bool,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
     pub(crate) max_protocol: Protocol,
@@ -70,6 +71,7 @@ impl Default for Settings {
             snapshot_every: None,
             retained_bytes: 8 << 20,
             max_log_bytes: 1 << 30,
+            balances_leaders: true,
             cluster_name: String::new(),
             max_protocol: Protocol::NEWEST,
             application_version: 0,

@@ -172,6 +172,8 @@ impl QueuedRequest {
             Operation::TransferLeader => hand_over(group.node, id),
             Operation::SetAddress if !is_voter && !is_learner => not_a_member(),
             Operation::SetAddress => self.set_address(group, controller),
+            Operation::PreferLeader if id != 0 && !is_voter => refuse(format!("member {id} does not vote")),
+            Operation::PreferLeader => prefer_leader(group, controller, Some(id).filter(|id| *id != 0)),
         }
     }
 
@@ -292,6 +294,16 @@ impl QueuedRequest {
             Some(stored) if *stored == address => DONE,
             _ => proposed(controller.propose(group.node, Control::SetAddress(id, address))),
         }
+    }
+}
+
+fn prefer_leader(group: &mut LedGroup<'_>, controller: &mut Controller, member: Option<u64>) -> Step {
+    if group.metadata.preferred_leader == member {
+        DONE
+    } else if group.metadata.all_speak(Protocol::V3) {
+        proposed(controller.propose(group.node, Control::SetPreferredLeader(member)))
+    } else {
+        retry("a preferred leader is stored only once every member has been up, and speaks protocol 3")
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod admin_queue;
 mod controller;
 pub(crate) mod led_group;
+mod placement;
 mod registrar;
 
 use std::collections::{HashSet, VecDeque};
@@ -16,6 +17,7 @@ use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
 use crate::leader::led_group::LedGroup;
+use crate::leader::placement::Placement;
 use crate::leader::registrar::Registrar;
 use crate::mailbox::route::Seat;
 use crate::wire::admin_request::{Request, Responder};
@@ -45,6 +47,7 @@ pub(crate) struct Leader {
     controller: Controller,
     registrar: Registrar,
     admin: AdminQueue,
+    placement: Placement,
     seats: Vec<HeldSeat>,
     /// The commands appended in this term and not yet applied.
     unapplied: VecDeque<AppendedCommand>,
@@ -69,6 +72,7 @@ impl Leader {
             controller: Controller::new(last_index, now),
             registrar: Registrar::default(),
             admin: AdminQueue::default(),
+            placement: Placement::new(now),
             seats: Vec::new(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
@@ -124,6 +128,10 @@ impl Leader {
 
     pub(crate) fn has_unapplied_commands(&self) -> bool {
         !self.unapplied.is_empty()
+    }
+
+    pub(crate) fn placement(&mut self) -> &mut Placement {
+        &mut self.placement
     }
 
     pub(crate) fn hold_seat(&mut self, seat: Seat, now: u64) {

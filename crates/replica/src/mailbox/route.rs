@@ -97,6 +97,8 @@ pub(crate) enum EventKind {
     Report {
         reply: oneshot::Sender<Report>,
     },
+    /// Check now, instead of at the next tick, whether another member should lead.
+    PlaceLeader,
     /// Hand over leadership and stop this replica.
     Stop,
 }

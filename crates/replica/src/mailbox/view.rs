@@ -2,6 +2,8 @@
 
 use seawall::raft::raft::eraftpb::ConfState;
 
+use crate::wire::metadata::Metadata;
+
 /// The leader and the members of a group, as far as this member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -16,6 +18,8 @@ pub struct View {
     /// The lowest [application version](crate::HostOptions::application_version) among the members,
     /// as recorded in the log. It is 0 until a leader has heard from all of them.
     pub lowest_version: u32,
+    /// The member that leads whenever it can: see [`Replica::prefer_leader`](crate::Replica::prefer_leader).
+    pub preferred_leader: Option<u64>,
 }
 
 fn sorted(ids: &[u64]) -> Vec<u64> {
@@ -31,6 +35,15 @@ impl View {
 
     pub(crate) fn has_members(&self, conf: &ConfState) -> bool {
         self.voters == sorted(&conf.voters) && self.learners == sorted(&conf.learners)
+    }
+
+    /// Returns whether the view has changed.
+    pub(crate) fn set_metadata(&mut self, metadata: &Metadata) -> bool {
+        let is_same = self.lowest_version == metadata.lowest_version
+            && self.preferred_leader == metadata.preferred_leader;
+        self.lowest_version = metadata.lowest_version;
+        self.preferred_leader = metadata.preferred_leader;
+        !is_same
     }
 
     pub(crate) fn set_members(&mut self, conf: &ConfState) {

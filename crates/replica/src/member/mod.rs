@@ -7,6 +7,7 @@ mod digests;
 pub(crate) mod driver_clock;
 mod election_queue;
 mod gauges;
+mod handover;
 mod identity_checks;
 mod leadership;
 pub(crate) mod outbox;
@@ -40,6 +41,7 @@ use self::reported_loss::ReportedLoss;
 use self::retention::Retention;
 use crate::apply::applier::AnyApplier;
 use crate::apply::log_growth::StoredEntries;
+use crate::balance::Stake;
 use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
@@ -103,6 +105,7 @@ pub(crate) struct Member {
     /// `None` if the state machine has no digest.
     digests: Option<Digests>,
     retention: Retention,
+    stake: Stake,
     gauges: Gauges,
 
     /// The node started below the state machine's applied index. It rereads the entries in between,
@@ -130,6 +133,7 @@ impl Member {
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.credentials().clone()),
             identity,
             retention: Retention::new(stored, snapshot, context.log_usage.add_group()),
+            stake: Stake::new(Arc::clone(&context.balancer)),
             removal: Removal::default(),
             questions: MembershipQuestions::default(),
             restart_at: None,
@@ -231,6 +235,7 @@ impl Member {
         let leader = self.node.leader().filter(|_| self.restart_at.is_none());
         let limits = &self.network.context().settings.limits;
         let Some(change) = self.leadership.update(&self.node, leader, limits, self.now) else { return };
+        self.stake.set_leading(self.leadership.is_own());
         self.quiescence.reset(&self.outbox);
         if leader.is_some() {
             self.mailbox.leader_changed();
@@ -259,6 +264,7 @@ impl Member {
     fn update_membership(&mut self) {
         let conf = self.node.conf_state();
         self.mailbox.view().send_modify(|view| view.set_members(&conf));
+        self.stake.set_voters(self.node.id(), &conf.voters);
         let peers = conf.voters.iter().chain(&conf.learners).copied().filter(|id| *id != self.node.id());
         self.peers.set(peers.collect(), &self.network);
         self.liveness.set_peers(self.peers.ids());
@@ -273,10 +279,7 @@ impl Member {
             let source = if stored.is_update { Source::Replicated } else { Source::Fallback };
             self.network.set_address(*id, stored.address.clone(), source);
         }
-        let lowest = metadata.lowest_version;
-        self.mailbox
-            .view()
-            .send_if_modified(|view| std::mem::replace(&mut view.lowest_version, lowest) != lowest);
+        self.mailbox.view().send_if_modified(|view| view.set_metadata(&metadata));
         let before = std::mem::replace(&mut self.metadata, metadata).registry;
         if let Some(before) = before.filter(|_| self.node.is_leader()) {
             self.reset_replaced_peers(&before);
@@ -288,7 +291,7 @@ impl Member {
     pub(crate) fn begin_stop(&mut self) {
         self.mailbox.close();
         self.stop_at.get_or_insert(self.now + STOP_TICKS);
-        if let Some(successor) = self.successor() {
+        if let Some(successor) = self.choose_successor() {
             let transferred = self.node.transfer_leader(successor);
             self.check(transferred);
         }
@@ -348,6 +351,7 @@ impl Member {
         self.maintain_addresses(hosts);
         self.hand_over_if_unfit();
         self.probe_hanging_disk();
+        self.place_leader();
         self.compact();
         if self.is_quiescent() || now.is_multiple_of(ACTIVE_TICKS) {
             self.queue.save_if_due();
@@ -418,14 +422,10 @@ impl Member {
                 }
                 responder(Reply::Retry(format!("member {} does not lead", self.node.id())));
             }
-            EventKind::Admin { request, responder }
-                if request.operation == Operation::TransferLeader && self.is_outvoted(request.member) =>
-            {
-                responder(Reply::Refused(format!("the state of member {} has diverged", request.member)));
-            }
-            EventKind::Admin { request, responder } => {
-                self.as_leader(|leader, group| leader.request(group, request, responder))
-            }
+            EventKind::Admin { request, responder } => match self.check_placement_request(&request) {
+                Some(reply) => responder(reply),
+                None => self.as_leader(|leader, group| leader.request(group, request, responder)),
+            },
             EventKind::Load { from, load } => self.liveness.record_load(from, load, self.now),
             EventKind::Digest { from, index, digest } if self.peers.contains(from) => {
                 self.record_digest(from, Digest { index, value: digest })
@@ -447,6 +447,7 @@ impl Member {
             }
             EventKind::Unreachable { to } => self.report_unreachable(to),
             EventKind::Report { reply } => drop(reply.send(self.report())),
+            EventKind::PlaceLeader => self.place_leader(),
             EventKind::Stop => self.begin_stop(),
         }
     }

@@ -16,6 +16,9 @@ use std::time::Duration;
 /// Ticks without a leader for which a member that is slow to apply leaves the election to others.
 const DEFER_CAMPAIGN_TICKS: u64 = 50;
 
+/// The same for a member on a drained host: the longest election timeout of the others.
+const DRAINED_CAMPAIGN_TICKS: u64 = 20;
+
 impl Member {
     /// Passes on what the handles and the applier have left in the mailbox.
     pub(crate) fn prepare(&mut self) {
@@ -141,15 +144,18 @@ impl Member {
         }
     }
 
-    /// Whether this member should leave the current election to a member that applies faster.
+    /// Whether this member should leave the current election to one that applies faster, or is not
+    /// drained.
     fn defers_campaign(&self) -> bool {
         // Its voters must see the cluster id, which the applier may not have reached yet.
         if self.metadata.cluster_id.is_none() && self.queue.applied() < self.node.status().commit {
             return true;
         }
         let settings = &self.context().settings;
-        self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1))
-            && self.leadership.since().elapsed() < settings.ticks(DEFER_CAMPAIGN_TICKS)
+        let is_slow = self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1));
+        let waited = self.leadership.since().elapsed();
+        (is_slow && waited < settings.ticks(DEFER_CAMPAIGN_TICKS))
+            || (self.context().balancer.is_drained() && waited < settings.ticks(DRAINED_CAMPAIGN_TICKS))
     }
 
     pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {

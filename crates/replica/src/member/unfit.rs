@@ -21,6 +21,7 @@ impl Member {
             self.mailbox.fail(error);
         } else if self.restart_at.is_none() {
             self.restart_at = Some(self.now + RESTART_TICKS);
+            self.context().balancer.set_unready();
             self.mailbox
                 .troubles()
                 .record(format_args!("this replica pauses until the disk has space: {cause}"));

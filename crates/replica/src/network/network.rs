@@ -387,11 +387,15 @@ impl Network {
             return;
         }
         ticked.clear();
-        for peer in self.peers.read().values() {
-            if peer.has_interest()
-                && peer.versions().is_some_and(|versions| versions.protocol.includes(Protocol::V2))
-            {
+        let report = self.context.balancer.tick();
+        for peer in self.peers.read().values().filter(|peer| peer.has_interest()) {
+            let speaks =
+                |protocol| peer.versions().is_some_and(|versions| versions.protocol.includes(protocol));
+            if speaks(Protocol::V2) {
                 peer.heartbeats().send_host_heartbeat(|frame| _ = peer.send(frame));
+            }
+            if let Some(report) = report.filter(|_| speaks(Protocol::V3)) {
+                peer.send(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
             }
         }
     }

@@ -132,6 +132,12 @@ async fn read(
                 Frame { body: Body::Heartbeats { number, heartbeats }, .. } => {
                     deliver_heartbeats(network, &mut caller, (connection, number), heartbeats).await
                 }
+                Frame { body: Body::HostReport(report), .. } => {
+                    if caller.unconfirmed_address.is_none() {
+                        network.context().balancer.receive(caller.id, report);
+                    }
+                    Ok(())
+                }
                 frame => deliver(network, &mut caller, frame).await,
             };
             if let Err(why) = delivered {
@@ -207,7 +213,8 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
     let kind = match body {
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
-        Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } | Body::Heartbeats { .. } => return Ok(()),
+        Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
+        Body::Heartbeats { .. } | Body::HostReport(_) => return Ok(()),
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Registration(message) => EventKind::Registration(message),

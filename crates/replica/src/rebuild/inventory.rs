@@ -1,4 +1,5 @@
 //! The list of a log's groups that is kept beside it, for the day when it does not open.
+//! The file also says whether the host is drained.
 
 use std::sync::Arc;
 
@@ -114,6 +115,14 @@ impl Inventory {
 
     pub(crate) fn remove(&self, id: u64) {
         self.file.update(|contents| contents.groups.remove(&id).is_some());
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.file.get(|contents| contents.is_drained)
+    }
+
+    pub(crate) fn set_drained(&self, is_drained: bool) {
+        self.file.update(|contents| std::mem::replace(&mut contents.is_drained, is_drained) != is_drained);
     }
 
     pub(crate) fn is_rebuilt(&self, id: u64) -> bool {

@@ -25,6 +25,7 @@ pub(super) struct ListedGroup {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct InventoryFile {
     pub(super) phase: Phase,
+    pub(super) is_drained: bool,
     pub(super) groups: BTreeMap<u64, ListedGroup>,
 }
 
@@ -38,6 +39,7 @@ impl FileFormat for InventoryFile {
             Phase::Moving(number) => [1, number],
             Phase::Creating(number) => [2, number],
         });
+        to.push(u8::from(self.is_drained));
         put_u64(to, self.groups.len() as u64);
         for (id, group) in &self.groups {
             put_u64(to, *id);
@@ -58,7 +60,7 @@ impl FileFormat for InventoryFile {
                 ListedGroup { has_majority_elsewhere: from.bool()?, is_rebuilt: from.bool()? },
             ))
         };
-        Some(InventoryFile { phase, groups: from.list(group)? })
+        Some(InventoryFile { phase, is_drained: from.bool()?, groups: from.list(group)? })
     }
 }
 
@@ -70,7 +72,8 @@ mod tests {
     #[test]
     fn the_file_matches_the_golden_file() {
         let group = ListedGroup { has_majority_elsewhere: true, is_rebuilt: false };
-        let contents = InventoryFile { phase: Phase::Moving(2), groups: [(7, group)].into() };
+        let contents =
+            InventoryFile { phase: Phase::Moving(2), is_drained: true, groups: [(7, group)].into() };
         assert_eq!(InventoryFile::decode(&golden::check("groups-1", &contents.encode())), Ok(contents));
     }
 }

@@ -17,6 +17,8 @@ pub(crate) enum Operation {
     /// Appends an empty entry. A member that has lost its data learns from the next append how far
     /// it must catch up, and an idle leader sends none. Requires protocol 2.
     AppendEmpty = 6,
+    /// Stores the member as the group's preferred leader; none for member 0. Requires protocol 3.
+    PreferLeader = 7,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,10 +51,10 @@ impl Request {
 
     /// The lowest protocol version that has this operation.
     pub(crate) fn protocol(&self) -> Protocol {
-        if matches!(self.operation, Operation::SetAddress | Operation::AppendEmpty) {
-            Protocol::V2
-        } else {
-            Protocol::V1
+        match self.operation {
+            Operation::PreferLeader => Protocol::V3,
+            Operation::SetAddress | Operation::AppendEmpty => Protocol::V2,
+            _ => Protocol::V1,
         }
     }
 
@@ -73,6 +75,7 @@ impl Request {
             4 => Operation::TransferLeader,
             5 => Operation::SetAddress,
             6 => Operation::AppendEmpty,
+            7 => Operation::PreferLeader,
             _ => return None,
         };
         let mut request = Request::new(operation, from.u64()?);

@@ -76,14 +76,15 @@ impl<'a> Payload<'a> {
 
     pub(crate) fn decode(data: &'a [u8]) -> Result<Self, EnvelopeError> {
         let (version, mut from) = open(data)?;
-        if version > 2 {
-            return Err(EnvelopeError::Newer(version));
-        }
         Self::decode_body(version, &mut from).filter(|_| from.is_empty()).ok_or(EnvelopeError::Malformed)
     }
 
     fn decode_body(version: u8, from: &mut Cursor<'a>) -> Option<Self> {
         let kind = if version == 1 { 0 } else { from.u8()? };
+        if version == 3 {
+            let member = Some(from.u64()?).filter(|member| *member != 0);
+            return (kind == 6).then_some(Payload::Control(Control::SetPreferredLeader(member)));
+        }
         Some(Payload::Control(match kind {
             0 => {
                 let required_version = if version == 1 { 0 } else { from.u32()? };
@@ -125,6 +126,10 @@ fn encode_control(control: &Control) -> Vec<u8> {
             put_u32(&mut to, *version);
         }
         Control::CompareDigests => to.push(5),
+        Control::SetPreferredLeader(member) => {
+            to = vec![3, 6];
+            put_u64(&mut to, member.unwrap_or(0));
+        }
     }
     to
 }
@@ -275,11 +280,12 @@ mod tests {
                 lowest_version: 3,
                 required_version: 2,
                 addresses,
-                registry: None,
+                ..Metadata::default()
             };
         }
         if version >= 3 {
             Registry::apply(&mut state.metadata.registry, 4, begin());
+            state.metadata.preferred_leader = Some(2);
         }
         state
     }
@@ -296,6 +302,7 @@ mod tests {
             ("entry-2-remove-address", Payload::Control(Control::RemoveAddress(4))),
             ("entry-2-lowest-version", Payload::Control(Control::SetLowestVersion(3))),
             ("entry-2-compare-digests", Payload::Control(Control::CompareDigests)),
+            ("entry-3-preferred-leader", Payload::Control(Control::SetPreferredLeader(Some(4)))),
         ] {
             let bytes = golden::check(name, &payload.encode());
             let envelope = bytes.len() - if matches!(payload, Payload::Command { .. }) { 3 } else { 0 };
@@ -321,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_reported_as_newer() {
-        assert_eq!(Payload::decode(&[3; 50]), Err(EnvelopeError::Newer(3)));
+        assert_eq!(Payload::decode(&[4; 50]), Err(EnvelopeError::Newer(4)));
         assert_eq!(SystemState::from_position(&[4; 50]), Err(EnvelopeError::Newer(4)));
         let e = SystemState::read_snapshot_header(&mut &[4; 50][..]).unwrap_err();
         assert!(e.to_string().contains("newer"), "{e}");

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cursor::{Cursor, put_u64};
 use crate::wire::heartbeat::Heartbeat;
+use crate::wire::host_report::HostReport;
 use crate::wire::load::Load;
 use crate::wire::protobuf;
 use crate::wire::protocol::Protocol;
@@ -76,6 +77,8 @@ pub(crate) enum Body {
         number: u64,
         heartbeats: Vec<Heartbeat>,
     },
+    /// The frame's group is 0, and its stamp is empty.
+    HostReport(HostReport),
 }
 
 fn invalid(what: String) -> io::Error {
@@ -163,7 +166,7 @@ impl Frame {
     /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
-            Body::Registration(_) => Protocol::V3,
+            Body::Registration(_) | Body::HostReport(_) => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => Protocol::V1,
@@ -188,6 +191,7 @@ impl Frame {
             Body::Repair(_) => 10,
             Body::Heartbeats { .. } => 14,
             Body::Registration(_) => 15,
+            Body::HostReport(_) => 16,
         });
         put_u64(to, self.group);
         self.stamp.encode(protocol, to);
@@ -242,6 +246,7 @@ impl Body {
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
             Body::Repair(message) => to.extend(message.encode()),
             Body::Registration(message) => message.encode(to),
+            Body::HostReport(report) => report.encode(to),
             Body::Heartbeats { number, heartbeats } => {
                 let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
@@ -272,6 +277,7 @@ impl Body {
             8 => Body::Digest { index: from.u64()?, digest: from.u64()? },
             10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
             15 => Body::Registration(Registration::decode(from)?),
+            16 => Body::HostReport(HostReport::decode(from)?),
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
@@ -290,6 +296,7 @@ mod tests {
     use crate::wire::admin_request::Operation;
     use crate::wire::cluster_id::ClusterId;
     use crate::wire::golden;
+    use crate::wire::host_report::Availability;
     use crate::wire::registration::Announcement;
     use crate::wire::registry::Timeline;
     use crate::wire::stamp::{Addressee, ReplicaId};
@@ -332,6 +339,14 @@ mod tests {
         let mut frames: Vec<_> =
             bodies.into_iter().map(|body| Frame { group: 1, stamp: stamp(protocol), body }).collect();
         if protocol.includes(Protocol::V3) {
+            let request = Request::new(Operation::PreferLeader, 4);
+            frames.push(Frame {
+                group: 1,
+                stamp: stamp(protocol),
+                body: Body::AdminRequest { number: 5, request },
+            });
+            let report = HostReport { availability: Availability::Drained, leaders: 2, share: 280 };
+            frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
             let announcement = Announcement { timeline: Some(Timeline(6)), restored_index: Some(7) };
             for (to, message) in [
                 (Addressee::Founder, Registration::AskMembership),

@@ -22,6 +22,8 @@ pub(crate) struct Metadata {
     pub(crate) addresses: BTreeMap<u64, StoredAddress>,
     /// `None` until every member speaks protocol 3.
     pub(crate) registry: Option<Registry>,
+    /// Only a group with a registry has one.
+    pub(crate) preferred_leader: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,7 @@ pub(crate) enum Control {
     SetLowestVersion(u32),
     /// Makes every member compute the digest of its state at this entry's index.
     CompareDigests,
+    SetPreferredLeader(Option<u64>),
 }
 
 impl StoredAddress {
@@ -63,6 +66,7 @@ impl Metadata {
             Control::RemoveAddress(member) => drop(self.addresses.remove(&member)),
             Control::SetLowestVersion(version) => self.lowest_version = version,
             Control::CompareDigests => {}
+            Control::SetPreferredLeader(member) => self.preferred_leader = member,
         }
     }
 
@@ -86,6 +90,7 @@ impl Metadata {
         if let Some(registry) = &mut self.registry {
             change.removed.iter().for_each(|member| registry.remove(*member));
         }
+        self.preferred_leader.take_if(|member| change.removed.contains(member));
         if let Some(change) = RegistryChange::decode(change.context) {
             Registry::apply(&mut self.registry, index, change);
         }
@@ -106,16 +111,22 @@ impl Metadata {
         }
         if let Some(registry) = &self.registry {
             registry.encode(to);
+            put_u64(to, self.preferred_leader.unwrap_or(0));
         }
     }
 
     pub(crate) fn decode(version: Protocol, from: &mut Cursor<'_>) -> Option<Metadata> {
-        Some(Metadata {
+        let mut metadata = Metadata {
             cluster_id: ClusterId::decode(from)?,
             lowest_version: from.u32()?,
             required_version: from.u32()?,
             addresses: from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?,
-            registry: if version.includes(Protocol::V3) { Some(Registry::decode(from)?) } else { None },
-        })
+            ..Metadata::default()
+        };
+        if version.includes(Protocol::V3) {
+            metadata.registry = Some(Registry::decode(from)?);
+            metadata.preferred_leader = Some(from.u64()?).filter(|member| *member != 0);
+        }
+        Some(metadata)
     }
 }

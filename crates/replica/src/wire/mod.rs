@@ -10,6 +10,7 @@ pub(crate) mod frame;
 #[cfg(test)]
 pub(crate) mod golden;
 pub(crate) mod heartbeat;
+pub(crate) mod host_report;
 pub(crate) mod introduction;
 pub(crate) mod load;
 pub(crate) mod metadata;

@@ -11,6 +11,7 @@ mod mistakes;
 mod over_tcp;
 mod overload;
 mod partitions;
+mod placement;
 mod quiescence;
 mod rebuild;
 mod settings;

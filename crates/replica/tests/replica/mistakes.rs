@@ -8,7 +8,7 @@ use seawall_replica::{Error, HostOptions};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    self, Cluster, GROUP, How, Journal, address, fill, once, others, status_says, status_when,
+    self, Cluster, GROUP, How, Journal, Note, address, fill, once, others, status_says, status_when,
 };
 
 const SOON: Duration = Duration::from_secs(20);
@@ -466,5 +466,6 @@ async fn an_image_is_accepted_by_a_peer_that_was_connected_before_the_rollback_w
     status_says(cluster.replica(3), "rolled back").await;
     sleep(SOON).await;
     cluster.mesh.disconnect_from(&address(3));
-    once(cluster.replica(3).clone(), 1).await.unwrap();
+    let served = cluster.replica(3).within(SOON).propose(Note(1, 0)).await;
+    assert!(served.is_ok(), "{}", cluster.replica(3).status().await.unwrap());
 }

@@ -46,11 +46,14 @@ async fn add_groups(cluster: &Cluster) -> Vec<Vec<Replica<Journal>>> {
 #[tokio::test(start_paused = true)]
 async fn idle_groups_send_only_host_heartbeats_and_serve_at_once() {
     let cluster = Cluster::of_three(1).await;
-    let (_members, leader) = (add_groups(&cluster).await, quiescent(&cluster).await);
+    let _members = add_groups(&cluster).await;
+    // The leaders are spread first.
+    sleep(200 * TICK).await;
+    let leader = quiescent(&cluster).await;
     let (before, sent) = (cluster.replica(leader).status().await.unwrap(), cluster.mesh.frames());
     sleep(100 * TICK).await;
-    // Six directions, each with a heartbeat per tick and a few keepalives.
-    assert!((590..720).contains(&(cluster.mesh.frames() - sent)), "{}", cluster.mesh.frames() - sent);
+    // Six directions, each with a heartbeat per tick a report in ten, and a few keepalives.
+    assert!((650..780).contains(&(cluster.mesh.frames() - sent)), "{}", cluster.mesh.frames() - sent);
     let after = cluster.replica(leader).status().await.unwrap();
     assert!(after.to_string().contains("quiescent") && after.node.term == before.node.term, "{after}");
     assert!(after.members.iter().all(|member| member.is_active == Some(true)), "{after}");

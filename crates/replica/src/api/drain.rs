@@ -1,0 +1,55 @@
+//! Takes a host out of the leadership of its groups for maintenance, and back in.
+
+use std::collections::VecDeque;
+
+use tokio::time::{Instant, sleep};
+
+use crate::api::group_handle::{GroupHandle, after};
+use crate::api::running_host::RunningHost;
+use crate::context::telemetry::event;
+use crate::error::Error;
+
+/// The groups that are asked to hand over in one tick. Quiescent ones would find out only slowly.
+const HANDOVERS_PER_TICK: usize = 128;
+
+/// Takes effect at once, even if it cannot be stored now. The write is then repeated later.
+pub(super) async fn set_drained(host: &RunningHost, is_drained: bool) -> Result<(), Error> {
+    host.log(0)?;
+    let context = host.context();
+    event!(info, "maintenance", member = context.id, is_drained = is_drained);
+    context.inventory.set_drained(is_drained);
+    context.balancer.set_drained(is_drained);
+    context.sync_inventory().await.map_err(|why| Error::Undecided { group: 0, why: why.to_string() })
+}
+
+fn must_hand_over(handle: &GroupHandle) -> bool {
+    handle.view().is_ok_and(|view| view.leader == Some(handle.context().id) && view.voters.len() > 1)
+}
+
+pub(super) async fn await_handovers(host: &RunningHost) -> Result<(), Error> {
+    let context = host.context();
+    let mut led: VecDeque<_> = host.replicas().into_values().flatten().filter(must_hand_over).collect();
+    let mut deadline = after(context.settings.timeout);
+    while let Some(first) = led.front() {
+        if Instant::now() >= deadline || !context.balancer.is_drained() {
+            let cause = match context.balancer.is_drained() {
+                true => "no other voter is up, caught up and not drained",
+                false => "it was resumed",
+            };
+            let why = format!("host {} still leads {} groups, because {cause}", context.id, led.len());
+            return Err(Error::Undecided { group: first.group(), why });
+        }
+        let asked = led.len().min(HANDOVERS_PER_TICK);
+        for handle in led.iter().take(asked) {
+            handle.place_leader().await;
+        }
+        led.rotate_left(asked);
+        sleep(context.settings.tick).await;
+        let before = led.len();
+        led.retain(must_hand_over);
+        if led.len() < before {
+            deadline = after(context.settings.timeout);
+        }
+    }
+    Ok(())
+}

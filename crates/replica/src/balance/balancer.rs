@@ -1,0 +1,263 @@
+//! A host's count of its leaders, the reports of its peers, and the moves that follow from them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use parking_lot::Mutex;
+
+use crate::wire::host_report::{Availability, HostReport, PARTS_PER_GROUP};
+
+/// The ticks of a round. Its transfers are complete, and reported, before the next one begins.
+const ROUND_TICKS: u64 = 20;
+
+/// An unchanged report is repeated at this interval, because frames may be lost.
+const REPORT_TICKS: u64 = 10;
+
+/// A report counts for this many ticks.
+const REPORT_LIFETIME_TICKS: u64 = 3 * REPORT_TICKS;
+
+/// A host is unready for this many ticks after its start, and after trouble. One that crashes soon
+/// after each start thus takes no groups down with it.
+const SETTLING_TICKS: u64 = 50;
+
+/// The ticks for which a peer is offered nothing after a failed transfer.
+const PAUSE_TICKS: u64 = 100;
+
+/// Two hosts whose surpluses differ by at most this fraction of a share count as even.
+const TOLERANCE_DIVISOR: i64 = 25;
+
+pub(crate) struct Balancer {
+    leaders: AtomicI64,
+    share: AtomicI64,
+    is_drained: AtomicBool,
+    /// Whether this round has a move left. Every leader asks at every tick, and must not contend.
+    has_quota: AtomicBool,
+    state: Mutex<State>,
+}
+
+struct State {
+    now: u64,
+    ready_at: u64,
+    reported: Option<HostReport>,
+    peers: BTreeMap<u64, PeerLoad>,
+}
+
+struct PeerLoad {
+    report: HostReport,
+    reported_at: u64,
+    paused_until: u64,
+    /// The leaderships that the peer may still be given in this round to even out the load.
+    quota: i64,
+    /// The leaderships that it was given in this round, which its report may not show yet.
+    given: i64,
+}
+
+impl PeerLoad {
+    fn availability(&self, now: u64) -> Availability {
+        let least = if now < self.paused_until { Availability::Unready } else { Availability::Ready };
+        self.report.availability.max(least)
+    }
+
+    fn expected_surplus(&self) -> i64 {
+        self.report.surplus() + self.given * PARTS_PER_GROUP
+    }
+}
+
+impl State {
+    /// Sets the quotas of a new round. Returns whether there is any.
+    fn plan(&mut self, own: HostReport) -> bool {
+        let now = self.now;
+        let hosts = i64::try_from(self.peers.len() + 1).unwrap_or(i64::MAX);
+        let mut peers: Vec<_> = self.peers.values_mut().collect();
+        peers.sort_by_key(|peer| peer.report.surplus());
+        let mut left = own.surplus();
+        for peer in peers {
+            let tolerance = i64::from(own.share.min(peer.report.share)) / TOLERANCE_DIVISOR;
+            let is_uneven = left - peer.report.surplus() > PARTS_PER_GROUP.max(tolerance);
+            let gap = (own.surplus() - peer.report.surplus()) / PARTS_PER_GROUP;
+            let is_ready = peer.availability(now) == Availability::Ready;
+            peer.quota = if is_uneven && is_ready { (gap / hosts).max(1) } else { 0 };
+            peer.given = 0;
+            left -= peer.quota * PARTS_PER_GROUP;
+        }
+        self.has_quota()
+    }
+
+    fn has_quota(&self) -> bool {
+        self.peers.values().any(|peer| peer.quota > 0)
+    }
+
+    /// A peer without a report speaks an older protocol, or has just been met.
+    fn availability(&self, peer: u64) -> Availability {
+        self.peers.get(&peer).map_or(Availability::Unready, |peer| peer.availability(self.now))
+    }
+
+    /// Chooses the most willing of these peers, and then the least loaded.
+    fn give(&mut self, candidates: impl Iterator<Item = u64>) -> Option<u64> {
+        let surplus = |id: &u64| self.peers.get(id).map(PeerLoad::expected_surplus);
+        let chosen = candidates.min_by_key(|id| (self.availability(*id), surplus(id)))?;
+        if let Some(peer) = self.peers.get_mut(&chosen) {
+            peer.given += 1;
+            peer.quota -= 1;
+        }
+        Some(chosen)
+    }
+}
+
+impl Balancer {
+    pub(crate) fn new(is_drained: bool) -> Balancer {
+        let state = State { now: 0, ready_at: SETTLING_TICKS, reported: None, peers: BTreeMap::new() };
+        Balancer {
+            leaders: AtomicI64::new(0),
+            share: AtomicI64::new(0),
+            is_drained: AtomicBool::new(is_drained),
+            has_quota: AtomicBool::new(false),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(super) fn add_leaders(&self, count: i64) {
+        self.leaders.fetch_add(count, Ordering::Relaxed);
+    }
+
+    pub(super) fn add_share(&self, parts: i64) {
+        self.share.fetch_add(parts, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.is_drained.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_drained(&self, is_drained: bool) {
+        self.is_drained.store(is_drained, Ordering::Relaxed);
+    }
+
+    /// Asks the peers to offer this host no leadership for a while.
+    pub(crate) fn set_unready(&self) {
+        let mut state = self.state.lock();
+        state.ready_at = state.now + SETTLING_TICKS;
+    }
+
+    /// Advances by one tick. Returns the report that is due to the peers, if any.
+    pub(crate) fn tick(&self) -> Option<HostReport> {
+        let mut state = self.state.lock();
+        state.now += 1;
+        let now = state.now;
+        let availability = match self.is_drained() {
+            true => Availability::Drained,
+            false if now < state.ready_at => Availability::Unready,
+            false => Availability::Ready,
+        };
+        let read = |counter: &AtomicI64| u32::try_from(counter.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+        let own = HostReport { availability, leaders: read(&self.leaders), share: read(&self.share) };
+        state.peers.retain(|_, peer| now < peer.reported_at + REPORT_LIFETIME_TICKS);
+        if now.is_multiple_of(ROUND_TICKS) {
+            self.has_quota.store(state.plan(own), Ordering::Relaxed);
+        }
+        let is_news = state.reported.replace(own) != Some(own);
+        (is_news || now.is_multiple_of(REPORT_TICKS)).then_some(own)
+    }
+
+    pub(crate) fn receive(&self, peer: u64, report: HostReport) {
+        let mut state = self.state.lock();
+        let reported_at = state.now;
+        let new = PeerLoad { report, reported_at, paused_until: 0, quota: 0, given: 0 };
+        let known = state.peers.entry(peer).or_insert(new);
+        known.report = report;
+        known.reported_at = reported_at;
+    }
+
+    pub(crate) fn availability(&self, peer: u64) -> Availability {
+        self.state.lock().availability(peer)
+    }
+
+    pub(crate) fn has_quota(&self) -> bool {
+        self.has_quota.load(Ordering::Relaxed)
+    }
+
+    /// Chooses the peer that takes a leadership to even out the load, if any of these does.
+    pub(crate) fn take_quota(&self, candidates: &[u64]) -> Option<u64> {
+        let mut state = self.state.lock();
+        let takes = |id: &u64| {
+            state.availability(*id) == Availability::Ready
+                && state.peers.get(id).is_some_and(|peer| peer.quota > 0)
+        };
+        let taking: Vec<_> = candidates.iter().copied().filter(takes).collect();
+        let chosen = state.give(taking.into_iter());
+        self.has_quota.store(state.has_quota(), Ordering::Relaxed);
+        chosen
+    }
+
+    /// Chooses the peer that takes a leadership which this host must give up. A drained peer is
+    /// never chosen.
+    pub(crate) fn choose_successor(&self, candidates: &[u64]) -> Option<u64> {
+        let mut state = self.state.lock();
+        let is_willing = |id: &u64| state.availability(*id) != Availability::Drained;
+        let willing: Vec<_> = candidates.iter().copied().filter(is_willing).collect();
+        state.give(willing.into_iter())
+    }
+
+    pub(crate) fn transfer_failed(&self, peer: u64) {
+        let mut state = self.state.lock();
+        let paused_until = state.now + PAUSE_TICKS;
+        if let Some(peer) = state.peers.get_mut(&peer) {
+            peer.paused_until = paused_until;
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::cast_possible_truncation)]
+mod tests {
+    use super::*;
+
+    /// Runs hosts that all vote in all groups, and all act on the reports of the tick before.
+    /// Returns the number of moves.
+    fn converge(leaders: &mut [i64], ticks: u64) -> u64 {
+        let count = leaders.len() as u64;
+        let share = leaders.iter().sum::<i64>() * PARTS_PER_GROUP / count as i64;
+        let hosts: Vec<_> = leaders.iter().map(|_| Balancer::new(false)).collect();
+        for (host, leaders) in hosts.iter().zip(&*leaders) {
+            host.add_leaders(*leaders);
+            host.add_share(share);
+        }
+        let mut moves = 0;
+        for _ in 0..ticks {
+            let reports: Vec<_> = hosts.iter().map(Balancer::tick).collect();
+            for (id, host) in (0..).zip(&hosts) {
+                let peers: Vec<u64> = (0..count).filter(|peer| *peer != id).collect();
+                while let Some(to) = host.take_quota(&peers) {
+                    host.add_leaders(-1);
+                    hosts[to as usize].add_leaders(1);
+                    moves += 1;
+                }
+                for peer in peers {
+                    reports[peer as usize].inspect(|report| host.receive(peer, *report));
+                }
+            }
+        }
+        for (host, leaders) in hosts.iter().zip(leaders) {
+            *leaders = host.leaders.load(Ordering::Relaxed);
+        }
+        moves
+    }
+
+    #[test]
+    fn any_placement_evens_out_within_half_a_minute_and_then_rests() {
+        let mut random = 1_u64;
+        let mut draw = |bound: u64| {
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (random >> 33) % bound
+        };
+        for _ in 0..300 {
+            let most = [2, 5, 40, 300][draw(4) as usize];
+            let start: Vec<i64> = (0..2 + draw(6)).map(|_| (draw(2) * draw(most)) as i64).collect();
+            let mut leaders = start.clone();
+            let moves = converge(&mut leaders, 300);
+            let total: i64 = leaders.iter().sum();
+            let spread = leaders.iter().max().unwrap() - leaders.iter().min().unwrap();
+            assert!(spread <= (total / leaders.len() as i64 / 20).max(1), "{start:?} ends as {leaders:?}");
+            assert_eq!(converge(&mut start.clone(), 600), moves, "{start:?} does not rest");
+        }
+    }
+}

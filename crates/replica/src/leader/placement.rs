@@ -1,0 +1,53 @@
+//! What a leader remembers about where it should be.
+
+/// A transfer has failed if the member still leads after this many ticks. Raft abandons it earlier.
+const TRANSFER_TICKS: u64 = 15;
+
+/// A failed transfer has stopped the group's commands for a while, so an optional one is not
+/// repeated for this many ticks.
+const RETRY_TICKS: u64 = 300;
+
+/// A new leader stays for this many ticks, within which the caller of an explicit transfer pins it.
+const SETTLING_TICKS: u64 = 30;
+
+pub(crate) struct Placement {
+    /// An operator has transferred leadership here.
+    is_pinned: bool,
+    may_move_at: u64,
+    transfer: Option<Transfer>,
+}
+
+struct Transfer {
+    to: u64,
+    deadline: u64,
+}
+
+impl Placement {
+    pub(super) fn new(now: u64) -> Placement {
+        Placement { is_pinned: false, may_move_at: now + SETTLING_TICKS, transfer: None }
+    }
+
+    pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
+        self.is_pinned = is_pinned;
+    }
+
+    /// Whether leadership may move although this member could keep it.
+    pub(crate) fn may_move(&self, now: u64) -> bool {
+        !self.is_pinned && now >= self.may_move_at
+    }
+
+    pub(crate) fn is_transferring(&self) -> bool {
+        self.transfer.is_some()
+    }
+
+    pub(crate) fn begin_transfer(&mut self, to: u64, now: u64) {
+        self.transfer = Some(Transfer { to, deadline: now + TRANSFER_TICKS });
+    }
+
+    /// Ends a transfer that is overdue, and returns the member that has not taken over.
+    pub(crate) fn take_failed_transfer(&mut self, now: u64) -> Option<u64> {
+        let failed = self.transfer.take_if(|transfer| transfer.deadline <= now)?;
+        self.may_move_at = now + RETRY_TICKS;
+        Some(failed.to)
+    }
+}
