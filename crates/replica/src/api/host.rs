@@ -108,7 +108,8 @@ impl HostOptions {
 
     /// Limits the bytes of entries of all groups together. Beyond it, the groups with more than an
     /// equal part save their snapshots early and retain less. A group still waits for 64 KiB or
-    /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is 1 GiB.
+    /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is
+    /// 1 GiB.
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
         self

@@ -14,7 +14,7 @@ const SNAPSHOT_AFTER: u64 = 4 << 20;
 const EARLIEST_SNAPSHOT: u64 = 64 << 10;
 
 /// A snapshot that has failed is tried again after this time, or when another one is due.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
+const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The log space of an entry besides its data.
 const ENTRY_LOG_SPACE: u64 = 64;
@@ -94,7 +94,7 @@ impl LogGrowth {
     }
 
     pub(super) fn snapshot_failed(&mut self) {
-        self.retry_at = Some(Instant::now() + RETRY_AFTER);
+        self.retry_at = Some(Instant::now() + SAVE_AGAIN_AFTER);
     }
 
     /// `allowance` is the group's part of the limit on the host's log.

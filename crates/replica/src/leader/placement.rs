@@ -5,10 +5,10 @@ const TRANSFER_TICKS: u64 = 15;
 
 /// A failed transfer has stopped the group's commands for a while, so an optional one is not
 /// repeated for this many ticks.
-const RETRY_TICKS: u64 = 300;
+const BACKOFF_TICKS: u64 = 300;
 
 /// A new leader stays for this many ticks, within which the caller of an explicit transfer pins it.
-const SETTLING_TICKS: u64 = 30;
+const TENURE_TICKS: u64 = 30;
 
 pub(crate) struct Placement {
     /// An operator has transferred leadership here.
@@ -24,7 +24,7 @@ struct Transfer {
 
 impl Placement {
     pub(super) fn new(now: u64) -> Placement {
-        Placement { is_pinned: false, may_move_at: now + SETTLING_TICKS, transfer: None }
+        Placement { is_pinned: false, may_move_at: now + TENURE_TICKS, transfer: None }
     }
 
     pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
@@ -47,7 +47,7 @@ impl Placement {
     /// Ends a transfer that is overdue, and returns the member that has not taken over.
     pub(crate) fn take_failed_transfer(&mut self, now: u64) -> Option<u64> {
         let failed = self.transfer.take_if(|transfer| transfer.deadline <= now)?;
-        self.may_move_at = now + RETRY_TICKS;
+        self.may_move_at = now + BACKOFF_TICKS;
         Some(failed.to)
     }
 }

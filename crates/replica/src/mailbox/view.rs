@@ -18,7 +18,8 @@ pub struct View {
     /// The lowest [application version](crate::HostOptions::application_version) among the members,
     /// as recorded in the log. It is 0 until a leader has heard from all of them.
     pub lowest_version: u32,
-    /// The member that leads whenever it can: see [`Replica::prefer_leader`](crate::Replica::prefer_leader).
+    /// The member that leads whenever it can: see
+    /// [`Replica::prefer_leader`](crate::Replica::prefer_leader).
     pub preferred_leader: Option<u64>,
 }
 
