@@ -26,7 +26,10 @@ enum Rule {
 
 /// `predecessor` is the record of this directory's deleted replica, if it has had one.
 fn rule(predecessor: Option<ReplicaRecord>, stamp: Stamp) -> Rule {
-    let Some(predecessor) = predecessor else { return Rule::Join };
+    let Some(predecessor) = predecessor else {
+        // The application may be about to create a new group here too, which saves a snapshot.
+        return if stamp.cluster_id.is_none() { Rule::JoinIfRepeated } else { Rule::Join };
+    };
     // A group forgets the replica of a member that it removes.
     let is_added_again = stamp.to == Addressee::Nobody;
     let is_created_again = stamp.cluster_id != predecessor.cluster_id;
@@ -101,6 +104,7 @@ mod tests {
         let unregistered = ReplicaRecord { origin: Origin::Joining, ..deleted() };
         for (predecessor, stamp, expected) in [
             (None, stamp(9, registered), Rule::Join),
+            (None, stamp(0, Addressee::Founder), Rule::JoinIfRepeated),
             (Some(deleted()), stamp(9, registered), Rule::Ignore),
             (Some(deleted()), stamp(9, Addressee::Founder), Rule::Ignore),
             (Some(deleted()), stamp(9, Addressee::Nobody), Rule::JoinIfRepeated),

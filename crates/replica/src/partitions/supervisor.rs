@@ -167,6 +167,9 @@ impl<M: StateMachine> Supervisor<M> {
         first: Vec<u64>,
     ) -> Result<Option<Replica<M>>, Error> {
         let create = move |this: Arc<Self>| async move {
+            if first.contains(&this.host.id()) {
+                this.undo_early_join(group).await?;
+            }
             let existing = this.replicas.borrow().get(&group).cloned();
             let was_here = this.context().incarnations.record(group).is_some() && !this.is_stored(group);
             if existing.is_some() || was_here || !first.contains(&this.host.id()) {
@@ -175,6 +178,23 @@ impl<M: StateMachine> Supervisor<M> {
             this.start_replica(group, Beginning::Create(first)).await.map(Some)
         };
         self.run(group, create).await
+    }
+
+    /// Removes a replica that was invited before the application created it, and has got nothing
+    /// yet. It does not know the members, so it could not vote if that leader failed.
+    async fn undo_early_join(self: &Arc<Self>, group: u64) -> Result<(), Error> {
+        let is_untouched = || self.is_empty(group) && self.context().incarnations.record(group).is_none();
+        if !is_untouched() {
+            return Ok(());
+        }
+        self.host.stop_group(group).await;
+        self.replicas.send_if_modified(|replicas| replicas.remove(&group).is_some());
+        if is_untouched() {
+            let log = self.host.runtime().log(group)?;
+            let removed = self.context().tasks.block(move || log.remove_group(group)).await;
+            return Ok(removed.map_err(|e| Error::failed(group, e))??);
+        }
+        self.start_replica(group, Beginning::Open).await.map(drop)
     }
 
     pub(super) async fn delete(self: &Arc<Self>, group: u64) -> Result<(), Error> {
@@ -292,16 +312,21 @@ impl<M: StateMachine> Supervisor<M> {
     async fn supervise(this: Weak<Self>, mailbox: Arc<Mailbox>) {
         let group = mailbox.group();
         let context = mailbox.context();
+        let mut is_abandoned = false;
         while timeout(context.settings.ticks(ABANDONED_TICKS), mailbox.finished()).await.is_err() {
             if !this.upgrade().is_some_and(|this| this.is_empty(group)) {
                 mailbox.finished().await;
             } else if mailbox.view().borrow().leader.is_none() {
-                mailbox.end(&Error::Removed { group });
+                // Its callers are not told of a removal, because there may have been none.
+                mailbox.end(&Error::Stopped { group });
+                is_abandoned = true;
             }
         }
+        let is_removed = is_abandoned || matches!(mailbox.end_reason(), Error::Removed { .. });
+        let deletion = is_removed.then_some(DeletionCause::Removal);
         while let Some(this) = this.upgrade() {
             let ended = Arc::clone(&mailbox);
-            let cleaned = this.run(group, move |this| this.clean_up(ended));
+            let cleaned = this.run(group, move |this| this.clean_up(ended, deletion));
             drop(this);
             let Err(e) = cleaned.await else { return };
             context.troubles.record(format_args!("cannot delete a removed replica: {e}"));
@@ -309,14 +334,18 @@ impl<M: StateMachine> Supervisor<M> {
         }
     }
 
-    async fn clean_up(self: Arc<Self>, ended: Arc<Mailbox>) -> Result<(), Error> {
+    async fn clean_up(
+        self: Arc<Self>,
+        ended: Arc<Mailbox>,
+        deletion: Option<DeletionCause>,
+    ) -> Result<(), Error> {
         let group = ended.group();
         let latest = self.host.runtime().handle(group);
         let is_latest = latest.is_some_and(|latest| Arc::ptr_eq(latest.mailbox(), &ended));
+        if let Some(cause) = deletion.filter(|_| is_latest) {
+            return self.delete_replica(group, cause).await;
+        }
         match ended.end_reason() {
-            Error::Removed { .. } if is_latest => {
-                return self.delete_replica(group, DeletionCause::Removal).await;
-            }
             Error::Failed { .. } => {}
             _ => {
                 let has_ended = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), &ended);

@@ -278,3 +278,15 @@ async fn a_wait_ends_with_the_change_or_with_the_replica() {
     assert!(first.unwrap() == 42 && checks < 20, "{checks}");
     assert!(matches!(second, Err(Error::Stopped { .. })));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_is_invited_before_it_creates_the_group_needs_no_snapshot() {
+    let mut service = Service::with(1..=1).await;
+    for id in 1..=3 {
+        service.nodes[&id].partitions.create(2, 1..=3).await.unwrap();
+        sleep(Duration::from_millis(700)).await;
+    }
+    service.kill(1);
+    once(service.replica(3, 2).await, 2).await.unwrap();
+    assert_eq!(service.replica(3, 2).await.status().await.unwrap().snapshots_received, 0);
+}
