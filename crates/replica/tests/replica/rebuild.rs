@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
-use seawall_replica::{Error, HostOptions};
+use seawall::io::{Access, Disk, write_all_at};
+use seawall_replica::{Error, HostOptions, Status};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, Server, log_options, once, start_syncing, status_says,
+    Cluster, GROUP, How, Journal, Note, Server, log_options, once, start_syncing, status_says, status_when,
 };
 
 const COMMANDS: u64 = 25;
@@ -96,6 +96,49 @@ async fn a_member_returns_whichever_sector_is_corrupt() {
     }
     println!("{rebuilt} of {} sectors needed a rebuild", sectors.len());
     assert!(0 < rebuilt && rebuilt < sectors.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_member_stays_whole_whichever_sector_becomes_corrupt() {
+    let mut original = cluster().await;
+    let disks = [1, 2, 3].map(|id| original.kill(id, CrashStyle::KeepAll));
+    let running = async |leader| {
+        let mut cluster = Cluster::new(2, |_| HostOptions::new());
+        for (id, disk) in (1..).zip(&disks) {
+            cluster.start(id, disk.crash(CrashStyle::KeepAll), How::Open).await;
+        }
+        cluster.settle().await;
+        cluster.replica(1).transfer_leader(leader).await.unwrap();
+        cluster.settle().await;
+        cluster
+    };
+    let sectors = written_sectors(&running(3).await.servers[&3].disk);
+    let mut noticed = 0;
+    for ((name, sector), leader) in sectors.iter().zip([2, 3].into_iter().cycle()) {
+        let mut cluster = running(leader).await;
+        let disk = cluster.servers[&3].disk.clone();
+        println!("sector {sector} of {name}");
+        let file = disk.open(name, Access::ReadWrite).unwrap();
+        let bytes = disk.contents(name).unwrap();
+        let rotten: Vec<u8> =
+            bytes.iter().skip(sector * SECTOR).take(SECTOR).map(|byte| byte ^ 0x5a).collect();
+        write_all_at(&*file, &rotten, (sector * SECTOR) as u64).and_then(|()| file.sync_data()).unwrap();
+        drop(file);
+
+        let log = cluster.servers[&3].host.log().unwrap();
+        log.scrub().unwrap();
+        noticed += usize::from(!log.wal().health().unreadable.is_empty());
+        let is_healthy =
+            |status: &Status| status.node.corrupt.is_empty() && log.wal().health().unreadable.is_empty();
+        status_when(cluster.replica(3), is_healthy).await;
+        cluster.replica(3).read(|_| ()).await.unwrap();
+        drop(log);
+        let disk = cluster.kill(3, CrashStyle::LoseAll);
+        start(&mut cluster, 3, disk, HostOptions::new()).await.unwrap();
+        assert_is_whole(&mut cluster).await;
+    }
+    println!("the scrubber noticed {noticed} of {} sectors", sectors.len());
+    assert!(noticed > 0);
 }
 
 #[tokio::test(start_paused = true)]
