@@ -493,7 +493,8 @@ impl Host {
 
     /// Hands over every group that this host leads, for maintenance. Until [`Host::resume`], even
     /// after a restart, the host leads a group only while no other voter can. Its replicas still
-    /// vote and serve. Returns when it leads only groups that have no other voter.
+    /// vote and serve. Returns when it leads only groups that have no other voter. To a peer
+    /// that does not speak protocol 3, it hands over only during this call.
     ///
     /// # Errors
     /// [`Error::Undecided`] if no group was handed over within the [timeout](HostOptions::timeout),

@@ -39,6 +39,8 @@ struct State {
     now: u64,
     ready_at: u64,
     reported: Option<HostReport>,
+    /// As of the start of the round, less the leaderships that were given away since.
+    surplus: i64,
     peers: BTreeMap<u64, PeerLoad>,
 }
 
@@ -48,8 +50,10 @@ struct PeerLoad {
     paused_until: u64,
     /// The leaderships that the peer may still be given in this round to even out the load.
     quota: i64,
-    /// The leaderships that it was given in this round, which its report may not show yet.
-    given: i64,
+    /// As of the start of the round, plus the leaderships that the peer was given since.
+    surplus: i64,
+    /// The difference in surplus that counts as even.
+    tolerance: i64,
 }
 
 impl PeerLoad {
@@ -57,34 +61,31 @@ impl PeerLoad {
         let least = if now < self.paused_until { Availability::Unready } else { Availability::Ready };
         self.report.availability.max(least)
     }
-
-    fn expected_surplus(&self) -> i64 {
-        self.report.surplus() + self.given * PARTS_PER_GROUP
-    }
 }
 
 impl State {
-    /// Sets the quotas of a new round. Returns whether there is any.
-    fn plan(&mut self, own: HostReport) -> bool {
-        let now = self.now;
+    /// Sets the quotas of a new round.
+    fn plan(&mut self, own: HostReport) {
         let hosts = i64::try_from(self.peers.len() + 1).unwrap_or(i64::MAX);
-        let mut peers: Vec<_> = self.peers.values_mut().collect();
-        peers.sort_by_key(|peer| peer.report.surplus());
-        let mut left = own.surplus();
-        for peer in peers {
-            let tolerance = i64::from(own.share.min(peer.report.share)) / TOLERANCE_DIVISOR;
-            let is_uneven = left - peer.report.surplus() > PARTS_PER_GROUP.max(tolerance);
+        self.surplus = own.surplus();
+        for peer in self.peers.values_mut() {
             let gap = (own.surplus() - peer.report.surplus()) / PARTS_PER_GROUP;
-            let is_ready = peer.availability(now) == Availability::Ready;
-            peer.quota = if is_uneven && is_ready { (gap / hosts).max(1) } else { 0 };
-            peer.given = 0;
-            left -= peer.quota * PARTS_PER_GROUP;
+            peer.quota = (gap / hosts).max(1);
+            peer.surplus = peer.report.surplus();
+            peer.tolerance =
+                PARTS_PER_GROUP.max(i64::from(own.share.min(peer.report.share)) / TOLERANCE_DIVISOR);
         }
-        self.has_quota()
+    }
+
+    /// Whether a leadership should move to this peer to even out the load.
+    fn is_due_to(&self, peer: &PeerLoad) -> bool {
+        peer.quota > 0
+            && self.surplus - peer.surplus > peer.tolerance
+            && peer.availability(self.now) == Availability::Ready
     }
 
     fn has_quota(&self) -> bool {
-        self.peers.values().any(|peer| peer.quota > 0)
+        self.peers.values().any(|peer| self.is_due_to(peer))
     }
 
     /// A peer without a report speaks an older protocol, or has just been met.
@@ -94,19 +95,21 @@ impl State {
 
     /// Chooses the most willing of these peers, and then the least loaded.
     fn give(&mut self, candidates: impl Iterator<Item = u64>) -> Option<u64> {
-        let surplus = |id: &u64| self.peers.get(id).map(PeerLoad::expected_surplus);
+        let surplus = |id: &u64| self.peers.get(id).map(|peer| peer.surplus);
         let chosen = candidates.min_by_key(|id| (self.availability(*id), surplus(id)))?;
         if let Some(peer) = self.peers.get_mut(&chosen) {
-            peer.given += 1;
+            peer.surplus += PARTS_PER_GROUP;
             peer.quota -= 1;
         }
+        self.surplus -= PARTS_PER_GROUP;
         Some(chosen)
     }
 }
 
 impl Balancer {
     pub(crate) fn new(is_drained: bool) -> Balancer {
-        let state = State { now: 0, ready_at: SETTLING_TICKS, reported: None, peers: BTreeMap::new() };
+        let state =
+            State { now: 0, ready_at: SETTLING_TICKS, reported: None, surplus: 0, peers: BTreeMap::new() };
         Balancer {
             leaders: AtomicI64::new(0),
             share: AtomicI64::new(0),
@@ -152,7 +155,8 @@ impl Balancer {
         let own = HostReport { availability, leaders: read(&self.leaders), share: read(&self.share) };
         state.peers.retain(|_, peer| now < peer.reported_at + REPORT_LIFETIME_TICKS);
         if now.is_multiple_of(ROUND_TICKS) {
-            self.has_quota.store(state.plan(own), Ordering::Relaxed);
+            state.plan(own);
+            self.has_quota.store(state.has_quota(), Ordering::Relaxed);
         }
         let is_news = state.reported.replace(own) != Some(own);
         (is_news || now.is_multiple_of(REPORT_TICKS)).then_some(own)
@@ -161,7 +165,14 @@ impl Balancer {
     pub(crate) fn receive(&self, peer: u64, report: HostReport) {
         let mut state = self.state.lock();
         let reported_at = state.now;
-        let new = PeerLoad { report, reported_at, paused_until: 0, quota: 0, given: 0 };
+        let new = PeerLoad {
+            report,
+            reported_at,
+            paused_until: 0,
+            quota: 0,
+            surplus: report.surplus(),
+            tolerance: 0,
+        };
         let known = state.peers.entry(peer).or_insert(new);
         known.report = report;
         known.reported_at = reported_at;
@@ -171,6 +182,10 @@ impl Balancer {
         self.state.lock().availability(peer)
     }
 
+    pub(crate) fn has_report(&self, peer: u64) -> bool {
+        self.state.lock().peers.contains_key(&peer)
+    }
+
     pub(crate) fn has_quota(&self) -> bool {
         self.has_quota.load(Ordering::Relaxed)
     }
@@ -178,10 +193,7 @@ impl Balancer {
     /// Chooses the peer that takes a leadership to even out the load, if any of these does.
     pub(crate) fn take_quota(&self, candidates: &[u64]) -> Option<u64> {
         let mut state = self.state.lock();
-        let takes = |id: &u64| {
-            state.availability(*id) == Availability::Ready
-                && state.peers.get(id).is_some_and(|peer| peer.quota > 0)
-        };
+        let takes = |id: &u64| state.peers.get(id).is_some_and(|peer| state.is_due_to(peer));
         let taking: Vec<_> = candidates.iter().copied().filter(takes).collect();
         let chosen = state.give(taking.into_iter());
         self.has_quota.store(state.has_quota(), Ordering::Relaxed);

@@ -12,9 +12,15 @@ use crate::wire::host_report::Availability;
 /// entries. Commands wait while it catches up.
 const MAX_LAG: u64 = 1000;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    Tick,
+    /// `Host::drain` waits for this group.
+    DrainCall,
+}
+
 impl Member {
-    /// Runs at each tick.
-    pub(super) fn place_leader(&mut self) {
+    pub(super) fn place_leader(&mut self, occasion: Occasion) {
         let now = self.now;
         let Some(leader) = self.leadership.own_mut() else { return };
         let context = self.network.context();
@@ -28,7 +34,9 @@ impl Member {
         let may_move = leader.placement().may_move(now) && !leader.has_requests();
         let successor = match self.metadata.preferred_leader {
             preferred if balancer.is_drained() => {
-                let fit = self.fit_successors();
+                let mut fit = self.fit_successors();
+                // A peer of an older protocol may be drained too, and would hand back without end.
+                fit.retain(|peer| occasion == Occasion::DrainCall || balancer.has_report(*peer));
                 self.if_ready(preferred, &fit).or_else(|| balancer.choose_successor(&fit))
             }
             preferred if !may_move || preferred == Some(self.node.id()) => None,

@@ -31,6 +31,7 @@ use self::candidacy::Candidacy;
 use self::digests::Digests;
 use self::driver_clock::DriverClock;
 use self::gauges::Gauges;
+use self::handover::Occasion;
 use self::leadership::{LeaderChange, Leadership};
 use self::outbox::Outbox;
 use self::peers::Peers;
@@ -351,7 +352,7 @@ impl Member {
         self.maintain_addresses(hosts);
         self.hand_over_if_unfit();
         self.probe_hanging_disk();
-        self.place_leader();
+        self.place_leader(Occasion::Tick);
         self.compact();
         if self.is_quiescent() || now.is_multiple_of(ACTIVE_TICKS) {
             self.queue.save_if_due();
@@ -447,7 +448,7 @@ impl Member {
             }
             EventKind::Unreachable { to } => self.report_unreachable(to),
             EventKind::Report { reply } => drop(reply.send(self.report())),
-            EventKind::PlaceLeader => self.place_leader(),
+            EventKind::PlaceLeader => self.place_leader(Occasion::DrainCall),
             EventKind::Stop => self.begin_stop(),
         }
     }

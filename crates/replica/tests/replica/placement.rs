@@ -228,3 +228,15 @@ async fn a_host_keeps_its_log_within_the_limit_and_lets_one_busy_group_use_it() 
         assert!(live < 2_100_000, "{live}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_drained_hosts_of_an_older_protocol_do_not_pass_a_group_back_and_forth() {
+    let hosts = Hosts::new(3, || HostOptions::new().max_protocol(2)).await;
+    for id in [1, 2] {
+        hosts.host(id).drain().await.unwrap();
+    }
+    sleep(Duration::from_secs(1)).await;
+    let terms = hosts.terms(3).await;
+    sleep(HALF_A_MINUTE).await;
+    assert_eq!(hosts.terms(3).await, terms);
+}
