@@ -59,6 +59,10 @@ pub enum Property {
     StableLeader,
     /// An idle group with healthy members becomes quiescent.
     Quiesces,
+    /// Leaders leave a drained host, go to the preferred member, and are spread over the hosts.
+    LeadersSpread,
+    /// A partition that the application has deleted does not return.
+    StaysDeleted,
     /// Every member saves snapshots and compacts its log.
     Compacts,
     /// A healthy member serves again soon after a restart.

@@ -8,6 +8,12 @@ use seawall_replica::{Guard, HostOptions};
 
 use crate::random::Random;
 
+/// Whether the product has the calls and options that 641c9905 lacks.
+const IS_CURRENT: bool = cfg!(not(feature = "earlier-release"));
+
+/// `retained_bytes` and `max_log_bytes` of a short log.
+pub const SHORT_LOG_BYTES: u64 = 100_000;
+
 /// The software that a host runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release {
@@ -46,6 +52,10 @@ pub struct Scenario {
     /// Whether the queues are so short that a few small commands fill them.
     #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub has_tiny_limits: bool,
+    /// Whether the limits on the bytes in the log are so low that a run reaches them.
+    pub has_short_log: bool,
+    /// Whether the hosts leave it to `Partitions` to open, join and delete replicas.
+    pub uses_partitions: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
     pub workers: usize,
@@ -81,6 +91,8 @@ impl Scenario {
             timeout: Duration::from_secs(random.one_of([1, 5, 5, 5, 60])),
             max_pending_bytes: random.one_of([128 << 20, 16 * largest_command + 10_000]),
             has_tiny_limits: largest_command <= 1000 && random.one_in(2),
+            has_short_log: random.one_in(3) && IS_CURRENT,
+            uses_partitions: random.one_in(4) && IS_CURRENT,
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
             has_cluster_name: random.one_in(2),
@@ -126,6 +138,10 @@ impl Scenario {
         #[cfg(not(feature = "earlier-release"))]
         if self.has_tiny_limits {
             options = options.tiny_limits();
+        }
+        #[cfg(not(feature = "earlier-release"))]
+        if self.has_short_log {
+            options = options.retained_bytes(SHORT_LOG_BYTES).max_log_bytes(SHORT_LOG_BYTES);
         }
         if self.has_cluster_name {
             options = options.cluster_name(cluster_name);

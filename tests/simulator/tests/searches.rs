@@ -40,10 +40,13 @@ fn fixed_seeds_pass_and_reach_every_public_call() {
     let api =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/seawall-replica.txt")).unwrap();
     let items = api.lines().filter_map(|line| line.strip_prefix("seawall_replica::")?.split_once(": "));
-    let is_handle = |name: &&str| ["Host::", "Replica::", "Proposal::"].iter().any(|of| name.starts_with(of));
+    let is_handle = |name: &&str| {
+        ["Host::", "Replica::", "Proposal::", "Partitions::"].iter().any(|of| name.starts_with(of))
+    };
     let calls: Vec<&str> = items.map(|(name, _)| name).filter(is_handle).collect();
     assert!(calls.len() > 20, "{calls:?}");
-    for call in calls {
+    // The simulator has neither TLS nor sockets.
+    for call in calls.into_iter().filter(|call| *call != "Host::set_tls") {
         assert!(output.contains(&format!(" call {call}\n")), "no action calls {call}");
     }
 }

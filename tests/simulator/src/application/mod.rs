@@ -4,6 +4,8 @@ mod boot;
 pub mod clients;
 mod handle;
 mod journal;
+#[cfg(not(feature = "earlier-release"))]
+mod partitions;
 mod process;
 mod replicas;
 

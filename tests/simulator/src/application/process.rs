@@ -10,6 +10,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::Boot;
+#[cfg(not(feature = "earlier-release"))]
+use super::partitions::PartitionSet;
 use super::replicas::Replicas;
 use crate::environment::Device;
 use crate::environment::network::{self, Death, Endpoint, Site};
@@ -28,6 +30,8 @@ pub struct Process {
     pub pid: Pid,
     pub boot: Boot,
     pub replicas: Replicas,
+    #[cfg(not(feature = "earlier-release"))]
+    partition_set: PartitionSet,
     runtime: OnceLock<tokio::runtime::Handle>,
     service: Mutex<Option<Service>>,
     is_up: watch::Sender<bool>,
@@ -68,6 +72,8 @@ impl Process {
             pid: network::begin_process(boot.site),
             boot,
             replicas: Replicas::default(),
+            #[cfg(not(feature = "earlier-release"))]
+            partition_set: PartitionSet::default(),
             runtime: OnceLock::new(),
             service: Mutex::default(),
             is_up: watch::Sender::new(false),
@@ -95,6 +101,10 @@ impl Process {
                     network::end_process(self.pid, Death::Kill);
                 }
             }
+            #[cfg(not(feature = "earlier-release"))]
+            if self.boot.scenario.uses_partitions {
+                self.spawn(self.run_partitions());
+            }
             self.spawn(self.start_replicas());
             self.is_up.send_replace(true);
             std::future::pending().await
@@ -115,6 +125,11 @@ impl Process {
         report::called("Host::id");
         assert_eq!(service.host.id(), *id);
         Ok(service)
+    }
+
+    #[cfg(not(feature = "earlier-release"))]
+    pub(super) fn partition_set(&self) -> &PartitionSet {
+        &self.partition_set
     }
 
     pub fn id(&self) -> u64 {
@@ -175,6 +190,8 @@ impl Process {
     pub fn drop_handles(&self) {
         self.tasks.lock().abort_all();
         self.replicas.forget_all();
+        #[cfg(not(feature = "earlier-release"))]
+        self.partition_set.close();
         let service = self.service.lock().take();
         drop(service);
     }

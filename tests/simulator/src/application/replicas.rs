@@ -117,6 +117,10 @@ impl Process {
         if self.replicas.runs(incarnation) || !incarnation.is_placed_on(self.id()) {
             return self.replicas.runs(incarnation);
         }
+        #[cfg(not(feature = "earlier-release"))]
+        if self.boot.scenario.uses_partitions && self.start_partition(incarnation).await {
+            return true;
+        }
         let is_stale =
             self.stored_incarnation(&service, group).is_some_and(|old| old.number != incarnation.number);
         if is_stale && !self.delete(&service, group).await {
@@ -126,22 +130,33 @@ impl Process {
         if is_empty {
             self.complete_addresses(&service);
         }
-        let started = self.create_join_or_open(&service, incarnation).await;
-        let started = started.map(|replica| Handle::new(&self.boot, incarnation, replica, is_empty));
-        self.replicas.set(group, started.clone());
-        match started {
-            Ok(handle) => {
-                incarnation.placement().unstarted.remove(&self.id());
-                self.spawn(self.watch_replica(handle));
+        match self.create_join_or_open(&service, incarnation).await {
+            Ok(replica) => {
+                self.adopt(incarnation, replica, is_empty);
                 true
             }
+            Err(_) if self.replicas.runs(incarnation) => true,
             Err(e) => {
+                self.replicas.set(group, Err(e.clone()));
                 note(format_args!("{} cannot start {incarnation}: {e}", self.boot.site));
                 // After a cancelled start, the group may run without a handle.
                 service.host.stop_group(group).await;
                 false
             }
         }
+    }
+
+    /// Takes a replica that has just started.
+    pub(super) fn adopt(
+        &'static self,
+        incarnation: &'static Incarnation,
+        replica: Replica<Journal>,
+        is_empty: bool,
+    ) {
+        let handle = Handle::new(&self.boot, incarnation, replica, is_empty);
+        self.replicas.set(incarnation.group, Ok(handle.clone()));
+        incarnation.placement().unstarted.remove(&self.id());
+        self.spawn(self.watch_replica(handle));
     }
 
     async fn watch_replica(&'static self, handle: Handle) {
@@ -184,7 +199,7 @@ impl Process {
     }
 
     /// An empty replica has no stored addresses, so the operator gives the host all of them.
-    fn complete_addresses(&self, service: &Service) {
+    pub(super) fn complete_addresses(&self, service: &Service) {
         let neglected = std::mem::take(&mut self.boot.volume.lock().neglected_addresses);
         for (member, address) in
             self.boot.addresses.iter().filter(|(member, _)| neglected.contains_key(member))
@@ -193,7 +208,7 @@ impl Process {
         }
     }
 
-    fn record_start(&self, incarnation: &Incarnation, has_data: bool) {
+    pub(super) fn record_start(&self, incarnation: &Incarnation, has_data: bool) {
         let mut volume = self.boot.volume.lock();
         volume.incarnations.insert(incarnation.group, incarnation.number);
         if !has_data {
@@ -241,10 +256,19 @@ impl Process {
         self.delete(&service, group).await
     }
 
+    async fn delete_group(&'static self, service: &Service, group: u64) -> Result<(), Error> {
+        #[cfg(not(feature = "earlier-release"))]
+        if self.boot.scenario.uses_partitions {
+            return self.delete_partition(group).await;
+        }
+        report::called("Host::delete_group");
+        service.host.delete_group(group).await
+    }
+
     async fn delete(&'static self, service: &Service, group: u64) -> bool {
         let Some(stored) = self.stored_incarnation(service, group) else { return true };
         let running = self.replicas.handle(group);
-        if running.is_none() {
+        if running.is_none() && !self.boot.scenario.uses_partitions {
             // Only a group that has been started can be deleted. It may be running already.
             drop(service.host.open(group, Journal::new(&self.boot, stored)).await);
         }
@@ -253,8 +277,7 @@ impl Process {
             None => false,
         };
         self.replicas.set(group, Err(Error::Stopped { group }));
-        report::called("Host::delete_group");
-        let Err(e) = service.host.delete_group(group).await else {
+        let Err(e) = self.delete_group(service, group).await else {
             self.boot.volume.lock().impersonates.remove(&group);
             return true;
         };

@@ -29,6 +29,9 @@ pub struct Volume {
     pub impersonates: BTreeSet<u64>,
     /// By member, the outdated address in the configuration file, or `None` if it lists none.
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
+    /// The partitions that the application has deleted here, which do not return by themselves.
+    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
+    pub deleted: BTreeSet<u64>,
     pub has_bit_rot: bool,
     /// Whether the machine has ever run on another volume.
     pub had_others: bool,
@@ -43,6 +46,7 @@ impl Volume {
             databases: BTreeMap::new(),
             impersonates: BTreeSet::new(),
             neglected_addresses: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             has_bit_rot: false,
             had_others: false,
         }

@@ -60,6 +60,37 @@ pub async fn request(
     is_confirmed
 }
 
+/// The changes that one call makes to a group.
+#[cfg(not(feature = "earlier-release"))]
+pub struct Changes {
+    group: &'static Incarnation,
+    changes: Vec<Change>,
+    /// The number of changes begun, if no other was undecided.
+    count: Option<u64>,
+}
+
+#[cfg(not(feature = "earlier-release"))]
+impl Changes {
+    pub fn begin(group: &'static Incarnation, changes: Vec<Change>) -> Changes {
+        let mut membership = group.membership();
+        let is_alone = !membership.has_undecided_change();
+        changes.iter().for_each(|change| membership.begin_change(*change));
+        Changes { group, changes, count: is_alone.then(|| membership.changes_begun()) }
+    }
+
+    pub fn group(&self) -> &'static Incarnation {
+        self.group
+    }
+
+    /// Records the call's success, and checks its effect.
+    pub fn confirm(self, world: &World, process: &'static Process) {
+        for change in self.changes {
+            self.group.membership().end_change(change);
+            self.count.inspect(|count| world.spawn(check_effect(process, self.group, change, *count)));
+        }
+    }
+}
+
 /// Checks that a member shows a confirmed change after a read, unless another change has begun.
 async fn check_effect(process: &'static Process, group: &'static Incarnation, change: Change, changes: u64) {
     let status = with_replica(process, group, |handle| async move {

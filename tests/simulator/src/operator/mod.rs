@@ -2,6 +2,8 @@
 
 mod actions;
 mod assessment;
+#[cfg(not(feature = "earlier-release"))]
+mod leader_placement;
 mod membership_calls;
 mod recovery;
 mod runbooks;

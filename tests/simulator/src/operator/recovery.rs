@@ -19,7 +19,7 @@ use super::assessment::{Assessment, assess, observe};
 use super::runbooks;
 use super::server::{Server, share};
 use super::world::{World, with_replica};
-use crate::application::{Cause, CommandKind, Handle, Process, clients};
+use crate::application::{Cause, Handle, Process, clients};
 use crate::environment::network::{self, Death, Link, NetworkFaults};
 use crate::environment::{Conditions, Volume};
 use crate::kernel;
@@ -171,8 +171,7 @@ async fn converge(
                 return unserved;
             }
             for (group, members, voters) in settled {
-                // A member that has diverged is refused as a leader.
-                let new_leader = random.choose(voters).filter(|_| group.placement().tainted.is_empty());
+                let new_leader = pick_new_leader(world, group, voters, random).await;
                 if check_service(world, group, &members, new_leader, healthy).await {
                     unserved.retain(|other| other.number != group.number);
                 }
@@ -180,6 +179,22 @@ async fn converge(
         }
         sleep(POLL).await;
     }
+}
+
+/// Half of the groups get none, and so leave the place of their leader to the hosts.
+async fn pick_new_leader(
+    world: &'static World,
+    group: &Incarnation,
+    voters: Vec<u64>,
+    random: &mut Random,
+) -> Option<u64> {
+    // A member that has diverged or is drained is refused as a leader.
+    let id = random.choose(voters).filter(|_| random.one_in(2) && group.placement().tainted.is_empty())?;
+    let process = world.server(id).process()?;
+    #[cfg(not(feature = "earlier-release"))]
+    (!super::leader_placement::is_drained(process).await).then_some(())?;
+    group.placement().transferred_to.insert(process.id());
+    Some(id)
 }
 
 /// Does what the errors and statuses of the healthy hosts ask for. Returns whether that was
@@ -329,7 +344,7 @@ async fn check_service(
         let new_leader = new_leader.filter(|_| Some(&member) == members.last());
         let served = with_replica(process, group, move |handle| async move {
             check_pending_commands(&handle).await;
-            retry(|| clients::propose(&handle, CommandKind::Plain, 0)).await?;
+            retry(|| clients::propose_and_await(&handle)).await?;
             retry(|| clients::read(&handle, Duration::ZERO)).await?;
             match new_leader {
                 Some(id) => retry(|| handle.replica.transfer_leader(id)).await,

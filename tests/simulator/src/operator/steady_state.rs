@@ -17,6 +17,7 @@ use crate::kernel;
 use crate::oracle::Incarnation;
 use crate::random::Random;
 use crate::report::{Property, fail, note};
+use crate::scenario::SHORT_LOG_BYTES;
 
 /// The time within which a healthy member must serve after a restart, besides its round trips.
 const RESTART: Duration = Duration::from_secs(8);
@@ -36,6 +37,8 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
         await_members(world, group, Property::Quiesces, is_at_rest).await;
     }
     check_restart(world, random).await;
+    #[cfg(not(feature = "earlier-release"))]
+    super::leader_placement::check_leader_placement(world).await;
     check_space(world).await;
 }
 
@@ -121,9 +124,16 @@ fn space_bound(world: &World, server: &Server) -> u64 {
     let live = world.groups_on(server).into_iter().map(|group| {
         let history = group.history();
         let overhead = 8192 + 200 * history.len();
+        let allowance = match scenario.has_short_log {
+            // The sizes of entries are estimated within one batch.
+            true => {
+                2 * (SHORT_LOG_BYTES + scenario.state_bytes + overhead + scenario.largest_command) + (1 << 20)
+            }
+            false => LOG_ALLOWANCE,
+        };
         // A command that was sent again after a change of the leader may be in the log twice.
         let in_log = (2 * history.submitted_bytes())
-            .min(LOG_ALLOWANCE.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
+            .min(allowance.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
         overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
     });
     2 * live.sum::<u64>() + 8 * scenario.segment_size + (1 << 20)

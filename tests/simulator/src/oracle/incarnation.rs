@@ -35,6 +35,8 @@ pub struct Placement {
     pub diverged: Option<u64>,
     /// The members that have had its wrong state.
     pub tainted: BTreeSet<u64>,
+    /// The members that an operator has asked to lead, which may therefore stay leaders.
+    pub transferred_to: BTreeSet<u64>,
 }
 
 impl Incarnation {
@@ -56,6 +58,11 @@ impl Incarnation {
 
     pub fn numbered(number: usize) -> &'static Incarnation {
         INCARNATIONS.lock()[number]
+    }
+
+    #[cfg(not(feature = "earlier-release"))]
+    pub fn first_of(group: u64) -> &'static Incarnation {
+        INCARNATIONS.lock().iter().find(|it| it.group == group).expect("only planned groups have leaders")
     }
 
     pub fn history(&self) -> MutexGuard<'_, History> {

@@ -114,8 +114,12 @@ impl Step {
         // Without a name, an empty directory cannot tell which cluster is its own.
         let is_safe = world.scenario.has_cluster_name || !world.plans(Action::starts_empty_replicas);
         let is_first = world.foreign.iter().all(|server| server.process().is_none());
-        (is_safe && is_first && victim.id <= 3 && world.may_lose_data(victim))
-            .then(|| self.begin(victim.site))?;
+        (is_safe
+            && is_first
+            && !world.scenario.uses_partitions
+            && victim.id <= 3
+            && world.may_lose_data(victim))
+        .then(|| self.begin(victim.site))?;
         let group = Incarnation::new(1, [1, 2, 3].into());
         for server in &world.foreign {
             server.state().release = victim.state().release;

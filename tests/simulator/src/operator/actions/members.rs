@@ -84,6 +84,7 @@ impl Step {
         let Target { group, id } = self.hit_member()?;
         let process = self.world.pick_member(group, &mut self.random)?;
         report::called("Replica::transfer_leader");
+        group.placement().transferred_to.insert(id);
         let transfer =
             with_replica(
                 process,
@@ -173,6 +174,7 @@ impl Step {
     }
 
     pub(super) async fn recreate_group(&mut self) -> Option<()> {
+        (!self.world.scenario.uses_partitions).then_some(())?;
         (self.world.scenario.is_unprotected || self.world.are_all_upgraded()).then_some(())?;
         let group = self.delete_group().await?;
         sleep(self.random.millis(1..=3000)).await;

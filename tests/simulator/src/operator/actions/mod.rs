@@ -6,6 +6,8 @@ mod clients;
 mod disks;
 mod members;
 mod networks;
+#[cfg(not(feature = "earlier-release"))]
+mod placement;
 mod processes;
 mod state_machines;
 mod volumes;
@@ -45,6 +47,11 @@ pub enum Action {
     Remove,
     ForceRemove,
     TransferLeader,
+    PreferLeader,
+    Drain,
+    SetMembers,
+    /// Replaces one host by another in all groups of a third.
+    ReplaceHost,
     MoveReplica,
     ReplaceMember,
     StopGroup,
@@ -166,6 +173,16 @@ impl Action {
             Action::Remove => step.remove().await,
             Action::ForceRemove => step.force_remove().await,
             Action::TransferLeader => step.transfer_leader().await,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::PreferLeader => step.prefer_leader().await,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::Drain => step.drain().await,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::SetMembers => step.set_members().await,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::ReplaceHost => step.replace_host().await,
+            #[cfg(feature = "earlier-release")]
+            Action::PreferLeader | Action::Drain | Action::SetMembers | Action::ReplaceHost => None,
             Action::MoveReplica => step.move_replica().await,
             Action::ReplaceMember => step.replace_member().await,
             Action::StopGroup => step.stop_group().await,
