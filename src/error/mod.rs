@@ -2,6 +2,7 @@
 
 mod corruption;
 mod hint;
+mod key_id;
 mod os_error_codes;
 mod repair_problem;
 mod shell_quoting;
@@ -19,6 +20,7 @@ use crate::lsn::{Lsn, SegmentId};
 
 pub use corruption::{Corruption, CorruptionReason, Witness, WitnessSource};
 pub(crate) use hint::{CREATE_DIRECTORY, FIND_LOG, OPEN_DIRECTORY, SYNC_NAMES, SYNC_PATH};
+pub use key_id::KeyId;
 pub use repair_problem::RepairProblem;
 #[doc(hidden)]
 pub use shell_quoting::quoted;
@@ -298,6 +300,29 @@ pub enum Error {
         /// The invalid option and its valid values.
         what: String,
     },
+
+    /// Data is encrypted with a key that was not given. A wrong key has another id, so it is
+    /// reported in the same way.
+    #[error("{} {}", file.display(), key_id::missing_key(*key, given))]
+    MissingKey {
+        /// The encrypted file, or the log's directory.
+        file: PathBuf,
+        /// The key that is needed, if it is known.
+        key: Option<KeyId>,
+        /// The keys that were given.
+        given: Vec<KeyId>,
+    },
+    /// Encrypted data passes its checksum and its key is present, but it fails authentication.
+    #[error(
+        "{file} at offset {offset}: the encrypted data passes its checksum but fails authentication, so \
+         another program has changed or moved it. Restore the log from a backup or from a peer", file = file.display()
+    )]
+    NotAuthentic {
+        /// The segment or snapshot file.
+        file: PathBuf,
+        /// Offset of the record or chunk in the file.
+        offset: u64,
+    },
 }
 
 /// Prints the full message, because `unwrap` and an error returned from `main` both use `Debug`.
@@ -357,6 +382,13 @@ impl Error {
         let full =
             |e: &io::Error| matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         matches!(self, Error::Io { source, .. } if full(source))
+    }
+
+    /// Whether data could not be read only because its codec or its key was not given.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_codec_or_key(&self) -> bool {
+        matches!(self, Error::UnknownCodec { .. } | Error::MissingKey { .. })
     }
 
     /// Whether the per-process or system-wide limit on open files is reached.

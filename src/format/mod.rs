@@ -26,6 +26,7 @@
 
 pub mod block;
 pub mod compressed;
+pub mod encrypted;
 pub(crate) mod failover_block;
 pub mod footer;
 pub mod legacy;

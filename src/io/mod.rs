@@ -20,6 +20,8 @@ mod journal_probe;
 pub(crate) mod mapping;
 pub(crate) mod process;
 mod real;
+#[cfg(feature = "encryption")]
+pub(crate) mod secret_file;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 mod standby;

@@ -1,0 +1,156 @@
+//! `Encryption`: the keys that a provider has returned so far.
+//!
+//! **Invariant.** Keys are only added. An open checks that the keyring has every key that the log
+//! needs, so a running log never meets data that it has no key for.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, RwLock};
+
+use super::aead::MasterKey;
+use super::key::{Key, KeyError, KeyProvider};
+use super::key_file::KeyFile;
+use crate::error::KeyId;
+use crate::format::encrypted::Envelope;
+use crate::wal::codec::cipher::{Cipher, Encryptor, Keys, NotDecrypted};
+
+/// The keys for [`Options::encryption`](crate::Options::encryption). Clones share their keys, so
+/// keep one in order to [rotate](Encryption::reload) them while the log runs.
+#[derive(Clone)]
+pub struct Encryption {
+    /// Locked during a reload, so that an earlier answer of the provider cannot replace a later one.
+    provider: Arc<Mutex<dyn KeyProvider>>,
+    keyring: Arc<Keyring>,
+}
+
+impl fmt::Debug for Encryption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Encryption").field(&self.keyring).finish()
+    }
+}
+
+impl Encryption {
+    /// Loads the keys of `provider`.
+    ///
+    /// # Errors
+    /// If the provider fails, or returns no key.
+    pub fn new(provider: impl KeyProvider + 'static) -> Result<Encryption, KeyError> {
+        let loaded = Loaded::of(&[], fetch(&provider)?)?;
+        Ok(Encryption {
+            provider: Arc::new(Mutex::new(provider)),
+            keyring: Arc::new(Keyring(RwLock::new(loaded))),
+        })
+    }
+
+    /// Loads the keys of the [`KeyFile`] at `path`.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is invalid.
+    pub fn from_key_file(path: impl Into<PathBuf>) -> Result<Encryption, KeyError> {
+        Encryption::new(KeyFile::new(path))
+    }
+
+    /// Asks the provider again, and returns the key that encrypts new data from now on. Keys that
+    /// the provider no longer returns stay in memory, so running logs can still read their data.
+    ///
+    /// # Errors
+    /// As [`Encryption::new`]. The keys are then unchanged.
+    pub fn reload(&self) -> Result<KeyId, KeyError> {
+        let provider = self.provider.lock();
+        let known = self.keyring.0.read().all.clone();
+        let loaded = Loaded::of(&known, fetch(&*provider)?)?;
+        *self.keyring.0.write() = loaded;
+        Ok(self.current_key())
+    }
+
+    /// The key that encrypts new data.
+    #[must_use]
+    pub fn current_key(&self) -> KeyId {
+        self.keyring.0.read().current.key().id()
+    }
+
+    pub(crate) fn keys(&self) -> Keys {
+        Keys::of(Arc::clone(&self.keyring) as _)
+    }
+}
+
+fn fetch(provider: &dyn KeyProvider) -> Result<Vec<Key>, KeyError> {
+    provider.keys().map_err(|e| e.downcast().map_or_else(|e| KeyError::Provider(e.into()), |e| *e))
+}
+
+struct Keyring(RwLock<Loaded>);
+
+struct Loaded {
+    all: Vec<Arc<MasterKey>>,
+    current: Arc<MasterKey>,
+}
+
+impl Loaded {
+    /// The `known` keys and the `provided` ones, of which the last is current.
+    fn of(known: &[Arc<MasterKey>], provided: Vec<Key>) -> Result<Loaded, KeyError> {
+        let mut all = known.to_vec();
+        let mut current = None;
+        for key in provided {
+            current = match all.iter().find(|master| master.key().id() == key.id()) {
+                Some(master) if master.key().bytes() == key.bytes() => Some(Arc::clone(master)),
+                Some(_) => return Err(KeyError::SameId(key.id())),
+                None => {
+                    all.push(Arc::new(MasterKey::new(key)));
+                    all.last().cloned()
+                }
+            };
+        }
+        Ok(Loaded { all, current: current.ok_or(KeyError::NoKey)? })
+    }
+
+    fn find(&self, key: KeyId) -> Option<&Arc<MasterKey>> {
+        self.all.iter().rfind(|master| master.key().id() == key)
+    }
+
+    fn ids(&self) -> Vec<KeyId> {
+        self.all.iter().map(|master| master.key().id()).collect()
+    }
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let loaded = self.0.read();
+        f.debug_struct("Keyring")
+            .field("keys", &loaded.ids())
+            .field("current", &loaded.current.key().id())
+            .finish()
+    }
+}
+
+impl Cipher for Keyring {
+    fn encryptor(&self) -> Box<dyn Encryptor> {
+        // Created under the lock, so that `keys_in_use` sees it after any later reload.
+        self.0.read().current.encryptor()
+    }
+
+    fn decrypt(&self, envelope: &Envelope, sealed: &[u8], context: &[u8]) -> Result<Vec<u8>, NotDecrypted> {
+        let loaded = self.0.read();
+        let missing = || NotDecrypted::MissingKey { key: envelope.key, given: loaded.ids() };
+        let master = loaded.find(envelope.key).ok_or_else(missing)?;
+        master.decrypt(envelope, sealed, context).ok_or(NotDecrypted::NotAuthentic)
+    }
+
+    fn keys(&self) -> Vec<KeyId> {
+        self.0.read().ids()
+    }
+
+    fn keys_in_use(&self) -> BTreeSet<KeyId> {
+        let loaded = self.0.read();
+        let writing = loaded.all.iter().filter(|master| master.has_encryptors());
+        writing.chain([&loaded.current]).map(|master| master.key().id()).collect()
+    }
+
+    fn with_current(&self, key: KeyId) -> Option<Arc<dyn Cipher>> {
+        let loaded = self.0.read();
+        let current = Arc::clone(loaded.find(key)?);
+        Some(Arc::new(Keyring(RwLock::new(Loaded { all: loaded.all.clone(), current }))))
+    }
+}
