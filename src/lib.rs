@@ -68,6 +68,7 @@
 //! | `raft` (default) | the Raft layer, with exactly one codec of the raft crate: `raft-protobuf` (default) or `raft-prost`, which needs `protoc`; `raft-prost-only` is for [later versions of raft](guide::raft#a-newer-raft-or-a-fork-of-it). If both are enabled, the compiler says "duplicate definitions with name `generate_files`" in `protobuf-build` |
 //! | `sim` | [`io`]'s simulated disk, for testing your own program against crashes |
 //! | `lz4` | `Lz4`, a codec that compresses payloads where it saves space |
+//! | `encryption` | [encryption at rest](guide::encryption); it builds C code (ring) |
 //! | `tracing`, `metrics` | spans, events and counters through those facades; [`Options::observer`] needs neither |
 //! | `serde` | statistics and reports implement `serde::Serialize` |
 //!
@@ -103,6 +104,8 @@ pub use wal::backup::BackupReport;
 pub use wal::codec::Codec;
 #[cfg(feature = "lz4")]
 pub use wal::codec::Lz4;
+#[doc(inline)]
+pub use wal::codec::encryption;
 pub use wal::commit::{Batch, Flush, RecordOffset, Submitting, Ticket, TrySubmitError};
 pub use wal::manager::Hold;
 pub use wal::observe::health::{Condition, DiskCall, Health};

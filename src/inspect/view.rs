@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, Result};
+use crate::format::encrypted;
 use crate::format::superblock::Superblock;
 use crate::inspect::read_retry::{Location, Outcome, overtaken, unsettled, until_certain};
 use crate::io::{Access, Dirs, Disk};
@@ -29,6 +30,7 @@ pub struct LogView {
     uuid: LogUuid,
     owner: Option<u64>,
     closed: bool,
+    is_encrypted: bool,
     end: Lsn,
     segments: Vec<SegmentReader>,
     cuts: Vec<Cut>,
@@ -80,9 +82,12 @@ impl LogView {
         Self::read_stable(disk)
     }
 
-    /// Adds all codecs of `options` to the view.
+    /// Adds all codecs of `options` to the view, and its encryption keys.
     #[must_use]
-    pub fn with_codecs_of(self, options: &Options) -> Self {
+    pub fn with_codecs_of(mut self, options: &Options) -> Self {
+        if options.is_encrypted() {
+            self.segments.iter_mut().for_each(|segment| segment.decoder.set_keys(options.keys().clone()));
+        }
         options.codecs().fold(self, |view, codec| view.decode_with(Arc::clone(codec)))
     }
 
@@ -136,6 +141,7 @@ impl LogView {
         Ok(LogView {
             uuid: sb.uuid,
             owner: sb.owner,
+            is_encrypted: sb.codec == Some(encrypted::CODEC),
             closed,
             end,
             segments: catalog.members.iter().map(of).collect(),
@@ -169,6 +175,7 @@ impl LogView {
         LogView {
             uuid: sb.uuid,
             owner: sb.owner,
+            is_encrypted: sb.codec == Some(encrypted::CODEC),
             closed: false,
             end: segments.last().map_or(Lsn::ZERO, SegmentReader::end_lsn),
             segments,
@@ -211,6 +218,13 @@ impl LogView {
     #[must_use]
     pub fn owner(&self) -> Option<u64> {
         self.owner
+    }
+
+    /// Whether the log encrypts new data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        self.is_encrypted
     }
 
     /// Whether the log was closed cleanly, rather than killed or left running.

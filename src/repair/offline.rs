@@ -60,7 +60,7 @@ impl OfflineLog {
 
     /// Opens the log with the lock already held, so that no other process can open it in between.
     /// `accept` may refuse the log. New segments get the size and alignment of those in `view`,
-    /// overriding `options`.
+    /// overriding `options`, and new records get its encryption key.
     ///
     /// # Errors
     /// As [`Options::open_if`].
@@ -76,6 +76,7 @@ impl OfflineLog {
         // (the space set aside for a full disk) may be smaller than the configured size.
         let size = capacity.map_or(0, |capacity| capacity.saturating_add(DATA_START));
         let align = view.segments().last().map(SegmentReader::block_align);
-        options.as_found(size, align).open_locked(self.dirs, self.lock, summarizer, accept)
+        view.keeping_encryption(options.as_found(size, align))
+            .open_locked(self.dirs, self.lock, summarizer, accept)
     }
 }

@@ -5,6 +5,7 @@ mod by_time;
 pub(crate) mod codec;
 pub(crate) mod commit;
 pub(crate) mod inner;
+mod key_usage;
 pub(crate) mod manager;
 pub(crate) mod observe;
 mod open;
@@ -458,7 +459,7 @@ impl Wal {
     /// [`Error::Released`] when the segment is not part of the log.
     #[doc(hidden)]
     pub fn summary(&self, id: SegmentId) -> Result<Option<Summary>> {
-        Ok(self.segment(id)?.footer().map(|f| f.summary.clone()))
+        Ok(self.segment_reader(id)?.summary_head())
     }
 
     /// A reader for one segment: the whole segment if it is sealed, otherwise the part that is

@@ -8,10 +8,12 @@ use std::time::{Duration, SystemTime};
 
 use crate::error::{Error, Result};
 use crate::format::block::BLOCK_HEADER;
+use crate::format::encrypted;
 use crate::format::record::LABELLED_HEADER;
 use crate::format::{DATA_START, PAGE, align_up};
 use crate::util::clock::Clock;
 use crate::util::size_conversions::{at_most, in_header, in_memory};
+use crate::wal::codec::cipher::Keys;
 use crate::wal::codec::{Codec, Decoder, Encoder};
 use crate::wal::observe::observer::{Observed, Observer};
 
@@ -75,6 +77,7 @@ pub struct Options {
     codec: Option<Arc<dyn Codec>>,
     /// Codecs that are used only to decode earlier records, in addition to `codec`.
     decoders: Vec<Arc<dyn Codec>>,
+    keys: Keys,
 }
 
 impl Default for Options {
@@ -103,6 +106,7 @@ impl fmt::Debug for Options {
             .field("standby", &self.standby)
             .field("observed", &self.observed)
             .field("codec", &self.codec.as_ref().map(|codec| codec.id()))
+            .field("encryption", &self.keys.cipher())
             .finish()
     }
 }
@@ -154,6 +158,7 @@ impl Options {
             observed: Observed::none(),
             codec: None,
             decoders: Vec::new(),
+            keys: Keys::none(),
         }
     }
 
@@ -402,12 +407,10 @@ impl Options {
         self
     }
 
-    /// Sets the codec, for compression (`Lz4`, with the feature `lz4`) or encryption. Each new
+    /// Sets the codec, for example for compression (`Lz4`, with the feature `lz4`). Each new
     /// payload is encoded separately, and decoded when it is read. Labels, lengths, empty payloads,
-    /// footer summaries and side files are not encoded.
-    ///
-    /// Higher layers may store data in those unencoded parts. Read their documentation before you
-    /// rely on a codec for secrecy.
+    /// footer summaries and side files are not encoded, so use
+    /// [encryption](crate::guide::encryption) for secrecy.
     ///
     /// Create batches with [`Wal::batch`](crate::Wal::batch); payloads are encoded on the thread
     /// that pushes them. Changing the codec does not rewrite existing records, but records that a
@@ -432,6 +435,28 @@ impl Options {
     pub fn decode_with(mut self, codec: Arc<dyn Codec>) -> Self {
         self.decoders.push(codec);
         self
+    }
+
+    /// Encrypts all new data: payloads, the state of groups, and Raft's snapshots. The
+    /// [codec](Options::codec), if there is one, runs first. From then on the log opens only with
+    /// every key that it needs, and a log of format version 1 is upgraded. See the chapter on
+    /// [encryption](crate::guide::encryption).
+    #[cfg(feature = "encryption")]
+    #[must_use]
+    pub fn encryption(self, encryption: crate::wal::codec::encryption::Encryption) -> Self {
+        self.with_keys(encryption.keys())
+    }
+
+    pub(crate) fn with_keys(self, keys: Keys) -> Self {
+        Options { keys, ..self }
+    }
+
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.keys.cipher().is_some()
     }
 
     /// Whether the log runs background threads (the default). Without them, callers do all the
@@ -533,8 +558,9 @@ impl Options {
         // A block's length is a u32; one record fills at most a block.
         let max_body = (capacity - BLOCK_HEADER as u64).min(u64::from(u32::MAX) & !7);
         let fits = in_header(in_memory((max_body - LABELLED_HEADER as u64) & !7));
+        let overhead = if self.is_encrypted() { in_header(encrypted::OVERHEAD) } else { 0 };
         let max_record = match self.max_record_size {
-            None => fits.min(16 << 20),
+            None => (fits - overhead).min(16 << 20),
             Some(max) if max <= fits => max,
             Some(max) => {
                 return refuse(format!(
@@ -549,7 +575,7 @@ impl Options {
             max_record,
             max_body,
             spares: self.spares(),
-            encoder: Encoder::new(self.codec.clone()),
+            encoder: Encoder::new(self.codec.clone(), &self.keys),
             decoder: self.decoder(max_record)?,
             most_rewritten: align_up(self.max_staged.max(MIN_RESERVE_BYTES) + PAGE as u64, align),
         })
@@ -567,8 +593,9 @@ impl Options {
 
     fn decoder(&self, max_record: u32) -> Result<Decoder> {
         let mut decoder = Decoder::new((max_record as usize).max(MAX_DECODED));
+        decoder.set_keys(self.keys.clone());
         for codec in self.codec.iter().chain(&self.decoders) {
-            if !decoder.add(Arc::clone(codec)) {
+            if !decoder.add(Arc::clone(codec)) || (self.is_encrypted() && codec.id() == encrypted::CODEC) {
                 let what = format!("two codecs have the id {}", codec.id());
                 return Err(Error::InvalidOptions { what });
             }

@@ -10,7 +10,13 @@
 //! guessed from the payload. A payload is decoded only after it passes its checksum. A log with a
 //! codec rejects batches that were built without it; only records that are already in the log may
 //! be rewritten unchanged.
+//!
+//! Encryption is a second stage, after the application's codec. Its records have a reserved codec
+//! id, and their envelope names the codec of the first stage.
 
+pub(crate) mod cipher;
+mod encoder;
+pub mod encryption;
 #[cfg(feature = "lz4")]
 mod lz4;
 
@@ -22,11 +28,16 @@ use std::sync::Arc;
 pub use lz4::Lz4;
 
 use crate::error::DecodeError;
+use crate::format::encrypted::{self, Envelope, record_context};
+use crate::lsn::Label;
+use cipher::{Keys, NotDecrypted};
+pub(crate) use encoder::{BatchEncryptor, Encoder};
 
 /// Encodes and decodes payloads; see [`Options::codec`](crate::Options::codec).
 ///
 /// Each record is encoded separately. Not encoded: labels, lengths, empty payloads, summaries in
-/// footers, and files that a layer above keeps beside the log.
+/// footers, and files that a layer above keeps beside the log. For secrecy, use
+/// [encryption](crate::guide::encryption) instead of a codec.
 ///
 /// The methods are called on the thread that pushes into a batch or reads, without holding any lock
 /// of the log.
@@ -50,63 +61,11 @@ pub trait Codec: Send + Sync {
     fn decode(&self, stored: &[u8], max_len: usize, out: &mut Vec<u8>) -> Result<(), DecodeError>;
 }
 
-/// Encodes the payloads of new records.
-#[derive(Clone, Default)]
-pub(crate) struct Encoder(Option<Arc<dyn Codec>>);
-
-impl fmt::Debug for Encoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.id(), f)
-    }
-}
-
-impl Encoder {
-    /// Stores payloads unchanged.
-    pub(crate) const fn none() -> Self {
-        Encoder(None)
-    }
-
-    pub(crate) const fn new(codec: Option<Arc<dyn Codec>>) -> Self {
-        Encoder(codec)
-    }
-
-    #[inline]
-    pub(crate) fn is_none(&self) -> bool {
-        self.0.is_none()
-    }
-
-    pub(crate) fn id(&self) -> Option<NonZeroU16> {
-        self.0.as_ref().map(|codec| codec.id())
-    }
-
-    /// Whether both encoders use the same codec instance. Equal ids are not enough: the keys may
-    /// differ.
-    #[inline]
-    pub(crate) fn is(&self, other: &Encoder) -> bool {
-        match (&self.0, &other.0) {
-            (None, None) => true,
-            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
-            _ => false,
-        }
-    }
-
-    /// Encodes the payload into `out` and returns the codec's id, or `None` if it should be stored
-    /// unchanged.
-    #[inline]
-    pub(crate) fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> Option<NonZeroU16> {
-        let codec = self.0.as_ref()?;
-        if payload.iter().all(|part| part.is_empty()) {
-            return None;
-        }
-        out.clear();
-        codec.encode(payload, out).then(|| codec.id())
-    }
-}
-
 /// Decodes stored payloads.
 #[derive(Clone)]
 pub(crate) struct Decoder {
     codecs: Vec<Arc<dyn Codec>>,
+    keys: Keys,
     /// The maximum payload size.
     max_len: usize,
 }
@@ -114,10 +73,11 @@ pub(crate) struct Decoder {
 /// Why a payload was not decoded.
 #[derive(Debug)]
 pub(crate) enum Refused {
-    /// The codec is not known.
-    Unknown,
-    /// The codec failed.
-    Failed(DecodeError),
+    /// This codec is not known.
+    Unknown(NonZeroU16),
+    /// This codec failed.
+    Failed(NonZeroU16, DecodeError),
+    NotDecrypted(NotDecrypted),
 }
 
 impl fmt::Debug for Decoder {
@@ -129,7 +89,7 @@ impl fmt::Debug for Decoder {
 impl Decoder {
     /// A decoder that knows no codec yet.
     pub(crate) const fn new(max_len: usize) -> Self {
-        Decoder { codecs: Vec::new(), max_len }
+        Decoder { codecs: Vec::new(), keys: Keys::none(), max_len }
     }
 
     /// Adds a codec. Returns `false` if a different codec already has its id.
@@ -146,17 +106,49 @@ impl Decoder {
         &self.codecs
     }
 
+    pub(crate) fn set_keys(&mut self, keys: Keys) {
+        self.keys = keys;
+    }
+
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
     pub(crate) fn knows(&self, id: NonZeroU16) -> bool {
+        self.has_own_codec(id) || (id == encrypted::CODEC && self.keys.cipher().is_some())
+    }
+
+    /// Whether the application has given a codec with this id. Low ids are reserved, but nothing has
+    /// kept an application from using them.
+    pub(crate) fn has_own_codec(&self, id: NonZeroU16) -> bool {
         self.codecs.iter().any(|codec| codec.id() == id)
     }
 
-    pub(crate) fn decode(&self, id: NonZeroU16, stored: &[u8]) -> Result<Vec<u8>, Refused> {
-        let codec = self.codecs.iter().find(|codec| codec.id() == id).ok_or(Refused::Unknown)?;
+    pub(crate) fn decode(
+        &self,
+        id: NonZeroU16,
+        label: Option<Label>,
+        stored: &[u8],
+    ) -> Result<Vec<u8>, Refused> {
+        if id != encrypted::CODEC || self.has_own_codec(id) {
+            return self.decode_with(id, stored);
+        }
+        let (envelope, sealed) = Envelope::decode(stored).map_err(|e| Refused::NotDecrypted(e.into()))?;
+        let context = record_context(label, envelope.codec);
+        let content = self.keys.decrypt(&envelope, sealed, &context).map_err(Refused::NotDecrypted)?;
+        match envelope.codec {
+            Some(inner) => self.decode_with(inner, &content),
+            None => Ok(content),
+        }
+    }
+
+    fn decode_with(&self, id: NonZeroU16, stored: &[u8]) -> Result<Vec<u8>, Refused> {
+        let codec = self.codecs.iter().find(|codec| codec.id() == id).ok_or(Refused::Unknown(id))?;
         let mut payload = Vec::new();
-        codec.decode(stored, self.max_len, &mut payload).map_err(Refused::Failed)?;
+        codec.decode(stored, self.max_len, &mut payload).map_err(|e| Refused::Failed(id, e))?;
         if payload.len() > self.max_len {
-            let (len, max) = (payload.len() as u64, self.max_len as u64);
-            return Err(Refused::Failed(DecodeError::TooLong { len, max }));
+            let too_long = DecodeError::TooLong { len: payload.len() as u64, max: self.max_len as u64 };
+            return Err(Refused::Failed(id, too_long));
         }
         Ok(payload)
     }

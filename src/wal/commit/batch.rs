@@ -9,7 +9,8 @@ use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_
 use crate::lsn::{Label, Lsn, SegmentId};
 use crate::util::prefetch::prefetch_spare;
 use crate::util::size_conversions::in_memory;
-use crate::wal::codec::Encoder;
+use crate::wal::codec::cipher::ENCRYPT;
+use crate::wal::codec::{BatchEncryptor, Encoder};
 use crate::wal::segment::StoredRecord;
 
 /// Records that are committed atomically: after a crash, either all of them are in the log or none
@@ -30,6 +31,7 @@ pub struct Batch {
     largest: u64,
     /// The codec of the log that the batch is for.
     encoder: Encoder,
+    encryptor: BatchEncryptor,
     /// Scratch space for an encoded payload, whose length the record header needs.
     encoded: Vec<u8>,
     limits: Limits,
@@ -139,7 +141,16 @@ impl Batch {
     }
 
     pub(crate) const fn for_log(encoder: Encoder, limits: Limits) -> Self {
-        Batch { body: Vec::new(), records: 0, largest: 0, encoder, encoded: Vec::new(), limits, omitted: 0 }
+        Batch {
+            body: Vec::new(),
+            records: 0,
+            largest: 0,
+            encoder,
+            encryptor: BatchEncryptor::new(),
+            encoded: Vec::new(),
+            limits,
+            omitted: 0,
+        }
     }
 
     /// Like [`Batch::new`], with capacity for `bytes` of payloads and headers.
@@ -205,9 +216,10 @@ impl Batch {
         let offset = RecordOffset(self.size_in_log());
         self.records += 1;
         let mut encoded = std::mem::take(&mut self.encoded);
-        match self.encoder.encode(&[payload], &mut encoded) {
-            Some(codec) => self.frame_dated(label, Some(codec), &encoded, date),
-            None => self.frame_dated(label, None, payload, date),
+        match self.encoder.encode(Some(label), &[payload], &mut self.encryptor, &mut encoded) {
+            Ok(Some(codec)) => self.frame_dated(label, Some(codec), &encoded, date),
+            Ok(None) => self.frame_dated(label, None, payload, date),
+            Err(_) => self.omitted += record_len(payload.len() as u64, true),
         }
         self.encoded = encoded;
         self.largest = self.largest.max(payload.len() as u64);
@@ -242,10 +254,11 @@ impl Batch {
     fn encode_and_frame(&mut self, label: Option<Label>, parts: &[&[u8]]) {
         let mut encoded = std::mem::take(&mut self.encoded);
         // Encoding is wasted on a batch that will be rejected.
-        match self.is_complete().then(|| self.encoder.encode(parts, &mut encoded)) {
-            Some(Some(codec)) => self.frame(label, Some(codec), &[&encoded]),
-            Some(None) => self.frame(label, None, parts),
-            None => self.omitted += record_len(total(parts), label.is_some()),
+        match self.is_complete().then(|| self.encoder.encode(label, parts, &mut self.encryptor, &mut encoded))
+        {
+            Some(Ok(Some(codec))) => self.frame(label, Some(codec), &[&encoded]),
+            Some(Ok(None)) => self.frame(label, None, parts),
+            None | Some(Err(_)) => self.omitted += record_len(total(parts), label.is_some()),
         }
         self.encoded = encoded;
     }
@@ -299,6 +312,8 @@ impl Batch {
         self.records = 0;
         self.largest = 0;
         self.omitted = 0;
+        // The next records use the key that is current then.
+        self.encryptor = BatchEncryptor::new();
     }
 
     /// Bytes of memory that [`Batch::clear`] keeps.
@@ -331,7 +346,15 @@ impl Batch {
         }
         // The batch may have been built for another log.
         self.limits.check(self)?;
-        Err(Error::io("allocate memory for a batch of", dir, ErrorKind::OutOfMemory.into()))
+        Err(self.why_incomplete(dir))
+    }
+
+    #[cold]
+    fn why_incomplete(&self, dir: &Path) -> Error {
+        match self.encryptor.failure() {
+            Some(source) => Error::Io { op: ENCRYPT, path: dir.to_owned(), source },
+            None => Error::io("allocate memory for a batch of", dir, ErrorKind::OutOfMemory.into()),
+        }
     }
 
     pub(crate) fn encoder(&self) -> &Encoder {

@@ -17,7 +17,7 @@ use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
 use crate::wal::recovery::{self, Opened};
-use crate::wal::segment::{Progress, SegmentSource as _, SpacePool, Summarizer};
+use crate::wal::segment::{Progress, SegmentReader, SegmentSource as _, SpacePool, Summarizer};
 use crate::wal::stall_detector::Monitor;
 
 impl Log {
@@ -35,7 +35,12 @@ impl Log {
         let recover = || -> Result<Opened, E> {
             let is_replaceable = summarizer.as_ref().and_then(|layer| layer.replaceable());
             let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_salt)?;
-            accept(&FoundLog::of(disk, &opened, options))?;
+            let found = FoundLog::of(disk, &opened, options);
+            if options.is_encrypted() {
+                found.segments().iter().try_for_each(SegmentReader::check_keys)?;
+            }
+            accept(&found)?;
+            drop(found);
             opened.settle(&dirs, options, &mut random_salt)?;
             Ok(opened)
         };

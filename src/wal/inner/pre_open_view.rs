@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::error::{Error, LogUuid, Result};
 use crate::io::Disk;
 use crate::lsn::Lsn;
+use crate::wal::codec::cipher::Keys;
 use crate::wal::options::Checked;
 use crate::wal::recovery::{CorruptBlock, Opened};
 use crate::wal::segment::{Record, SegmentReader};
@@ -17,6 +18,7 @@ pub(crate) struct FoundLog {
     uuid: LogUuid,
     segments: Vec<SegmentReader>,
     corrupt: Vec<CorruptBlock>,
+    keys: Keys,
 }
 
 impl FoundLog {
@@ -31,6 +33,7 @@ impl FoundLog {
             uuid,
             segments: segments.collect(),
             corrupt: opened.corrupt.clone(),
+            keys: options.keys().clone(),
         }
     }
 
@@ -45,6 +48,12 @@ impl FoundLog {
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn uuid(&self) -> LogUuid {
         self.uuid
+    }
+
+    /// The encryption keys that the log is opened with.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
     }
 
     /// The segments, oldest first.

@@ -159,6 +159,11 @@ impl SegmentManager {
         let SegmentManagerParts { dirs, options, counters, .. } = parts;
         let limits = options.spares.clone();
         let recycler = Recycler::new(&dirs, &counters, limits, parts.recyclable, parts.obsolete);
+        if options.is_encrypted() {
+            // Nothing records which of the existing files once held plain text.
+            recycler.drain_pool();
+            recycler.reuse_only_from(parts.next_id);
+        }
         let table = SegmentTable::new(parts.segments, options.mmap);
         SegmentManager {
             superblock: SharedSuperblock::new(parts.superblock),

@@ -17,6 +17,7 @@ use super::recycle_pool::{RecyclePool, ReleasedSegment, RetiredFile};
 use crate::error::Result;
 use crate::io::mapping::Watch;
 use crate::io::{Dirs, Side};
+use crate::lsn::SegmentId;
 use crate::util::sync::Mutex;
 use crate::wal::observe::stats::Counters;
 use crate::wal::segment::{Segment, size_of};
@@ -32,6 +33,8 @@ pub(super) struct Recycler {
     obsolete: Mutex<Vec<RetiredFile>>,
     /// Deleted segments whose space is not free yet, because a reader still uses their bytes.
     unfreed: Mutex<Vec<(ReleasedSegment, Watch)>>,
+    /// The files of earlier segments are deleted instead of reused.
+    reusable_from: Mutex<Option<SegmentId>>,
 }
 
 impl Recycler {
@@ -57,6 +60,7 @@ impl Recycler {
             pool: Mutex::new(RecyclePool::new(pooled.into_iter().map(file).collect(), limits)),
             obsolete: Mutex::new(excess.into_iter().chain(on_standby).chain(obsolete).map(file).collect()),
             unfreed: Mutex::default(),
+            reusable_from: Mutex::default(),
             dirs: dirs.clone(),
             counters: Arc::clone(counters),
         }
@@ -80,8 +84,17 @@ impl Recycler {
         }
     }
 
+    /// Never reuses the files of segments below `id`. A reused file keeps stale bytes, which must not
+    /// outlive their encryption key, or the conversion of a plain log.
+    pub(super) fn reuse_only_from(&self, id: SegmentId) {
+        *self.reusable_from.lock() = Some(id);
+    }
+
     /// Whether the segment's file is in the active directory, and that directory is not stalled.
     fn is_reusable(&self, segment: &Segment) -> bool {
+        if self.reusable_from.lock().is_some_and(|first| segment.id() < first) {
+            return false;
+        }
         self.dirs.pair().is_none_or(|pair| {
             let side = pair.side_of(&segment.path);
             side == pair.active() && !pair.is_stalled(side)

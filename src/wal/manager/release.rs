@@ -19,6 +19,18 @@ impl SegmentManager {
         self.release_lock.lock()
     }
 
+    /// Deletes the pooled files, and reuses none of the existing ones. Returns the id from which on
+    /// segments get files that did not exist before this call.
+    pub(crate) fn discard_stale_files(&self) -> Result<SegmentId> {
+        let _no_releases = self.pause_releases();
+        // In this order, because a segment gets its id before it takes a file from the pool.
+        self.recycler.drain_pool();
+        let first = self.jobs.next_id();
+        self.recycler.reuse_only_from(first);
+        self.recycler.delete_obsolete(&self.monitor.release)?;
+        Ok(first)
+    }
+
     /// Releases the segments that end at or below `lsn`, oldest first. Returns their number.
     pub(crate) fn release(&self, lsn: Lsn) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());

@@ -233,10 +233,16 @@ impl SegmentManager {
             None => Summary::default(),
         };
         let input = SealInput { end, digest, records, blocks };
-        seal(&segment, &input, &summary, self.options.mmap, &self.monitor.background)?;
+        seal(
+            &segment,
+            &input,
+            &reader.encrypt_summary(&summary)?,
+            self.options.mmap,
+            &self.monitor.background,
+        )?;
         self.counters.segments_sealed.add(1);
-        if let (Some(summarizer), Some(footer)) = (&self.summarizer, segment.footer()) {
-            summarizer.sealed(id, &footer.summary);
+        if let (Some(summarizer), Some(summary)) = (&self.summarizer, reader.summary_head()) {
+            summarizer.sealed(id, &summary);
         }
         self.options.observed.notify(|o| o.sealed(id));
         Ok(())

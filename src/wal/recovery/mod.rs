@@ -54,9 +54,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::format::VERSION;
 use crate::format::segment::{Predecessor, has_room};
 use crate::format::superblock::{FILE_NAME, Superblock};
+use crate::format::{VERSION, encrypted};
 use crate::io::{Access, Dirs, Disk, Side, StandbyDir, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
@@ -350,6 +350,9 @@ fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
 /// Refuses to open a log without its codec, which would append plain text to an encrypted log.
 fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Result<()> {
     match mutant!(sb.codec.filter(|id| !options.decoder.knows(*id)), CodecUnchecked => None) {
+        Some(encrypted::CODEC) => {
+            Err(Error::MissingKey { file: disk.path().to_owned(), key: None, given: Vec::new() })
+        }
         Some(id) => Err(Error::UnknownCodec { file: disk.path_of(FILE_NAME), lsn: sb.durable, id }),
         None => Ok(()),
     }
@@ -357,8 +360,12 @@ fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Resu
 
 /// The format version that the log will have after this open.
 fn version_of(dirs: &Dirs, options: &Checked, sb: &Superblock) -> u32 {
-    // Format version 1 cannot record a standby.
-    if options.newest_format || dirs.pair().is_some() { VERSION } else { sb.version }
+    // Format version 1 cannot record a standby, or that the log is encrypted.
+    if options.newest_format || options.is_encrypted() || dirs.pair().is_some() {
+        VERSION
+    } else {
+        sb.version
+    }
 }
 
 /// Removes the temporary files of an interrupted open, whose names may be needed again.

@@ -6,6 +6,7 @@
 //! | newest segment | the highest id with a valid header, if its first block is proven durable |
 //! | oldest segment | the end of the chain of predecessors, starting from the newest |
 //! | durable LSN | the strongest evidence in headers, blocks and footers |
+//! | codec | encryption, if a record is encrypted; otherwise none |
 //! | owner | none: the operator provides it |
 //!
 //! **The oldest segment** can be wrong. In a log that has released segments, the first segment's
@@ -26,11 +27,13 @@ use super::intact_prefix::has_blocks;
 use super::listing::{Candidate, Listing, identity};
 use super::segment_chain::Catalog;
 use crate::error::{Error, RepairProblem, Result};
+use crate::format::encrypted;
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::segment::Segment;
+use crate::wal::codec::Decoder;
+use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 
 /// A superblock reconstructed from the segments.
 #[derive(Clone, Debug)]
@@ -108,8 +111,22 @@ pub(crate) fn rebuild(
         Err(Error::Corruption(c)) => {
             Err(Error::Repair { path: c.file, problem: RepairProblem::UnknownBefore })
         }
-        read => read.map(|_| Rebuilt { superblock, before }),
+        Err(e) => Err(e),
+        Ok(catalog) => {
+            superblock.codec = is_encrypted(&catalog).then_some(encrypted::CODEC);
+            Ok(Rebuilt { superblock, before })
+        }
     }
+}
+
+/// Whether any record is encrypted. Without that fact in the superblock, the log would open without
+/// a key and append plain text.
+fn is_encrypted(catalog: &Catalog) -> bool {
+    catalog.members.iter().rev().any(|member| {
+        let segment = &member.segment;
+        let end = segment.end().or_else(|| last_block_end(segment).ok()).unwrap_or(segment.first_lsn());
+        SegmentReader::new(Arc::clone(segment), end, Decoder::new(0)).encrypted_heads().next().is_some()
+    })
 }
 
 /// A stand-in superblock, sufficient to examine the segments of a log that has lost its own; `None`

@@ -30,6 +30,7 @@ mod commit_progress;
 mod compressed;
 mod corrupt_record;
 mod footer_io;
+mod keys;
 mod manager_interface;
 mod preallocate;
 mod read_unmapped;
@@ -41,7 +42,6 @@ mod superblock;
 mod verify_blocks;
 mod zero_fill;
 
-use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -392,9 +392,9 @@ impl Segment {
         let stored_len = in_header(bytes.len() + date.map_or(0, |_| DATE));
         let payload = match codec {
             None => bytes,
-            Some(id) => match decoder.decode(id, &bytes) {
+            Some(id) => match decoder.decode(id, label, &bytes) {
                 Ok(payload) => payload.into(),
-                Err(refused) => return Err(self.refused(lsn, id, refused)),
+                Err(refused) => return Err(self.refused(lsn, refused)),
             },
         };
         Ok(Record { lsn, label, payload, stored_len })
@@ -514,11 +514,14 @@ impl Segment {
 
     /// The error for a payload that was not decoded.
     #[cold]
-    fn refused(&self, lsn: Lsn, id: NonZeroU16, refused: Refused) -> Error {
+    fn refused(&self, lsn: Lsn, refused: Refused) -> Error {
         let file = self.path.clone();
         match refused {
-            Refused::Unknown => Error::UnknownCodec { file, lsn, id },
-            Refused::Failed(source) => Error::Undecodable { file, offset: self.offset(lsn), lsn, id, source },
+            Refused::Unknown(id) => Error::UnknownCodec { file, lsn, id },
+            Refused::Failed(id, source) => {
+                Error::Undecodable { file, offset: self.offset(lsn), lsn, id, source }
+            }
+            Refused::NotDecrypted(why) => why.at(file, self.offset(lsn)),
         }
     }
 

@@ -118,12 +118,12 @@ impl SegmentReader {
     }
 
     /// The summary in the segment's footer; `None` if there was no footer when the log was opened,
-    /// or if any part of it is corrupt. The summary also describes records that can no longer be
-    /// read.
+    /// if any part of it is corrupt, or if its key is missing. The summary also describes records
+    /// that can no longer be read.
     #[must_use]
     #[doc(hidden)]
     pub fn summary(&self) -> Option<Summary> {
-        self.segment.footer().filter(|f| f.is_whole()).map(|f| f.summary.clone())
+        self.segment.footer().filter(|f| f.is_whole()).and_then(|f| self.decrypt_summary(&f.summary))
     }
 
     /// Like [`SegmentReader::summary`], but only the summary's head is verified. Records that the
@@ -131,6 +131,11 @@ impl SegmentReader {
     #[must_use]
     #[doc(hidden)]
     pub fn summary_head(&self) -> Option<Summary> {
+        self.decrypt_summary(&self.stored_summary()?)
+    }
+
+    /// The summary as the footer stores it, which may be encrypted.
+    pub(super) fn stored_summary(&self) -> Option<Summary> {
         self.segment.footer().map(|f| f.summary.clone())
     }
 

@@ -1,0 +1,65 @@
+//! The encryption keys of a log that is not open.
+
+use super::view::LogView;
+use crate::error::{Error, Result};
+use crate::wal::codec::cipher::{KeyUsage, Keys};
+use crate::wal::options::Options;
+use crate::wal::segment::SegmentReader;
+
+impl LogView {
+    /// Fails unless the view has every key that the segments need.
+    ///
+    /// # Errors
+    /// [`Error::MissingKey`].
+    #[doc(hidden)]
+    pub fn check_keys(&self) -> Result<()> {
+        // A corrupt log may have lost the superblock that says whether it is encrypted.
+        if !self.is_encrypted() && self.damage().is_none() {
+            return Ok(());
+        }
+        self.segments().iter().try_for_each(SegmentReader::check_keys)
+    }
+
+    /// The keys that the segments need. Reads all records.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    #[doc(hidden)]
+    pub fn key_usage(&self) -> Result<KeyUsage> {
+        let mut usage = KeyUsage::default();
+        self.segments().iter().try_for_each(|segment| segment.add_key_usage(&mut usage))?;
+        Ok(usage)
+    }
+
+    /// Decrypts every record for which the view has the key, and returns each segment's first
+    /// failure. Corruption is left to verification.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authenticate(&self) -> Vec<Error> {
+        if !self.is_encrypted() || self.keys().cipher().is_none() {
+            return Vec::new();
+        }
+        self.segments().iter().filter_map(SegmentReader::first_undecryptable).collect()
+    }
+
+    /// `options` for a tool that appends to this log. The tool may hold the keys of several members,
+    /// and the application must be able to read what it writes. So a plain log stays plain, and an
+    /// encrypted one continues with the key of its newest record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_encryption(&self, options: Options) -> Options {
+        if !self.is_encrypted() {
+            return options.with_keys(Keys::none());
+        }
+        let newest = self.segments().iter().rev().find_map(SegmentReader::newest_key);
+        match options.keys().cipher().zip(newest).and_then(|(cipher, key)| cipher.with_current(key)) {
+            Some(cipher) => options.with_keys(Keys::of(cipher)),
+            // The open reports a missing key.
+            None => options,
+        }
+    }
+
+    pub(crate) fn keys(&self) -> Keys {
+        self.segments().first().map_or(Keys::none(), |segment| segment.decoder.keys().clone())
+    }
+}
