@@ -15,6 +15,7 @@ use super::index::table::Groups;
 use super::options::GroupOptions;
 use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
+use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
 use super::scrub::worker::Schedule;
@@ -23,8 +24,9 @@ use super::shared::{AfterPurge, Shared};
 use super::shared_store::{Accept, Store};
 use super::state::{Position, State};
 use super::submit_async::Submitting;
-use crate::error::Error as LogError;
+use crate::error::{Error as LogError, KeyId};
 use crate::io::Disk;
+use crate::wal::codec::cipher::KeyUsage;
 use crate::wal::inner::FoundLog;
 use crate::{BackupReport, Flush, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
 
@@ -240,7 +242,45 @@ impl GroupLog {
         self.scrub_with(None)
     }
 
+    /// The encryption keys that the log needs: see [`Wal::key_usage`].
+    ///
+    /// # Errors
+    /// [`Error::Log`] when a segment cannot be read.
+    pub fn key_usage(&self) -> Result<KeyUsage> {
+        Ok(self.wal().key_usage()?)
+    }
+
+    /// Rewrites all live records under the current encryption key, and deletes every file that may
+    /// hold older data or plain text. Appends and reads continue. If it is interrupted, call it
+    /// again.
+    ///
+    /// Returns the keys that are still needed. An older key stays among them while a
+    /// [hold](Wal::hold), such as an archiver's, keeps an old segment, or if a batch from before the
+    /// rotation was submitted late.
+    ///
+    /// # Errors
+    /// [`Error::Log`]: `InvalidOptions` for a log without encryption; the error of an unreadable
+    /// entry, which must be replaced or purged first; as [`GroupLog::purge`].
+    pub fn reencrypt(&self) -> Result<KeyUsage> {
+        self.current_key()?;
+        self.reencrypt_segments()?;
+        self.key_usage()
+    }
+
     // For protocol layers: see `raft_interface`.
+
+    /// The key that encrypts new data; an error if the log has no encryption.
+    pub(crate) fn current_key(&self) -> Result<KeyId> {
+        self.shared.store().check_opener()?;
+        let what = "the log cannot be re-encrypted, because it was opened without `Options::encryption`";
+        let cipher =
+            self.wal().keys().cipher().ok_or_else(|| LogError::InvalidOptions { what: what.into() })?;
+        Ok(cipher.encryptor().key())
+    }
+
+    pub(crate) fn reencrypt_segments(&self) -> Result<()> {
+        reencrypt(self.shared.store())
+    }
 
     pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {
         pass(&self.shared, files, |_| true)
@@ -351,7 +391,7 @@ impl GroupOptions {
     ///
     /// # Errors
     /// [`Error::Log`] with an error of the WAL, such as `Locked` or `Corruption`, or `UnknownCodec`
-    /// or `Undecodable` if the log's codec is not configured or has the wrong key;
+    /// or `MissingKey` if the log's codec or one of its keys is not configured;
     /// [`Error::Incomplete`] when a group is incomplete; [`Error::Content`] for a record from a
     /// newer release; [`Error::NotGroups`] for another application's log.
     pub fn open(self, dir: impl AsRef<Path>) -> Result<GroupLog> {

@@ -127,6 +127,8 @@ pub use state::{EntryKind, Field, Position, State};
 pub use submit_async::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};
 pub use view::GroupView;
+#[doc(hidden)]
+pub use view::ReadableGroups;
 
 // For the streams layer.
 pub(crate) use batch::ReserveUse;

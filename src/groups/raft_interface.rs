@@ -11,6 +11,7 @@
 //! | extend verification and repair | `verify_for`, `Damage` |
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `Schedule` |
+//! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | report an incomplete group | `incomplete` |
 

@@ -27,6 +27,7 @@ use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
 use super::index::in_memory_group::{Contents, SharedGroup};
 use super::index::table::Groups;
+use super::summary::builder::States;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
 use crate::error::Error as LogError;
 use crate::util::trace::event;
@@ -144,8 +145,8 @@ impl Part {
     }
 
     /// Builds the summary from the segment's readable records, and adds the problems to `wrong`.
-    fn salvage(segment: &SegmentReader, wrong: &mut Vec<Error>) -> Result<Part> {
-        let (summary, found) = builder::summarize_readable(segment)?;
+    fn salvage(segment: &SegmentReader, states: States, wrong: &mut Vec<Error>) -> Result<Part> {
+        let (summary, found) = builder::summarize_readable(segment, states)?;
         wrong.extend(found);
         Ok(Part { segment: segment.clone(), summary: summary.encode(), from_footer: false })
     }
@@ -227,13 +228,13 @@ struct Reading<'a> {
 /// Salvages the groups of these segments. Also returns the problems found: corruption, and records
 /// that contradict earlier ones. Only the first problem of each group is reported, and the group
 /// keeps the state it had before that problem.
-pub(super) fn salvage(segments: &[SegmentReader]) -> Result<(Merged, Vec<Error>)> {
+pub(super) fn salvage(segments: &[SegmentReader], states: States) -> Result<(Merged, Vec<Error>)> {
     let (mut parts, mut wrong) = (Vec::new(), Vec::new());
     for segment in segments.iter().filter(|s| s.first_lsn() < s.end_lsn()) {
         // A valid footer describes the segment's contents even if its records are corrupt.
         let part = match segment.summary() {
             Some(summary) => Part::of_footer(segment, summary),
-            None => Part::salvage(segment, &mut wrong)?,
+            None => Part::salvage(segment, states, &mut wrong)?,
         };
         parts.push(part);
     }
@@ -246,7 +247,8 @@ pub(super) fn salvage(segments: &[SegmentReader]) -> Result<(Merged, Vec<Error>)
             Ok(())
         })
     };
-    let merged = merge_with_fallback(&mut parts, merge, |segment| Part::salvage(segment, &mut wrong))?;
+    let merged =
+        merge_with_fallback(&mut parts, merge, |segment| Part::salvage(segment, states, &mut wrong))?;
     wrong.append(&mut contradictions);
     Ok((merged, wrong))
 }

@@ -41,6 +41,8 @@ pub(super) struct BytesWritten {
     opened_at: Lsn,
     /// Bytes of relocated records.
     pub(super) relocated: Counter,
+    /// The part of `relocated` that was rewritten for a new encryption key.
+    pub(super) reencrypted: AtomicU64,
     /// Bytes appended as of the last purge.
     pub(super) at_last_purge: AtomicU64,
 }
@@ -118,6 +120,7 @@ impl Store {
         let written = BytesWritten {
             opened_at: wal.next_lsn(),
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),
+            reencrypted: AtomicU64::new(0),
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::{ContentProblem, Error, Result};
-use super::view::GroupView;
+use super::view::{GroupView, ReadableGroups};
 use crate::error::{Corruption, CorruptionReason, Error as LogError};
 use crate::inspect::read_retry::{Fault, Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
@@ -27,6 +27,10 @@ pub struct GroupVerifyReport {
     /// Problems of groups.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
     pub problems: Vec<Error>,
+    /// The codec or key that was missing, if any. Checksums and the completeness of entries were
+    /// still verified, but not the groups' states.
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
+    pub unchecked: Vec<LogError>,
 }
 
 impl GroupVerifyReport {
@@ -45,7 +49,7 @@ impl fmt::Display for GroupVerifyReport {
                 || matches!(problem, Error::Content { problem: ContentProblem::FallingOffset, .. });
             write!(f, "\n{}: {problem}", if opens { "corrupt" } else { "refused" })?;
         }
-        Ok(())
+        self.unchecked.iter().try_for_each(|why| write!(f, "\nnot checked: the groups' states: {why}"))
     }
 }
 
@@ -69,11 +73,11 @@ pub fn verify_on(
     progress: impl FnMut(VerifyProgress),
 ) -> Result<GroupVerifyReport> {
     let look = |log: &LogView| {
-        let (groups, problems) = GroupView::salvage(log)?;
-        Ok((groups.groups().len(), problems))
+        let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
+        Ok(((view.groups().len(), missing), problems))
     };
-    let (log, groups, problems) = verify_for(disk, options, progress, look)?;
-    Ok(GroupVerifyReport { log, groups, problems })
+    let (log, (groups, missing), problems) = verify_for(disk, options, progress, look)?;
+    Ok(GroupVerifyReport { log, groups, problems, unchecked: missing.into_iter().collect() })
 }
 
 /// Verifies the WAL and its owner, then runs `look` until its findings cannot be caused by a
@@ -89,7 +93,8 @@ pub(crate) fn verify_for<T: Default, E: Problem>(
     let pass = read_until_confirmed(disk, || match LogView::open_damaged_on(disk) {
         Ok(view) => {
             let view = view.with_codecs_of(options);
-            let (seen, problems) = look(&view)?;
+            let (seen, mut problems) = look(&view)?;
+            problems.extend(view.authenticate().into_iter().map(E::from));
             Ok(Pass { oldest: view.oldest(), seen, problems })
         }
         // Even the log's identity is unreadable.

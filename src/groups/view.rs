@@ -13,7 +13,9 @@ use super::error::{ContentProblem, Error, Result};
 use super::index::in_memory_group::Contents;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
-use crate::error::Corruption;
+use super::summary::builder::States;
+use super::verify::Problem as _;
+use crate::error::{Corruption, Error as LogError};
 use crate::{Label, LogView, RecordHead};
 
 /// A snapshot of the groups of a log.
@@ -21,6 +23,18 @@ use crate::{Label, LogView, RecordHead};
 pub struct GroupView {
     groups: BTreeMap<u64, Contents>,
     history: u64,
+}
+
+/// The groups of a log, as far as its view has the codecs and keys to read them.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ReadableGroups {
+    /// The groups.
+    pub view: GroupView,
+    /// As those of [`GroupView::salvage`].
+    pub problems: Vec<Error>,
+    /// The codec or key that is missing. The groups then have their entries, but empty states.
+    pub missing: Option<LogError>,
 }
 
 impl GroupView {
@@ -60,7 +74,37 @@ impl GroupView {
     /// # Errors
     /// As [`GroupView::of`], except for problems of the log and its groups.
     pub fn salvage(log: &LogView) -> Result<(GroupView, Vec<Error>)> {
-        let (merged, mut wrong) = salvage(log.segments())?;
+        GroupView::salvage_with(log, States::Decoded)
+    }
+
+    /// Like [`GroupView::salvage`], but falls back on the labels of the records if a codec or a key
+    /// is missing.
+    ///
+    /// # Errors
+    /// As [`GroupView::salvage`], except for a missing codec or key.
+    #[doc(hidden)]
+    pub fn readable(log: &LogView) -> Result<ReadableGroups> {
+        let missing = match log.check_keys().map_err(Error::from).and_then(|()| GroupView::salvage(log)) {
+            Ok((view, problems)) => return Ok(ReadableGroups { view, problems, missing: None }),
+            Err(Error::Log(e)) if e.lacks_codec_or_key() => e,
+            Err(e) => return Err(e),
+        };
+        let (view, mut problems) = GroupView::salvage_with(log, States::FromLabels)?;
+        // A footer that cannot be decrypted may describe the records that corruption hides, so a gap
+        // in a group then proves nothing.
+        let is_corruption = |e: &Error| matches!(e, Error::Log(LogError::Corruption(_)));
+        if problems.iter().any(|e| is_corruption(e) && !e.is_tombstone()) {
+            problems.retain(is_corruption);
+        }
+        Ok(ReadableGroups { view, problems, missing: Some(missing) })
+    }
+
+    fn salvage_with(log: &LogView, states: States) -> Result<(GroupView, Vec<Error>)> {
+        let (mut merged, mut wrong) = salvage(log.segments(), states)?;
+        if states == States::FromLabels {
+            // The fields that came from footers may be outdated.
+            merged.iter_mut().for_each(|(_, contents)| contents.root.state = State::new());
+        }
         for (id, contents) in &merged {
             wrong.extend(contents.verify_complete(*id).err());
             wrong.extend(contents.first_falling_offset().map(|index| {

@@ -38,6 +38,7 @@
 
 pub(super) mod disk_full;
 pub(super) mod recount;
+pub(super) mod reencrypt;
 pub(super) mod relocate;
 pub(super) mod replace_corrupt_entry;
 mod salvage;
@@ -261,7 +262,8 @@ impl Budget {
         let pace = recent.saturating_mul(PACE);
         let all = if limit == 0 { 0 } else { limit.max(pace) };
         let most = (appended / 2).saturating_mul(3).saturating_add(live);
-        let expensive = all.min(most.saturating_sub(written.relocated.get()));
+        let by_purges = written.relocated.get().saturating_sub(written.reencrypted.load(Ordering::Relaxed));
+        let expensive = all.min(most.saturating_sub(by_purges));
         // If several calls are needed, count the bytes appended between them, up to a quarter of
         // the live bytes.
         let calls = live.checked_div(all).unwrap_or(0);

@@ -16,7 +16,7 @@
 //! | the record's header | also kind, length and checksum |
 //! | the next header or the block's end | also an upper bound of the length |
 //!
-//! The checksum cannot be compared if the codec is randomized, as a cipher is, or if the record was
+//! The checksum cannot be compared if the record is encrypted, if its codec is randomized, or if it was
 //! relocated and has lost the append time that its checksum includes.
 
 use std::collections::BTreeMap;
@@ -25,6 +25,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::relocate::{Relocation, earlier_times};
+use crate::format::encrypted;
 use crate::format::record::{DATE, RecordHeader};
 use crate::groups::codec::unreadable_entry_record::Tombstone;
 use crate::groups::error::{Error, Result};
@@ -36,7 +37,7 @@ use crate::util::clock::seconds;
 use crate::util::mutant::mutant;
 use crate::util::trace::event;
 use crate::wal::segment::Remains;
-use crate::{Batch, Codec, Error as LogError, Lsn, SegmentReader, StoredRecord};
+use crate::{Batch, Codec, Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord};
 
 /// No record was written before this Unix time, so a lower timestamp must be corrupt.
 const EARLIEST_DATE: u32 = 1_700_000_000;
@@ -106,6 +107,14 @@ impl Original {
         };
         if header.label.is_some_and(|l| entry_kind(Some(l), l.stream, l.sequence, l.extra) != Some(kind)) {
             return Err("its kind differs from the original's");
+        }
+        if header.codec == Some(encrypted::CODEC) && !segment.decoder.has_own_codec(encrypted::CODEC) {
+            // The corrupt envelope cannot be trusted to name the codec that preceded the encryption.
+            let overhead = encrypted::OVERHEAD + if header.dated { DATE } else { 0 };
+            let has_length = |content: &[u8]| content.len() + overhead == header.payload_len as usize;
+            let may_be_it =
+                has_length(payload) || codecs.iter().filter_map(encode).any(|encoded| has_length(&encoded));
+            return if may_be_it { Ok(()) } else { Err("its length differs from the original's") };
         }
         let (mut encoded, mut is_randomized) = (None, false);
         if let Some(id) = header.codec {
@@ -226,10 +235,10 @@ pub(in crate::groups) fn rewrite(
     }
 }
 
-/// Seals a corrupt segment that is still active, so that it gets a footer and can be freed even if
-/// the log is idle. A new segment needs a record, and repeating a group's State changes nothing.
-pub(in crate::groups) fn seal(store: &Store, segment: &SegmentReader) -> Result<()> {
-    store.wal.retire_segment(segment.id());
+/// Seals a segment that is still active, so that it gets a footer and can be freed even if the log
+/// is idle. A new segment needs a record, and repeating a group's State changes nothing.
+pub(in crate::groups) fn seal(store: &Store, segment: SegmentId) -> Result<()> {
+    store.wal.retire_segment(segment);
     let state_of = |group: Arc<SharedGroup>| {
         let lsn = group.contents.read().record?.lsn;
         Some((group, lsn))

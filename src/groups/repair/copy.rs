@@ -16,6 +16,7 @@ use crate::groups::index::in_memory_group::Contents;
 use crate::groups::purge::replace_corrupt_entry::Original;
 use crate::groups::read::entry_kind;
 use crate::groups::replay::salvage;
+use crate::groups::summary::builder::States;
 use crate::groups::{EntryKind, GroupLog, GroupOptions, Position};
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
@@ -59,7 +60,8 @@ impl CopyPlan {
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &Options) -> Result<CopyPlan> {
         let damage = Damage::of(disk, options)?;
         let view = LogView::open_damaged_on(source)?.with_codecs_of(options);
-        let groups = salvage(view.segments())?.0.into_iter().collect();
+        view.check_keys()?;
+        let groups = salvage(view.segments(), States::Decoded)?.0.into_iter().collect();
         // A purge would also free records that belong to no group: the application protects those
         // with `Wal::hold` only while it runs. So purge only if the log has no such records.
         let heads = || damage.view.segments().iter().flat_map(SegmentReader::salvage).flatten();

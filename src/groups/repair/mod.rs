@@ -159,6 +159,8 @@ impl Damage {
             return Err(LogError::from(c.clone()).into());
         }
         let view = LogView::open_damaged_on(disk).map(|view| view.with_codecs_of(options));
+        // Without its key, a footer would count as missing, and its corruption as unattributable.
+        view.iter().try_for_each(LogView::check_keys)?;
         let (view, damaged) = affected_groups::damaged_segments(disk, view, &problems)?;
         let groups = losses::groups_of(&view)?;
         let tombstones: Vec<Corruption> =

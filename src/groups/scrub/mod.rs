@@ -114,7 +114,7 @@ fn segment(
     counts().then_some(())?;
     groups.corrupt.free_segments_below(lsns.end);
     if !cached.is_sealed()
-        && let Err(e) = seal(shared.store(), cached)
+        && let Err(e) = seal(shared.store(), cached.id())
     {
         // The next append seals it, and so does the next pass.
         event!(warn, target: "seawall::groups", error = e.to_string(), "cannot seal a corrupt segment");

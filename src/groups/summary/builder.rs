@@ -18,12 +18,22 @@ use crate::groups::id_map::ById;
 use crate::groups::index::location::Stored;
 use crate::groups::index::terms::Terms;
 use crate::groups::index::{Adjacent, SegmentPositions, Slice, Width};
-use crate::groups::state::{Position, Root};
+use crate::groups::state::{Position, Root, Start, State};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::{at_most, in_header};
 use crate::util::yielding::yielding;
 use crate::wal::segment::TOMBSTONE;
 use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
+
+/// The source of the groups' states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) enum States {
+    /// The payloads of State and field records.
+    Decoded,
+    /// Only the labels, which need no codec and no key. They give a group's first index, but none of
+    /// its fields.
+    FromLabels,
+}
 
 /// Builds the summary of a sealed segment from its cached changes.
 ///
@@ -83,7 +93,7 @@ pub(in crate::groups) fn summarize_piece(
 ) -> Result<SegmentSummary> {
     let mut groups: ById<EffectBuilder> = ById::default();
     for head in yielding(segment.heads_within(blocks)) {
-        add(&mut groups, segment, &head?)?;
+        add(&mut groups, segment, &head?, States::Decoded)?;
     }
     assemble(groups, segment)
 }
@@ -93,12 +103,15 @@ pub(in crate::groups) fn summarize_piece(
 ///
 /// # Errors
 /// Errors not caused by the segment's bytes.
-pub(in crate::groups) fn summarize_readable(segment: &SegmentReader) -> Result<(SegmentSummary, Vec<Error>)> {
+pub(in crate::groups) fn summarize_readable(
+    segment: &SegmentReader,
+    states: States,
+) -> Result<(SegmentSummary, Vec<Error>)> {
     let mut groups: ById<EffectBuilder> = ById::default();
     let (mut wrong, mut hit) = (Vec::new(), HashSet::new());
     for head in segment.salvage() {
         let group = head.as_ref().ok().and_then(|head| head.label).map(|label| label.stream);
-        match head.map_err(Error::from).and_then(|head| add(&mut groups, segment, &head)) {
+        match head.map_err(Error::from).and_then(|head| add(&mut groups, segment, &head, states)) {
             Ok(()) => {}
             Err(e @ (Error::Log(LogError::Corruption(_)) | Error::Content { .. })) => {
                 if group.is_none_or(|group| hit.insert(group)) {
@@ -112,13 +125,19 @@ pub(in crate::groups) fn summarize_readable(segment: &SegmentReader) -> Result<(
 }
 
 /// Adds the effect of one record.
-fn add(groups: &mut ById<EffectBuilder>, segment: &SegmentReader, head: &RecordHead) -> Result<()> {
+fn add(
+    groups: &mut ById<EffectBuilder>,
+    segment: &SegmentReader,
+    head: &RecordHead,
+    states: States,
+) -> Result<()> {
     // A record without a label, or with a lower kind, belongs to another user: the log is shared.
     let Some(label) = head.label else { return Ok(()) };
     let content =
         |problem| Error::Content { group: label.stream, index: label.sequence, lsn: head.lsn, problem };
     let Some(kind) = Kind::from_u8(label.kind).map_err(content)? else { return Ok(()) };
-    let read = if has_payload(kind) { Some(segment.read(head.lsn)?) } else { None };
+    let read =
+        if has_payload(kind) && states == States::Decoded { Some(segment.read(head.lsn)?) } else { None };
     let payload = read.as_ref().map_or(&[][..], |record| record.payload());
     let bytes = u32::try_from(Batch::record_size(u64::from(head.payload_len), true));
     let record = Stored { lsn: head.lsn, bytes: bytes.map_err(|_| content(ContentProblem::Trailing))? };
@@ -130,6 +149,11 @@ fn add(groups: &mut ById<EffectBuilder>, segment: &SegmentReader, head: &RecordH
         let at = Position { index: label.sequence, term: label.extra };
         let tombstone = Arc::new(Tombstone::decode(body).map_err(content)?);
         return group.add(Change::Relocate(at, record, Some(tombstone))).map_err(content);
+    }
+    if let (Kind::State(kind), States::FromLabels) = (kind, states) {
+        let start = Start { first: label.sequence, term_before: label.extra };
+        let root = Arc::new(Root { start, state: State::new() });
+        return group.add(Change::State(kind, record, root)).map_err(content);
     }
     group.add_record(kind, label, record, payload).map_err(content)
 }
