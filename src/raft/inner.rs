@@ -40,6 +40,15 @@ struct Files {
     providers: Providers,
 }
 
+/// The snapshot that a new file may replace.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Replaces<'a> {
+    /// An older or corrupt one. The new snapshot has this configuration.
+    Older(&'a ConfState),
+    /// Only this one, of which the new file is a copy.
+    Original(SnapshotRef),
+}
+
 /// A guard for the exclusive right to drive a group.
 #[derive(Debug)]
 pub(crate) struct Drive {
@@ -76,9 +85,12 @@ impl RaftShared {
                 return Err(e);
             }
             let snapshots = Arc::new(SnapshotDir::beside(log, chunk)?);
-            // Snapshot files are not checked here. A missing or corrupt one affects only its group,
+            // Snapshot files are not verified here. A missing or corrupt one affects only its group,
             // and is reported when it is read.
             referred = references(all);
+            if log.keys().cipher().is_some() {
+                snapshots.check_keys(&referred)?;
+            }
             found = Some(Arc::clone(&snapshots));
             let sweep: AfterPurge = Arc::new(move |wal| {
                 snapshots.sweep(wal.durable_lsn());
@@ -165,8 +177,13 @@ impl RaftShared {
     /// Durably makes a fully written snapshot file the group's newest snapshot, or removes the file
     /// on failure. Conflicts on the snapshot field are detected separately from the other fields,
     /// so saving a snapshot does not invalidate a concurrent batch that leaves that field alone.
-    pub(crate) fn commit_snapshot(&self, group: &Group, conf: &ConfState, file: SnapshotRef) -> Result<()> {
-        let saved = self.submit_snapshot_reference(group, conf, file);
+    pub(crate) fn commit_snapshot(
+        &self,
+        group: &Group,
+        replaces: Replaces<'_>,
+        file: SnapshotRef,
+    ) -> Result<()> {
+        let saved = self.submit_snapshot_reference(group, replaces, file);
         if saved.is_err() {
             self.files.snapshots.discard(group.id(), file, Lsn::ZERO);
         }
@@ -180,7 +197,7 @@ impl RaftShared {
     fn submit_snapshot_reference(
         &self,
         group: &Group,
-        conf: &ConfState,
+        replaces: Replaces<'_>,
         file: SnapshotRef,
     ) -> Result<Ticket> {
         let (id, value) = (group.id(), state_fields::snapshot(file));
@@ -192,10 +209,19 @@ impl RaftShared {
             // If that happens from here on, the batch is refused and this check is repeated.
             let is_corrupt = group.corrupt_file().is_some();
             let now = group.read()?;
-            validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
             let fixed = state_fields::fixed_of(now.state());
-            drop(now);
             let old = fixed.snapshot();
+            match replaces {
+                Replaces::Older(conf) => {
+                    validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
+                }
+                Replaces::Original(original) if old == Some(original) => {}
+                Replaces::Original(_) => {
+                    let current = old.map_or(0, |old| old.at.index);
+                    return Err(Error::SnapshotNotNewer { group: id, index: file.at.index, current });
+                }
+            }
+            drop(now);
             if old.is_some_and(|old| old.at.index > file.at.index) {
                 // This snapshot replaces a corrupt one at a higher index. Rewrite the applied index
                 // unchanged, to force a conflict with a concurrent compaction that relies on that

@@ -390,8 +390,8 @@ impl RaftOptions {
     ///
     /// # Errors
     /// [`Error::InvalidNodeId`] for node 0. [`Error::Log`] with an error of the underlying log,
-    /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `Undecodable` if the
-    /// log's codec is not configured or has a different key. [`Error::Incomplete`] when a group is
+    /// such as `Locked`, `OwnerMismatch` or `Corruption`; `UnknownCodec` or `MissingKey` if the
+    /// log's codec or one of its keys is not configured. [`Error::Incomplete`] when a group is
     /// incomplete; [`Error::Content`] for a record in a newer format version; [`Error::NotGroups`]
     /// for a log that does not hold groups; [`Error::MigrationUnfinished`].
     ///
@@ -412,6 +412,20 @@ impl RaftOptions {
             return Err(Error::MigrationUnfinished { dir: log.wal().disk().path().to_owned() });
         }
         Ok(log)
+    }
+
+    /// Fails if the log in `disk`, which may be corrupt, needs a key that these options lack.
+    ///
+    /// # Errors
+    /// [`Error::Log`] with `MissingKey`, or if the log cannot be read.
+    #[doc(hidden)]
+    pub fn check_keys(&self, disk: &Arc<dyn Disk>) -> Result<()> {
+        match LogView::open_damaged_on(disk) {
+            Ok(view) => Ok(view.with_codecs_of(&self.below()?).check_keys()?),
+            // No file identifies the log, so no key would help.
+            Err(crate::Error::Corruption(_)) => Ok(()),
+            Err(e) => Err(e.into()),
+        }
     }
 
     pub(super) fn open_even_if_migrating(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {

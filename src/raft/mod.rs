@@ -99,6 +99,7 @@ pub mod recover {
 }
 mod inner;
 mod reconcile_state_machine;
+mod reencrypt;
 pub mod repair;
 mod repair_by_copy;
 mod safe_storage;

@@ -61,10 +61,8 @@ impl RaftOptions {
     /// Options for the underlying write-ahead log. The Raft log overrides two of them: the owner
     /// (set to the node id) and the summarizer, which builds segment footers.
     ///
-    /// [`Options::codec`] applies to the data and contexts of entries, which are stored nowhere
-    /// else. It does not apply to the group, index, term and kind of each record; to each group's
-    /// term, vote, commit index, applied index and members, which the footers repeat; or to **the
-    /// snapshot files**.
+    /// [`Options::codec`] applies to the data and contexts of entries, but not to snapshot files.
+    /// [Encryption](crate::guide::encryption) covers both.
     #[must_use]
     pub fn wal(mut self, options: Options) -> Self {
         self.groups = self.groups.wal(options);

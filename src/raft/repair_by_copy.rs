@@ -34,10 +34,11 @@ impl CopyPlan {
     /// As [`DropPlan::of`](super::repair::DropPlan::of), or if `source` has no log.
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &RaftOptions) -> Result<CopyPlan> {
         let entries = below::CopyPlan::of(disk, source, &options.below()?)?;
-        let files = SnapshotFiles::of(source, entries.source.0.uuid())?;
+        let files = SnapshotFiles::of(source, entries.source.0.uuid())?.with_keys(entries.source.0.keys());
         let (mut snapshots, mut copies) = (Vec::new(), Vec::new());
         for (group, (lost, _)) in lost_snapshots(disk, &entries.damage)? {
             let (at, copy) = (Position { index: lost.index, term: lost.term }, find(&entries, &files, group));
+            copy.iter().try_for_each(SnapshotSource::check_key)?;
             snapshots.push(Wanted { group, at, problem: copy.as_ref().err().copied() });
             copies.extend(copy);
         }

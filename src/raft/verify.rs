@@ -17,9 +17,11 @@ use std::sync::Arc;
 use super::error::{Error, Result};
 use super::options::RaftOptions;
 use super::snapshot::{self, SnapshotFiles, is_snapshot};
+use super::state::SnapshotRef;
 use super::view::RaftView;
-use crate::error::Error as LogError;
+use crate::error::{CorruptionReason, Error as LogError};
 use crate::groups::raft_interface::{Problem, verify_for};
+use crate::groups::{GroupView, ReadableGroups};
 use crate::io::Disk;
 use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
 
@@ -38,6 +40,10 @@ pub struct RaftVerifyReport {
     /// Problems of groups and of the snapshots that they refer to.
     #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
     pub problems: Vec<Error>,
+    /// The codec or key that was missing, if any. Checksums and the completeness of entries were
+    /// still verified, but not the groups' states, nor that every snapshot they refer to exists.
+    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::util::serialize::texts"))]
+    pub unchecked: Vec<LogError>,
 }
 
 impl RaftVerifyReport {
@@ -54,7 +60,7 @@ impl fmt::Display for RaftVerifyReport {
         for problem in &self.problems {
             write!(f, "\n{}: {problem}", if problem.is_tombstone() { "corrupt" } else { "refused" })?;
         }
-        Ok(())
+        self.unchecked.iter().try_for_each(|why| write!(f, "\nnot checked: the groups' states: {why}"))
     }
 }
 
@@ -77,23 +83,62 @@ pub fn verify_on(
     options: &RaftOptions,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<RaftVerifyReport> {
-    let look = |view: &LogView| {
-        let (groups, mut problems) = RaftView::salvage(view)?;
-        let (files, mut whole) = (SnapshotFiles::of(disk, view.uuid())?, 0);
-        for (group, file) in groups.snapshots() {
-            match files.verify(group, file) {
-                Ok(()) => whole += 1,
-                Err(e @ (LogError::Corruption(_) | LogError::UnsupportedVersion { .. })) => {
-                    problems.push(e.into())
-                }
-                Err(e) => return Err(e.into()),
-            }
-        }
-        Ok(((groups.groups().len(), whole), problems))
-    };
-    let (mut log, (groups, snapshots), problems) = verify_for(disk, &options.below()?, progress, look)?;
+    let (mut log, seen, problems) = verify_for(disk, &options.below()?, progress, |view| look(disk, view))?;
     log.foreign.extend(foreign(disk)?);
-    Ok(RaftVerifyReport { log, groups, snapshots, problems })
+    let Seen { groups, snapshots, missing } = seen;
+    Ok(RaftVerifyReport { log, groups, snapshots, problems, unchecked: missing.into_iter().collect() })
+}
+
+/// The findings of one read pass, apart from its problems.
+#[derive(Default)]
+struct Seen {
+    groups: usize,
+    snapshots: usize,
+    /// The first codec or key that was missing.
+    missing: Option<LogError>,
+}
+
+fn look(disk: &Arc<dyn Disk>, log: &LogView) -> Result<(Seen, Vec<Error>)> {
+    let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
+    let files = SnapshotFiles::of(disk, log.uuid())?.with_keys(log.keys());
+    let has_references = missing.is_none();
+    let (groups, snapshots, mut problems) = if has_references {
+        let (view, problems) = RaftView::of_salvaged(view, problems);
+        (view.groups().len(), view.snapshots(), problems)
+    } else {
+        let newest = files.newest()?.into_iter().filter(|(group, _)| view.get(*group).is_some());
+        (view.groups().len(), newest.collect(), problems.into_iter().map(Error::from).collect())
+    };
+    let mut seen = Seen { groups, snapshots: 0, missing };
+    for (group, file) in snapshots {
+        match verify_snapshot(&files, group, file, &mut seen.missing) {
+            Ok(()) => seen.snapshots += 1,
+            // A writer has removed the file since it was listed.
+            Err(LogError::Corruption(c)) if !has_references && c.reason == CorruptionReason::MissingFile => {}
+            Err(
+                e @ (LogError::Corruption(_)
+                | LogError::UnsupportedVersion { .. }
+                | LogError::NotAuthentic { .. }),
+            ) => {
+                problems.push(e.into());
+            }
+            Err(e) => return Err(e.into()),
+        }
+    }
+    Ok((seen, problems))
+}
+
+/// Reads a snapshot to its end. Without its key, verifies only the checksums, and sets `missing`.
+fn verify_snapshot(
+    files: &SnapshotFiles,
+    group: u64,
+    file: SnapshotRef,
+    missing: &mut Option<LogError>,
+) -> crate::Result<()> {
+    let mut source = files.open(group, file)?;
+    let Err(lacking) = source.check_key() else { return source.for_each_chunk(|_| Ok(())) };
+    missing.get_or_insert(lacking);
+    files.verify(group, file)
 }
 
 impl Problem for Error {

@@ -14,6 +14,7 @@ use crate::error::LogUuid;
 use crate::groups::GroupView;
 use crate::groups::raft_interface::{Contents, Kind};
 use crate::io::Disk;
+use crate::wal::codec::cipher::KeyUsage;
 use crate::{Label, LogView, RecordHead};
 
 /// A point-in-time view of the groups in a log.
@@ -60,6 +61,13 @@ impl RaftView {
     /// As [`RaftView::of`], except for problems of the log and its groups.
     pub fn salvage(log: &LogView) -> Result<(RaftView, Vec<Error>)> {
         let (groups, wrong) = GroupView::salvage(log)?;
+        Ok(RaftView::of_salvaged(groups, wrong))
+    }
+
+    /// Applies Raft's rules to the result of [`GroupView::salvage`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_salvaged(groups: GroupView, wrong: Vec<crate::groups::Error>) -> (RaftView, Vec<Error>) {
         let mut wrong: Vec<Error> = wrong.into_iter().map(Error::from).collect();
         let (view, more) = RaftView::checked(groups, false);
         for e in more {
@@ -70,7 +78,18 @@ impl RaftView {
                 wrong.push(e);
             }
         }
-        Ok((view, wrong))
+        (view, wrong)
+    }
+
+    /// The encryption keys that the segments of `log` and the snapshots in `disk` need.
+    ///
+    /// # Errors
+    /// `Io` when a file cannot be read.
+    #[doc(hidden)]
+    pub fn key_usage(disk: &Arc<dyn Disk>, log: &LogView) -> Result<KeyUsage> {
+        let mut usage = log.key_usage()?;
+        SnapshotFiles::of(disk, log.uuid())?.add_key_usage(&mut usage)?;
+        Ok(usage)
     }
 
     /// Removes the groups whose fields cannot be interpreted and, if `whole` is set, those that

@@ -93,6 +93,7 @@ impl Survey {
         let below = options.below()?;
         let view = LogView::open_on(disk).map_err(Error::from)?.with_codecs_of(&below);
         below.check_owner(disk.path(), view.owner()).map_err(Error::from)?;
+        view.check_keys().map_err(Error::from)?;
         let node = view.owner().or(below.expected_owner());
         let groups = RaftView::of(&view)?;
         let mut replicas = BTreeMap::new();

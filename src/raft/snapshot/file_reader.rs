@@ -9,14 +9,16 @@ use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
 use super::files::SnapshotDir;
-use super::header::{self, FIXED, Header, Identity, Peek, SUM, TRAILER, VERSION};
+use super::header::{self, Chunk, FIXED, Header, Identity, Peek, SUM, TRAILER, VERSION};
 use crate::Error;
-use crate::error::CorruptionReason;
+use crate::error::{CorruptionReason, KeyId};
 use crate::io::uncached::{Pace, Uncached};
 use crate::io::{Access, Disk, File, Opener, read_exact_at};
+use crate::raft::codec::conf_state::encode_conf;
 use crate::raft::error::Error as RaftError;
 use crate::raft::state::SnapshotRef;
 use crate::util::mutant::mutant;
+use crate::wal::codec::cipher::Keys;
 
 impl SnapshotDir {
     /// Opens a snapshot that a record refers to. This verifies its header and checks its length.
@@ -24,7 +26,7 @@ impl SnapshotDir {
         SnapshotSource::open(self, self.identity(group, file))
     }
 
-    /// Reads a snapshot that a record refers to, to its end.
+    /// Verifies the checksums of a snapshot that a record refers to.
     pub(crate) fn verify(&self, group: u64, file: SnapshotRef) -> Result<(), Error> {
         self.open(group, file)?.verify_rest()
     }
@@ -91,6 +93,7 @@ pub struct SnapshotSource {
     directory: PathBuf,
     file: Arc<dyn File>,
     header: Header,
+    keys: Keys,
     /// The current chunk, verified. Its bytes from index `next` on have not been returned yet.
     chunk: Vec<u8>,
     next: usize,
@@ -98,6 +101,14 @@ pub struct SnapshotSource {
     position: u64,
     /// Whether the trailer was verified.
     whole: bool,
+}
+
+/// Why a chunk is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Data,
+    /// Only its checksum matters, so it is not decrypted and needs no key.
+    Checksum,
 }
 
 /// Progress of reading and verifying the file.
@@ -183,6 +194,7 @@ impl SnapshotSource {
             directory,
             file,
             header,
+            keys: store.keys.clone(),
             chunk: Vec::new(),
             next: 0,
             position: 0,
@@ -193,7 +205,7 @@ impl SnapshotSource {
     /// Copies the next verified bytes into `buf`. Returns 0 at the end.
     fn read_some(&mut self, buf: &mut [u8]) -> Result<usize, Error> {
         if self.next == self.chunk.len() && !self.whole {
-            self.next_chunk()?;
+            self.next_chunk(Purpose::Data)?;
         }
         let verified = self.chunk.get(self.next..).unwrap_or_default();
         let n = verified.len().min(buf.len());
@@ -220,16 +232,48 @@ impl SnapshotSource {
         }
     }
 
-    /// Verifies and skips the rest of the data.
+    /// Verifies the checksums of the rest of the data, and skips it.
     pub(super) fn verify_rest(&mut self) -> Result<(), Error> {
+        self.consume_rest(Purpose::Checksum, |_| Ok(()))
+    }
+
+    /// Passes the rest of the data to `each`.
+    pub(in crate::raft) fn for_each_chunk(
+        &mut self,
+        each: impl FnMut(&[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.consume_rest(Purpose::Data, each)
+    }
+
+    fn consume_rest(
+        &mut self,
+        purpose: Purpose,
+        mut each: impl FnMut(&[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         loop {
+            each(self.chunk.get(self.next..).unwrap_or_default())?;
             self.position += (self.chunk.len() - self.next) as u64;
             self.next = self.chunk.len();
             if self.whole {
                 return Ok(());
             }
-            self.next_chunk()?;
+            self.next_chunk(purpose)?;
         }
+    }
+
+    /// The key of an encrypted file.
+    pub(in crate::raft) fn key(&self) -> Option<KeyId> {
+        self.header.key
+    }
+
+    /// Fails if the file is encrypted with a key that this reader lacks.
+    pub(in crate::raft) fn check_key(&self) -> Result<(), Error> {
+        let checked = self.header.key.map_or(Ok(()), |key| self.keys.require(key));
+        checked.map_err(|missing| missing.at(self.identity.path(&self.directory), 0))
+    }
+
+    pub(in crate::raft) fn reference(&self) -> SnapshotRef {
+        self.identity.file
     }
 
     /// The underlying file.
@@ -243,15 +287,20 @@ impl SnapshotSource {
 
     /// Reads the next chunk and, after the last one or if there are none, the trailer. If a
     /// checksum fails, no data is returned and the position does not change.
-    fn next_chunk(&mut self) -> Result<(), Error> {
+    fn next_chunk(&mut self, purpose: Purpose) -> Result<(), Error> {
         self.opener.check()?;
         let mut progress = self.progress.clone();
         let len = self.remaining().min(u64::from(self.header.chunk));
         let mut chunk = std::mem::take(&mut self.chunk);
         self.next = 0;
-        self.resize_buffer(&mut chunk, len)?;
-        if len > 0 {
+        self.resize_buffer(&mut chunk, len + self.header.chunk_overhead())?;
+        if !chunk.is_empty() {
             self.read_chunk(&mut progress, &mut chunk)?;
+        }
+        match purpose {
+            Purpose::Data if self.header.key.is_some() => chunk = self.decrypt(&chunk)?,
+            // The position advances by the chunk's length, which must be that of the plain text.
+            Purpose::Data | Purpose::Checksum => self.resize_buffer(&mut chunk, len)?,
         }
         let whole = progress.chunks == self.header.chunks();
         if whole {
@@ -259,6 +308,15 @@ impl SnapshotSource {
         }
         (self.chunk, self.progress, self.whole) = (chunk, progress, whole);
         Ok(())
+    }
+
+    /// Decrypts the chunk that `self.progress` points to.
+    fn decrypt(&self, stored: &[u8]) -> Result<Vec<u8>, Error> {
+        let number = self.progress.chunks;
+        let chunk = if number + 1 == self.header.chunks() { Chunk::Last } else { Chunk::Inner };
+        let context = header::chunk_context(&self.identity, &encode_conf(&self.header.conf), number, chunk);
+        let decrypted = self.keys.decrypt_without_codec(stored, &context);
+        decrypted.map_err(|why| why.at(self.identity.path(&self.directory), self.progress.at))
     }
 
     fn read_chunk(&self, progress: &mut Progress, chunk: &mut [u8]) -> Result<(), Error> {

@@ -1,6 +1,6 @@
 //! The snapshot directory: file identities, garbage collection and copying.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::format::{TEMPORARY, UNDO};
 use crate::groups::Position;
 use crate::io::{Access, Disk, File, Opener, copy_first, leads_to, sync_names};
 use crate::raft::state::SnapshotRef;
+use crate::wal::codec::cipher::{KeyUsage, Keys};
 use crate::wal::inner::FoundLog;
 use crate::{Error, Lsn};
 
@@ -38,6 +39,7 @@ pub(crate) struct SnapshotDir {
     /// The log's directory. `None` for offline inspection.
     log: Option<Arc<dyn Disk>>,
     pub(super) uuid: LogUuid,
+    pub(super) keys: Keys,
     /// Bytes of data per checksum; not 0.
     pub(super) chunk: usize,
     pub(super) next_serial: AtomicU64,
@@ -60,7 +62,11 @@ impl SnapshotDir {
         // A snapshot counts only once a record refers to it. That record goes into a segment that
         // is prepared after this call, and preparing a segment syncs the log's directory.
         let disk = log.disk().subdir_unsynced(DIRECTORY).map_err(Error::at("open", path))?;
-        Ok(SnapshotDir { log: Some(Arc::clone(log.disk())), ..SnapshotDir::new(disk, log.uuid(), chunk) })
+        Ok(SnapshotDir {
+            log: Some(Arc::clone(log.disk())),
+            keys: log.keys().clone(),
+            ..SnapshotDir::new(disk, log.uuid(), chunk)
+        })
     }
 
     pub(crate) fn new(disk: Arc<dyn Disk>, uuid: LogUuid, chunk: usize) -> Self {
@@ -69,6 +75,7 @@ impl SnapshotDir {
             disk,
             log: None,
             uuid,
+            keys: Keys::none(),
             chunk,
             next_serial: AtomicU64::new(1),
             obsolete: Mutex::new(Vec::new()),
@@ -257,7 +264,23 @@ impl SnapshotFiles {
         Ok(SnapshotFiles { uuid, directory, found })
     }
 
-    /// Reads a snapshot that a record refers to, to its end.
+    /// The same files, which can be decrypted with `keys`.
+    pub(crate) fn with_keys(self, keys: Keys) -> Self {
+        SnapshotFiles { found: self.found.map(|found| SnapshotDir { keys, ..found }), ..self }
+    }
+
+    /// Each group's newest complete file, for a reader that cannot decode the references.
+    pub(crate) fn newest(&self) -> Result<BTreeMap<u64, SnapshotRef>, Error> {
+        let mut files = self.found.as_ref().map_or(Ok(Vec::new()), SnapshotDir::list)?;
+        files.sort_by_key(|identity| identity.file.serial);
+        Ok(files.into_iter().map(|identity| (identity.group, identity.file)).collect())
+    }
+
+    pub(crate) fn add_key_usage(&self, usage: &mut KeyUsage) -> Result<(), Error> {
+        self.found.as_ref().map_or(Ok(()), |found| found.add_key_usage(usage))
+    }
+
+    /// Verifies the checksums of a snapshot that a record refers to.
     pub(crate) fn verify(&self, group: u64, file: SnapshotRef) -> Result<(), Error> {
         self.here(group, file)?.verify(group, file)
     }

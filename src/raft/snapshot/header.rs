@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
-use crate::error::{Corruption, CorruptionReason, LogUuid};
-use crate::format::TEMPORARY;
+use crate::error::{Corruption, CorruptionReason, KeyId, LogUuid};
+use crate::format::{TEMPORARY, encrypted};
 use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, Position};
 use crate::raft::codec::conf_state::decode_conf;
@@ -100,7 +100,9 @@ fn parse_name(name: &str) -> Option<(u64, u64, u64, u64)> {
 
 const MAGIC: &[u8; 8] = b"SEAWSNAP";
 const END_MAGIC: &[u8; 8] = b"SEAWSEND";
-pub(super) const VERSION: u32 = 1;
+const PLAIN: u32 = 1;
+/// The version of an encrypted file, which is the newest.
+pub(super) const VERSION: u32 = 2;
 /// The header's length without the ConfState.
 pub(super) const FIXED: usize = 80;
 const CHECKED: usize = 76;
@@ -112,6 +114,8 @@ pub(super) const SUM: usize = 4;
 #[derive(Clone, Debug)]
 pub(super) struct Header {
     pub(super) conf: ConfState,
+    /// The key of an encrypted file.
+    pub(super) key: Option<KeyId>,
     pub(super) data_len: u64,
     pub(super) chunk: u32,
     /// Where the first chunk begins.
@@ -131,10 +135,17 @@ pub(super) enum Peek {
 impl Header {
     /// The header of a file with `data_len` bytes of data in chunks of `chunk` bytes; `conf` is the
     /// encoded ConfState.
-    pub(super) fn encode(identity: &Identity, conf: &[u8], data_len: u64, chunk: usize) -> Vec<u8> {
+    pub(super) fn encode(
+        identity: &Identity,
+        key: Option<KeyId>,
+        conf: &[u8],
+        data_len: u64,
+        chunk: usize,
+    ) -> Vec<u8> {
+        let conf = &[key.as_ref().map_or(&[][..], |key| &key.0), conf].concat();
         let mut out = Vec::with_capacity(FIXED + conf.len());
         out.put(MAGIC);
-        out.put_u32(VERSION);
+        out.put_u32(if key.is_some() { VERSION } else { PLAIN });
         out.put_len(conf.len());
         out.put(&identity.encode());
         out.put_u64(data_len);
@@ -152,7 +163,7 @@ impl Header {
             Ok::<_, ContentProblem>((magic == MAGIC, cursor.u32()?, cursor.u32()?))
         };
         match fields() {
-            Ok((true, VERSION, conf_len)) => Peek::Ours(conf_len),
+            Ok((true, PLAIN | VERSION, conf_len)) => Peek::Ours(conf_len),
             Ok((true, version, _)) => Peek::Version(version),
             _ => Peek::Nothing,
         }
@@ -170,7 +181,9 @@ impl Header {
             return Err(ContentProblem::Field("checksum"));
         }
         let mut cursor = Cursor::new(checked);
-        cursor.bytes(16)?;
+        cursor.bytes(MAGIC.len())?;
+        let version = cursor.u32()?;
+        let data_at = FIXED as u64 + u64::from(cursor.u32()?);
         let expected = identity.encode();
         if cursor.bytes(expected.len())? != expected {
             return Err(ContentProblem::Field("identity"));
@@ -179,23 +192,46 @@ impl Header {
         if chunk == 0 {
             return Err(ContentProblem::Field("chunk length"));
         }
-        Ok(Header { conf: decode_conf(conf)?, data_len, chunk, data_at: data_at(conf) })
+        let (key, conf) = match conf.split_first_chunk() {
+            _ if version == PLAIN => (None, conf),
+            Some((key, conf)) => (Some(KeyId(*key)), conf),
+            None => return Err(ContentProblem::Field("key")),
+        };
+        Ok(Header { conf: decode_conf(conf)?, key, data_len, chunk, data_at })
     }
 
     /// The length of the whole file according to the header.
     pub(super) fn file_len(&self) -> Option<u64> {
-        let sums = self.chunks().checked_mul(SUM as u64)?;
+        let sums = self.chunks().checked_mul(SUM as u64 + self.chunk_overhead())?;
         self.data_at.checked_add(self.data_len)?.checked_add(sums)?.checked_add(TRAILER as u64)
     }
 
     pub(super) fn chunks(&self) -> u64 {
-        self.data_len.div_ceil(u64::from(self.chunk).max(1))
+        // An encrypted file needs a last chunk, even for no data.
+        self.data_len.div_ceil(u64::from(self.chunk).max(1)).max(u64::from(self.key.is_some()))
+    }
+
+    /// The bytes that encryption adds to each chunk.
+    pub(super) fn chunk_overhead(&self) -> u64 {
+        self.key.map_or(0, |_| encrypted::OVERHEAD as u64)
     }
 }
 
 /// Where the first chunk begins after a header with this ConfState.
-pub(super) fn data_at(conf: &[u8]) -> u64 {
-    (FIXED + conf.len()) as u64
+pub(super) fn data_at(key: Option<KeyId>, conf: &[u8]) -> u64 {
+    (FIXED + key.map_or(0, |key| key.0.len()) + conf.len()) as u64
+}
+
+/// Whether a chunk is the last of its file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Chunk {
+    Inner,
+    Last,
+}
+
+/// The associated data of an encrypted chunk; `conf` is the encoded ConfState.
+pub(super) fn chunk_context(identity: &Identity, conf: &[u8], number: u64, chunk: Chunk) -> Vec<u8> {
+    [b"S", &identity.encode()[..], &number.to_le_bytes(), &[u8::from(chunk == Chunk::Last)], conf].concat()
 }
 
 /// Encodes the trailer. `sums` is the running checksum over the chunks' checksums.

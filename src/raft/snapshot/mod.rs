@@ -20,6 +20,12 @@
 //! trailer  "SEAWSEND" | number of chunks u64 | CRC-32 u32 of the chunks' checksums
 //! ```
 //!
+//! An encrypted log writes version 2. The key's id (4) then precedes the ConfState, and counts as
+//! part of it. Each chunk's data is an envelope (`format::encrypted`), which the chunk's checksum
+//! covers, so the file can be verified without the key. The lengths in the header are those of the
+//! plain text. There is at least one chunk, and each is authenticated with the file's identity, the
+//! ConfState, its number, and whether it is the last: chunks cannot be reordered or cut off.
+//!
 //! The header is written last, because the length of the data is not known earlier. The file keeps
 //! its temporary name until then (see `writer`). In-memory and streamed snapshots share one writer
 //! ([`SnapshotSink`](super::SnapshotSink)) and one reader ([`SnapshotSource`]); neither buffers
@@ -33,6 +39,7 @@ pub(super) mod backup_lock;
 mod file_reader;
 mod files;
 mod header;
+mod keys;
 pub(super) mod provider;
 pub(super) mod receiver;
 pub(super) mod streaming_save;

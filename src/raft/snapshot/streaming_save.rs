@@ -8,7 +8,7 @@ use ::raft::eraftpb::ConfState;
 use super::{FileWriter, Meta};
 use crate::groups::Group;
 use crate::raft::error::{Error, Result};
-use crate::raft::inner::RaftShared;
+use crate::raft::inner::{RaftShared, Replaces};
 use crate::raft::validate_batch;
 
 /// Writes a snapshot of the application's state, of any size, buffering at most one chunk
@@ -79,7 +79,7 @@ impl SnapshotSink {
     pub fn finish(self) -> Result<()> {
         let SnapshotSink { writer, group, index: _, conf, shared } = self;
         let file = writer.finish()?;
-        shared.commit_snapshot(&group, &conf, file)
+        shared.commit_snapshot(&group, Replaces::Older(&conf), file)
     }
 }
 

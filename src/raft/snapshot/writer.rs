@@ -9,11 +9,12 @@ use std::sync::Arc;
 use crc32fast::Hasher;
 
 use super::files::{Meta, SnapshotDir};
-use super::header::{self, Header, Identity, SUM};
+use super::header::{self, Chunk, Header, Identity, SUM};
 use crate::Error;
 use crate::io::{File, sync_names, write_all_at};
 use crate::raft::codec::conf_state::encode_conf;
 use crate::raft::state::SnapshotRef;
+use crate::wal::codec::cipher::{ENCRYPT, Encryptor};
 
 impl SnapshotDir {
     /// Writes a snapshot file. When this returns it is durable, but nothing refers to it yet.
@@ -34,6 +35,9 @@ pub(crate) struct FileWriter {
     file: Arc<dyn File>,
     /// The chunk being filled.
     chunk: Vec<u8>,
+    encryptor: Option<Box<dyn Encryptor>>,
+    /// The buffer for the envelope of an encrypted chunk.
+    envelope: Vec<u8>,
     /// Number of chunks in the file.
     chunks: u64,
     /// The file offset of the next chunk.
@@ -59,10 +63,13 @@ impl FileWriter {
         let name = identity.temporary_name();
         let file = store.disk.create(&name).map_err(Error::at("create", store.path(&name)))?;
         let conf = encode_conf(meta.conf);
+        let encryptor = store.keys.cipher().map(|cipher| cipher.encryptor());
         Ok(FileWriter {
             store: Arc::clone(store),
             identity,
-            at: header::data_at(&conf),
+            at: header::data_at(encryptor.as_ref().map(|encryptor| encryptor.key()), &conf),
+            encryptor,
+            envelope: Vec::new(),
             conf,
             file,
             chunk: Vec::new(),
@@ -85,8 +92,10 @@ impl FileWriter {
         if let State::Failed(e) = &self.state {
             return Err(e.clone());
         }
+        // A full chunk is written only when more data follows, because the last one is marked.
         if self.chunk.len() >= self.store.chunk
-            && let Err(e) = self.write_chunk()
+            && !bytes.is_empty()
+            && let Err(e) = self.write_chunk(Chunk::Inner)
         {
             self.state = State::Failed(e.clone());
             return Err(e);
@@ -118,11 +127,12 @@ impl FileWriter {
         if let State::Failed(e) = &self.state {
             return Err(e.clone());
         }
-        if !self.chunk.is_empty() {
-            self.write_chunk()?;
+        let key = self.encryptor.as_ref().map(|encryptor| encryptor.key());
+        if !self.chunk.is_empty() || key.is_some() {
+            self.write_chunk(Chunk::Last)?;
         }
         self.write(&header::trailer(&self.identity, self.chunks, &self.sums), self.at)?;
-        self.write(&Header::encode(&self.identity, &self.conf, self.written, self.store.chunk), 0)?;
+        self.write(&Header::encode(&self.identity, key, &self.conf, self.written, self.store.chunk), 0)?;
         let (temporary, name) = (self.identity.temporary_name(), self.identity.name());
         let path = self.store.path(&temporary);
         self.file.sync_all().map_err(Error::at("fsync", &path))?;
@@ -139,12 +149,21 @@ impl FileWriter {
         self.chunk.capacity()
     }
 
-    fn write_chunk(&mut self) -> Result<(), Error> {
-        let sum = self.identity.sum(self.chunks, &self.chunk).to_le_bytes();
+    fn write_chunk(&mut self, chunk: Chunk) -> Result<(), Error> {
+        let stored = match &mut self.encryptor {
+            None => &self.chunk,
+            Some(encryptor) => {
+                let context = header::chunk_context(&self.identity, &self.conf, self.chunks, chunk);
+                let failed = |e| Error::io(ENCRYPT, self.store.path(&self.identity.temporary_name()), e);
+                encryptor.encrypt(&[&self.chunk], None, &context, &mut self.envelope).map_err(failed)?;
+                &self.envelope
+            }
+        };
+        let sum = self.identity.sum(self.chunks, stored).to_le_bytes();
         self.write(&sum, self.at)?;
-        self.write(&self.chunk, self.at + SUM as u64)?;
+        self.write(stored, self.at + SUM as u64)?;
         self.sums.update(&sum);
-        self.at += (SUM + self.chunk.len()) as u64;
+        self.at += (SUM + stored.len()) as u64;
         self.chunks += 1;
         self.chunk.clear();
         Ok(())

@@ -25,6 +25,8 @@ pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -
     let first = if may_create { options.clone().create_if_missing() } else { options.clone() };
     match first.open_on(Arc::clone(disk)) {
         Err(corrupt) if is_corruption(&corrupt) && limit > 0 => {
+            // A new log would be written under the wrong key, or in plain text.
+            options.check_keys(disk)?;
             let refusal =
                 |why| Error::invalid(format!("{corrupt}. The log is not rebuilt from peers, because {why}"));
             set_aside(disk, limit).map_err(refusal)?;

@@ -1,0 +1,36 @@
+//! The encryption keys that snapshot files need.
+
+use super::file_reader::SnapshotSource;
+use super::files::SnapshotDir;
+use super::header::Identity;
+use crate::Error;
+use crate::raft::state::SnapshotRef;
+use crate::wal::codec::cipher::KeyUsage;
+
+impl SnapshotDir {
+    /// Adds the keys of all complete files to `usage`. A corrupt file needs no key.
+    pub(crate) fn add_key_usage(&self, usage: &mut KeyUsage) -> Result<(), Error> {
+        for identity in self.list()? {
+            match SnapshotSource::open(self, identity).map(|source| source.key()) {
+                Ok(Some(key)) => usage.keys.extend([key]),
+                Ok(None) => usage.has_plain_text = true,
+                Err(Error::Corruption(_)) => {}
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if one of these snapshots needs a key that the log lacks. Any other problem of a file
+    /// affects only its group, and is reported when the file is read.
+    pub(crate) fn check_keys(&self, referred: &[(u64, SnapshotRef)]) -> Result<(), Error> {
+        let mut sources = referred.iter().filter_map(|(group, file)| self.open(*group, *file).ok());
+        sources.try_for_each(|source| source.check_key())
+    }
+
+    /// The complete files, whether a group refers to them or not.
+    pub(super) fn list(&self) -> Result<Vec<Identity>, Error> {
+        let names = self.disk.list().map_err(Error::at("list", self.path("")))?;
+        Ok(names.iter().filter_map(|name| Identity::named(self.uuid, name)).collect())
+    }
+}
