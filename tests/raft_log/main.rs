@@ -7,6 +7,7 @@ mod codec;
 mod corruption;
 mod crash_states;
 mod crashes;
+mod encryption;
 mod error_messages;
 mod full_disk;
 mod golden_files;

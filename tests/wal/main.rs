@@ -10,6 +10,7 @@ mod corruption_isolation;
 mod corruption_sweep;
 mod crash_states;
 mod disk_accounting;
+mod encryption;
 mod error_messages;
 mod failed_calls;
 mod failed_writes;

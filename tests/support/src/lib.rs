@@ -19,6 +19,8 @@ pub mod counting_allocator;
 pub mod crash;
 #[cfg(feature = "sim")]
 pub mod damage;
+#[cfg(feature = "encryption")]
+pub mod encryption;
 #[cfg(feature = "sim")]
 pub mod errors;
 #[cfg(feature = "raft")]
