@@ -84,6 +84,11 @@ fn random_decode() {
 }
 
 #[test]
+fn random_encrypted() {
+    random_inputs("encrypted", 1000);
+}
+
+#[test]
 fn random_verify_tool() {
     random_inputs("verify_tool", 1000);
 }

@@ -8,7 +8,7 @@ use seawall::io::sim::{Rng, SimDisk};
 use seawall_test_support::common::skip_sync::{self, SkippedSync};
 use seawall_test_support::crash::controls::SkipSync;
 use seawall_test_support::crash::minimise::{assert_made_small, report};
-use seawall_test_support::crash::raft::{Groups, Known};
+use seawall_test_support::crash::raft::{EncryptedGroups, Groups, Known};
 use seawall_test_support::crash::run::run;
 use seawall_test_support::crash::standby::OnTwoDisks;
 use seawall_test_support::crash::sweep::{Finding, Form, sweep_seed};
@@ -33,6 +33,14 @@ fn fault_at_every_call() {
 fn w19_crash_during_disk_stall_or_failure() {
     let groups = OnTwoDisks(Groups::new());
     let (tally, finding) = run(&groups, &FORM, 1, |states| states >= 1000);
+    assert!(finding.is_none(), "{}", report(&groups, &finding.unwrap()));
+    assert!(tally.clean(), "{tally:?}");
+}
+
+#[test]
+fn fault_at_every_call_with_encryption_and_key_rotation() {
+    let groups = EncryptedGroups::new();
+    let (tally, finding) = run(&groups, &FORM, 1, |states| states >= 3000);
     assert!(finding.is_none(), "{}", report(&groups, &finding.unwrap()));
     assert!(tally.clean(), "{tally:?}");
 }

@@ -56,6 +56,13 @@ fn w1_to_w6_unsynced_writes() {
 }
 
 #[test]
+fn w1_to_w6_encryption() {
+    let mut core = Core { early: true, ..Core::new() };
+    core.options = core.options.encryption(seawall_test_support::encryption::with_keys(&[1]));
+    sweep(&core, &Form::QUICK, 1, 4000);
+}
+
+#[test]
 fn w1_to_w6_compression() {
     let options = || options().compression(Compression::Always);
     sweep(&Core::of(options().segment_size(40 << 10)), &Form::QUICK, 1, 4000);

@@ -4,7 +4,8 @@
 //! `cargo run --release -p seawall-checks --bin crash_sweep -- --states N --seed
 //! S` runs seeds starting at `S` until `N` crash states have been opened and checked. By default it
 //! tests the core log. `--raft` tests Raft groups and `--early` tests batches written without sync;
-//! `--standby` and `--compress` add those options.
+//! `--standby`, `--compress` and `--encrypt` add those options. Encrypted Raft groups also rotate
+//! their keys.
 //!
 //! The exit status is 0 only if no violation was found. A finding is printed with its seed, its
 //! operations, and the smallest failing case found.
@@ -20,7 +21,7 @@ use seawall_test_support::crash::run::run;
 use seawall_test_support::crash::sweep::{Form, Tally};
 use seawall_test_support::crash::{Kind, Subject};
 
-const USAGE: &str = "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress]";
+const USAGE: &str = "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress] [--encrypt]";
 
 struct Args {
     states: u64,
@@ -29,11 +30,19 @@ struct Args {
     early: bool,
     standby: bool,
     compress: bool,
+    encrypt: bool,
 }
 
 fn args() -> Result<Args, String> {
-    let mut args =
-        Args { states: 1_000_000, seed: 1, raft: false, early: false, standby: false, compress: false };
+    let mut args = Args {
+        states: 1_000_000,
+        seed: 1,
+        raft: false,
+        early: false,
+        standby: false,
+        compress: false,
+        encrypt: false,
+    };
     let mut words = std::env::args().skip(1);
     let number = |words: &mut dyn Iterator<Item = String>| {
         words.next().and_then(|v| v.replace('_', "").parse::<u64>().ok()).ok_or(USAGE)
@@ -46,6 +55,7 @@ fn args() -> Result<Args, String> {
             "--early" => args.early = true,
             "--standby" => args.standby = true,
             "--compress" => args.compress = true,
+            "--encrypt" => args.encrypt = true,
             _ => return Err(format!("{USAGE}; not understood: {word}")),
         }
     }
@@ -109,14 +119,22 @@ fn main() -> ExitCode {
         if args.compress {
             core.options = core.options.compression(Compression::Always);
         }
-        if args.standby {
-            return sweep(&crash::standby::OnTwoDisks(core), &Form::LONG, &args);
+        if args.encrypt {
+            core.options = core.options.encryption(seawall_test_support::encryption::with_keys(&[1]));
         }
-        return sweep(&core, &Form::LONG, &args);
+        return sweep_on_disks(core, &Form::LONG, &args);
     }
-    let (groups, form) = (crash::raft::Groups::new(), Form { steps: 30, ..Form::LONG });
+    let form = Form { steps: 30, ..Form::LONG };
+    if args.encrypt {
+        return sweep_on_disks(crash::raft::EncryptedGroups::new(), &form, &args);
+    }
+    sweep_on_disks(crash::raft::Groups::new(), &form, &args)
+}
+
+fn sweep_on_disks<S: Subject>(subject: S, form: &Form, args: &Args) -> ExitCode {
     if args.standby {
-        return sweep(&crash::standby::OnTwoDisks(groups), &form, &args);
+        sweep(&crash::standby::OnTwoDisks(subject), form, args)
+    } else {
+        sweep(&subject, form, args)
     }
-    sweep(&groups, &form, &args)
 }

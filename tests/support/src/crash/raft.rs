@@ -12,6 +12,7 @@ use seawall::raft::{Error, RaftLog, RaftOptions, Result};
 use seawall::{Options, Wal};
 
 use crate::crash::{Kind, NotOpened, Step, Subject, Wrong};
+use crate::encryption::KeyService;
 use crate::raft::conf;
 use crate::raft::model::{self, Model, Models};
 
@@ -23,7 +24,11 @@ pub struct Groups {
 
 impl Groups {
     pub fn new() -> Self {
-        let wal = Options::new()
+        Groups::with(Options::new())
+    }
+
+    fn with(wal: Options) -> Self {
+        let wal = wal
             .segment_size(24 << 10)
             .first_segment_size(16 << 10)
             .mmap(false)
@@ -197,5 +202,55 @@ impl Subject for Groups {
         // `trail`, the hash of the steps so far, determines the acknowledged state except for
         // whether the last step is still pending, so that is hashed too.
         Rng::new(known.trail ^ u64::from(known.pending.is_some())).draw()
+    }
+}
+
+/// [`Groups`] in an encrypted log. Some steps rotate between two keys, and re-encrypt the log.
+#[derive(Debug)]
+pub struct EncryptedGroups(Groups);
+
+impl EncryptedGroups {
+    pub fn new() -> Self {
+        EncryptedGroups(Groups::new())
+    }
+}
+
+impl Subject for EncryptedGroups {
+    type Log = (RaftLog, KeyService);
+    type Oracle = Known;
+
+    fn open(&self, disk: Arc<dyn Disk>) -> std::result::Result<Self::Log, NotOpened> {
+        let keys = KeyService::of(&[2, 1]);
+        Ok((Groups::with(Options::new().encryption(keys.encryption.clone())).open(disk)?, keys))
+    }
+
+    fn wal<'a>(&self, (log, _): &'a Self::Log) -> &'a Wal {
+        log.wal()
+    }
+
+    fn step(
+        &self,
+        (log, keys): &Self::Log,
+        known: &mut Known,
+        seed: u64,
+    ) -> std::result::Result<Step, Wrong> {
+        if known.poisoned || !seed.is_multiple_of(10) {
+            return self.0.step(log, known, seed);
+        }
+        known.trail = Rng::new(known.trail ^ seed).draw();
+        keys.rotate(if keys.encryption.current_key() == crate::encryption::key(1).id() { 2 } else { 1 });
+        Ok(log.reencrypt().map_or_else(|e| known.failed(&e, known.acknowledged.clone()), |_| Step::Done))
+    }
+
+    fn check(&self, (log, _): &Self::Log, known: &mut Known) -> std::result::Result<(), Wrong> {
+        self.0.check(log, known)
+    }
+
+    fn during(&self, before: &Known, after: &Known) -> Known {
+        self.0.during(before, after)
+    }
+
+    fn key(&self, known: &Known) -> u64 {
+        self.0.key(known)
     }
 }

@@ -16,6 +16,7 @@ pub mod cursor;
 pub mod damage;
 pub mod decode;
 pub mod directory;
+pub mod encrypted;
 pub mod forge;
 pub mod open_arbitrary;
 pub mod open_mutated;
@@ -38,6 +39,7 @@ pub const TARGETS: &[Target] = &[
     ("open_arbitrary", open_arbitrary::run),
     ("open_mutated", open_mutated::run),
     ("decode", decode::run),
+    ("encrypted", encrypted::run),
     ("verify_tool", verify_tool::run),
     #[cfg(feature = "raft")]
     ("raft_ops", raft_ops::run),

@@ -43,6 +43,7 @@ pub fn outcome(target: &str, input: &[u8]) -> Option<String> {
         },
         // The decoder, whether the checksum is valid, and whether the input is long.
         "decode" => Some(format!("{} {} {}", cursor.below(7), cursor.below(4) > 0, input.len() > 60)),
+        "encrypted" => Some(format!("{} {} {}", cursor.below(5), cursor.below(4) > 0, input.len() > 60)),
         // The first steps, and the length of the sequence.
         "raft_ops" => Some(format!("{} {} {}", cursor.below(16), cursor.u8() % 3, input.len() / 80)),
         "raft_arbitrary" => Some(format!("{} {}", input.first()? % 4, input.len() / 60)),
