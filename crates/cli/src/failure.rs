@@ -34,7 +34,7 @@ impl fmt::Display for Failure {
 }
 
 /// The error's message, reworded so that it names no Rust function.
-fn without_rust_names(e: &Error) -> String {
+pub(crate) fn without_rust_names(e: &Error) -> String {
     match e {
         Error::UnknownCodec { file, lsn, id } => {
             let hint = match id.get() {
@@ -52,6 +52,13 @@ fn without_rust_names(e: &Error) -> String {
             format!(
                 "{file} at offset {offset}: codec {id} expands the record at LSN {lsn} to {len} bytes, and this tool reads at most \
                  {max}. The stored bytes are intact"
+            )
+        }
+        Error::MissingKey { file, key, given } if given.is_empty() => {
+            let key = key.map_or_else(String::new, |key| format!(" with key {key}"));
+            format!(
+                "{} is encrypted{key}, and no key was given. This is not corruption: add --key-file",
+                file.display()
             )
         }
         Error::RecordTooLarge { size, max } | Error::BatchTooLarge { size, max } => {
@@ -113,6 +120,13 @@ impl From<seawall::raft::lost_quorum::RecoverError> for Failure {
     }
 }
 
+#[cfg(feature = "encryption")]
+impl From<seawall::encryption::KeyError> for Failure {
+    fn from(e: seawall::encryption::KeyError) -> Self {
+        Failure::Undone(e.to_string())
+    }
+}
+
 impl From<std::io::Error> for Failure {
     fn from(e: std::io::Error) -> Self {
         Failure::Undone(e.to_string())
@@ -139,6 +153,7 @@ mod tests {
         let all = [
             Error::UnknownCodec { file: file.clone(), lsn, id: id(1) },
             Error::UnknownCodec { file: file.clone(), lsn, id: id(300) },
+            Error::MissingKey { file: file.clone(), key: None, given: Vec::new() },
             Error::Undecodable {
                 file,
                 offset: 7,

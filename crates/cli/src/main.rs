@@ -23,6 +23,9 @@ mod groups;
 #[cfg(feature = "import-raft-engine")]
 mod import;
 mod inspect;
+#[cfg(feature = "encryption")]
+mod key;
+mod keys;
 mod man_and_completions;
 mod map;
 mod new_log;
@@ -63,6 +66,9 @@ struct Args {
     /// and `tail`
     #[arg(long, global = true)]
     json: bool,
+    /// The keys of an encrypted log; repeat it for logs with different keys
+    #[arg(long, global = true, value_name = "FILE")]
+    key_file: Vec<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -138,6 +144,10 @@ enum Command {
     /// hexadecimal.
     #[cfg(feature = "import-raft-engine")]
     ImportRaftEngine(import::Args),
+    /// Create a key file for encryption, add a key to it, or list the keys that a log needs
+    #[cfg(feature = "encryption")]
+    #[command(subcommand)]
+    Key(key::Command),
     /// Benchmark the device and a log on it, and check that its fsync latency is plausible
     Bench(bench::Args),
     /// Print a shell completion script
@@ -153,6 +163,9 @@ enum Command {
     #[cfg(not(feature = "import-raft-engine"))]
     #[command(hide = true)]
     ImportRaftEngine(disabled_commands::Args),
+    #[cfg(not(feature = "encryption"))]
+    #[command(hide = true)]
+    Key(disabled_commands::Args),
 }
 
 fn main() -> ExitCode {
@@ -184,6 +197,7 @@ fn status(result: Result<Health, Failure>) -> u8 {
 }
 
 fn run(args: &Args) -> Result<Health, Failure> {
+    keys::load(&args.key_file)?;
     match &args.command {
         Command::Verify { dir, standby } => verify::run(dir, standby.as_deref(), args.json),
         Command::Inspect(inspect) => inspect::run(inspect, args.json),
@@ -209,6 +223,10 @@ fn run(args: &Args) -> Result<Health, Failure> {
         Command::ImportRaftEngine(_) => {
             Err(disabled_commands::command("import-raft-engine", "import-raft-engine"))
         }
+        #[cfg(feature = "encryption")]
+        Command::Key(command) => key::run(command, args.json),
+        #[cfg(not(feature = "encryption"))]
+        Command::Key(_) => Err(disabled_commands::command("key", "encryption")),
         Command::Bench(bench) => bench::run(bench, args.json),
         Command::Completions { shell } => man_and_completions::completions(Args::command(), *shell),
         Command::Man(man) => man_and_completions::man(Args::command(), man),

@@ -1,5 +1,5 @@
-//! Opens a read-only view of a log with this build's codecs, and retries reads that race with a
-//! writer.
+//! Opens a read-only view of a log with this build's codecs and the given keys, and retries reads
+//! that race with a writer.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use seawall::{LogView, Options};
 
 use crate::failure::Failure;
-use crate::output;
+use crate::{keys, output};
 
 /// A log that changes during a read is read at least this many times, and for at least
 /// [`RETRY_FOR`].
@@ -88,28 +88,35 @@ fn changed(log: &LogView) -> bool {
 }
 
 pub(crate) fn open_damaged(dir: &Path) -> seawall::Result<LogView> {
-    LogView::open_damaged(dir).map(decoding)
+    let log = decoding(LogView::open_damaged(dir)?);
+    keys::check_given(&log)?;
+    Ok(log)
 }
 
-/// Options for changing a log, with the codecs of this build.
-#[cfg(feature = "lz4")]
+/// The codecs of this build and the given keys, for a view or a repair plan. Do not open a log with
+/// them, because that would encrypt a plain one: use [`options_to_open`].
 pub(crate) fn options() -> Options {
-    Options::new().decode_with(std::sync::Arc::new(seawall::Lz4))
+    with_codecs(keys::options())
+}
+
+/// Options for opening the log that `log` shows, which keep its encryption as it is.
+#[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost")), allow(dead_code))]
+pub(crate) fn options_to_open(log: &LogView) -> Options {
+    log.keeping_encryption(options())
+}
+
+#[cfg(feature = "lz4")]
+pub(crate) fn with_codecs(options: Options) -> Options {
+    options.decode_with(std::sync::Arc::new(seawall::Lz4))
 }
 
 #[cfg(not(feature = "lz4"))]
-pub(crate) fn options() -> Options {
-    Options::new()
+pub(crate) fn with_codecs(options: Options) -> Options {
+    options
 }
 
-#[cfg(feature = "lz4")]
 pub(crate) fn decoding(log: LogView) -> LogView {
-    log.decode_with(std::sync::Arc::new(seawall::Lz4))
-}
-
-#[cfg(not(feature = "lz4"))]
-pub(crate) fn decoding(log: LogView) -> LogView {
-    log
+    log.with_codecs_of(&options())
 }
 
 #[cfg(test)]

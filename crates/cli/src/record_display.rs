@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 use std::ops::RangeInclusive;
 
+use seawall::format::encrypted;
 use seawall::groups::GroupView;
 use seawall::{Error, Label, LogView, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
@@ -103,9 +104,14 @@ impl Filter {
         let text = match value {
             Some(value) => value.to_string(),
             None if self.hex => hex(payload),
+            None if record.encoded_by == Some(encrypted::CODEC) => String::new(),
             None => printable_prefix(payload),
         };
-        let encoded = record.encoded_by.map_or(String::new(), |id| format!(" encoded by codec {id}"));
+        let encoded = match record.encoded_by {
+            None => String::new(),
+            Some(encrypted::CODEC) => " encrypted".to_owned(),
+            Some(id) => format!(" encoded by codec {id}"),
+        };
         let colon = if text.is_empty() { "" } else { ": " };
         format!("{lsn:>14} {about}{} bytes{encoded}{colon}{text}", payload.len())
     }
@@ -152,7 +158,12 @@ impl DisplayRecord {
                 let (label, payload) = (record.label(), record.payload().to_vec());
                 Ok(DisplayRecord { lsn, label, encoded_by: None, payload })
             }
-            Err(Error::UnknownCodec { .. } | Error::Undecodable { .. }) => {
+            Err(
+                Error::UnknownCodec { .. }
+                | Error::Undecodable { .. }
+                | Error::MissingKey { .. }
+                | Error::NotAuthentic { .. },
+            ) => {
                 let record = segment.read_stored(lsn)?;
                 let (label, payload) = (record.label(), record.bytes().to_vec());
                 Ok(DisplayRecord { lsn, label, encoded_by: record.codec(), payload })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use seawall::error::Corruption;
-use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LABEL_KINDS};
+use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LABEL_KINDS, ReadableGroups};
 use seawall::repair::Layer;
 use seawall::{Batch, Error, LogView, RecordHead, SegmentReader};
 
@@ -111,10 +111,9 @@ pub(crate) fn likely_kind(dir: &Path, log: &LogView) -> Kind {
     kind_by_first(64, dir, log)
 }
 
-/// Whether this build has the codecs that the log's groups need.
+/// Whether the view has the codecs and keys that the log's groups need.
 pub(crate) fn can_read_groups(log: &LogView) -> bool {
-    let lacks_codec = |e: &GroupError| matches!(e, GroupError::Log(Error::UnknownCodec { .. }));
-    GroupView::salvage(log).map_or_else(|e| !lacks_codec(&e), |(_, all)| !all.iter().any(lacks_codec))
+    GroupView::readable(log).ok().is_none_or(|groups| groups.missing.is_none())
 }
 
 fn kind_by_first(records: usize, dir: &Path, log: &LogView) -> Kind {
@@ -179,39 +178,38 @@ pub(crate) fn are_replicas(kind: Kind, log: &LogView) -> bool {
 }
 
 /// Reconstructs the log's groups, if it has any, skipping corrupt records. Also returns their
-/// problems.
+/// problems. Without their codec or key, even Raft groups are plain ones with empty states.
 pub(crate) fn groups(kind: Kind, log: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure> {
-    match kind {
-        Kind::Raft => groups_of_raft(log),
-        Kind::Groups => {
-            let (groups, wrong) = GroupView::salvage(log)?;
-            // Corruption is reported later, when the segments are read. Stream offsets that
-            // decrease do not keep the log from opening.
-            let told = |e: &&GroupError| {
-                !matches!(
-                    e,
-                    GroupError::Log(Error::Corruption(_))
-                        | GroupError::Content { problem: ContentProblem::FallingOffset, .. }
-                )
-            };
-            let wrong = wrong.iter().filter(told).map(ToString::to_string).collect();
-            Ok((Some(Groups::Plain(groups)), wrong))
-        }
-        Kind::Records => Ok((None, Vec::new())),
+    if kind == Kind::Records {
+        return Ok((None, Vec::new()));
     }
+    let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
+    if kind == Kind::Raft && missing.is_none() {
+        return Ok(groups_of_raft(view, problems));
+    }
+    // Corruption is reported later, when the segments are read. Stream offsets that decrease do not
+    // keep the log from opening.
+    let told = |e: &&GroupError| {
+        !matches!(
+            e,
+            GroupError::Log(Error::Corruption(_))
+                | GroupError::Content { problem: ContentProblem::FallingOffset, .. }
+        )
+    };
+    Ok((Some(Groups::Plain(view)), problems.iter().filter(told).map(ToString::to_string).collect()))
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn groups_of_raft(log: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure> {
+fn groups_of_raft(view: GroupView, problems: Vec<GroupError>) -> (Option<Groups>, Vec<String>) {
     use seawall::raft::{Error as RaftError, RaftView};
-    let (groups, wrong) = RaftView::salvage(log)?;
+    let (groups, wrong) = RaftView::of_salvaged(view, problems);
     let told = |e: &&RaftError| !matches!(e, RaftError::Log(Error::Corruption(_)));
-    Ok((Some(Groups::Raft(groups)), wrong.iter().filter(told).map(ToString::to_string).collect()))
+    (Some(Groups::Raft(groups)), wrong.iter().filter(told).map(ToString::to_string).collect())
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn groups_of_raft(_: &LogView) -> Result<(Option<Groups>, Vec<String>), Failure> {
-    Ok((None, Vec::new()))
+fn groups_of_raft(_: GroupView, _: Vec<GroupError>) -> (Option<Groups>, Vec<String>) {
+    (None, Vec::new())
 }
 
 /// Whether a record is still needed.

@@ -12,16 +12,18 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::exit_status::Health;
-use crate::failure::Failure;
-use crate::output::say;
+use crate::failure::{Failure, without_rust_names};
+use crate::output::{say, warn};
 use crate::space_usage::{self, Kind};
-use crate::{open_log_view, style};
+use crate::{keys, open_log_view, style};
 
 /// The result of verifying a log.
 pub(crate) struct Verified {
     pub(crate) log: VerifyReport,
     pub(crate) verdict: Verdict,
     pub(crate) groups: Option<OfGroups>,
+    /// The checks that were left out for lack of a key or a codec, each with its reason.
+    pub(crate) unchecked: Vec<String>,
 }
 
 /// The result of verifying a log's groups.
@@ -126,6 +128,7 @@ pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<H
             }
             of.problems.iter().for_each(|problem| say!("{}", style::wrong(&problem.line())));
         }
+        found.unchecked.iter().for_each(|what| say!("not checked: {what}"));
         let colour = match found.verdict {
             Verdict::Whole => AnsiColor::Green,
             Verdict::Cuts => AnsiColor::Yellow,
@@ -136,9 +139,12 @@ pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<H
     Ok(found.health())
 }
 
-/// Verifies the log. Shows a progress bar if it takes a while, except with JSON output.
+/// Verifies the log for another command, and warns of what could not be checked. Shows a progress
+/// bar if it takes a while, except with JSON output.
 pub(crate) fn verify_with_progress(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
-    verify_disk(&open_log(dir)?, as_json)
+    let found = verify_disk(&open_log(dir)?, as_json)?;
+    found.unchecked.iter().for_each(|what| warn(&format!("not checked and not shown: {what}")));
+    Ok(found)
 }
 
 fn verify_disk(disk: &Arc<dyn Disk>, as_json: bool) -> Result<Verified, Failure> {
@@ -165,14 +171,41 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
         )));
     }
     // If the log cannot be read, its groups are skipped, and the verification reports the problem.
-    match log.map_or(Kind::Records, |log| space_usage::kind(disk.path(), &log)) {
+    let log = log.ok();
+    log.iter().try_for_each(keys::check_given)?;
+    match log.as_ref().map_or(Kind::Records, |log| space_usage::kind(disk.path(), log)) {
         Kind::Raft => verify_raft(disk, progress),
         Kind::Groups => verify_groups(disk, progress),
-        Kind::Records => {
-            let log = seawall::verify_on_with(disk, progress)?;
-            Ok(Verified { verdict: log.verdict(), log, groups: None })
-        }
+        Kind::Records => verify_records(disk, log.as_ref(), progress),
     }
+}
+
+fn verify_records(
+    disk: &Arc<dyn Disk>,
+    view: Option<&LogView>,
+    progress: impl FnMut(VerifyProgress),
+) -> Result<Verified, Failure> {
+    let log = seawall::verify_on_with(disk, progress)?;
+    if let Some(altered) = view.and_then(|view| view.authenticate().into_iter().next()) {
+        return Err(Failure::Damaged(altered.to_string()));
+    }
+    let missing: Vec<_> = view.and_then(|view| view.check_keys().err()).into_iter().collect();
+    Ok(Verified { verdict: log.verdict(), log, groups: None, unchecked: unchecked(&[], &missing)? })
+}
+
+/// Says that `checks` were left out because of the codecs or keys that are `missing`. If keys were
+/// given, a missing one is an error.
+fn unchecked(checks: &[&str], missing: &[seawall::Error]) -> Result<Vec<String>, Failure> {
+    let describe = |missing: &seawall::Error| {
+        let mut checks = checks.to_vec();
+        match missing {
+            seawall::Error::MissingKey { .. } if keys::are_given() => return Err(missing.clone().into()),
+            seawall::Error::MissingKey { .. } => checks.push("whether the data decrypts"),
+            _ => {}
+        }
+        Ok(format!("{}. {}", checks.join("; "), without_rust_names(missing)))
+    };
+    missing.iter().map(describe).collect()
 }
 
 fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<Verified, Failure> {
@@ -180,7 +213,8 @@ fn verify_groups(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> 
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: None, problems };
-    Ok(Verified { log: found.log, verdict, groups: Some(groups) })
+    let unchecked = unchecked(&["the groups' states and the streams' names"], &found.unchecked)?;
+    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -191,7 +225,9 @@ fn verify_raft(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Re
     let verdict = found.verdict();
     let problems = found.problems.iter().map(Problem::from).collect();
     let groups = OfGroups { groups: found.groups, snapshots: Some(found.snapshots), problems };
-    Ok(Verified { log: found.log, verdict, groups: Some(groups) })
+    let checks = ["the groups' votes, commit indexes and members", "whether a snapshot is missing"];
+    let unchecked = unchecked(&checks, &found.unchecked)?;
+    Ok(Verified { log: found.log, verdict, groups: Some(groups), unchecked })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
@@ -208,6 +244,7 @@ struct Document<'a> {
     #[serde(flatten)]
     log: &'a VerifyReport,
     groups: Option<GroupsDocument>,
+    unchecked: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -222,6 +259,7 @@ fn document(found: &Verified) -> Document<'_> {
         ok: found.verdict != Verdict::Damaged,
         verdict: found.verdict,
         log: &found.log,
+        unchecked: &found.unchecked,
         groups: found.groups.as_ref().map(|of| GroupsDocument {
             count: of.groups,
             snapshots: of.snapshots,

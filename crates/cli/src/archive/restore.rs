@@ -178,14 +178,18 @@ fn print_result(dir: &Path, restored: Restored, replicas: &Replicas) {
     }
     if replicas.are_unreadable {
         say!(
-            "This build cannot read the log's groups. The log is marked as restored: once the application \
+            "The log's groups cannot be read without their key or codec. The log is marked as restored: once the application \
              opens it, its Raft members neither vote nor campaign until they have caught up"
         );
     }
     if replicas.removed > 0 {
         say!("{} groups were left out, because this node is not a member of them", replicas.removed);
     }
-    say!("To check the result:\n  seawall inspect {0}\n  seawall verify {0}", quoted(dir));
+    say!(
+        "To check the result:\n  seawall inspect {0}{1}\n  seawall verify {0}{1}",
+        quoted(dir),
+        crate::keys::arguments()
+    );
 }
 
 fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) {

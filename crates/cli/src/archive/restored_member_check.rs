@@ -23,7 +23,7 @@ pub(super) struct Replicas {
     pub(super) removed: usize,
     /// The groups whose snapshot is missing or corrupt.
     pub(super) lacking_snapshots: Vec<u64>,
-    /// The log has groups that this build cannot read, so they were not counted.
+    /// The log has groups whose codec or key is missing, so they were not counted.
     pub(super) are_unreadable: bool,
 }
 
@@ -40,8 +40,9 @@ pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -
         return match cluster {
             None => Ok(Replicas { are_unreadable: true, ..Replicas::default() }),
             Some(_) => Err(Failure::Undone(
-                "--whole-cluster must read the Raft groups, and this build lacks the log's codec or the Raft \
-                 layer. Restore from the application instead, as the guide's chapter on archives shows"
+                "--whole-cluster must read the Raft groups, and lacks their key, their codec or the Raft \
+                 layer. For an encrypted log, add --key-file. Otherwise restore from the application, as the \
+                 guide's chapter on archives shows"
                     .to_owned(),
             )),
         };
@@ -63,7 +64,8 @@ fn prepare_groups(_: &Path, _: Option<u64>) -> Result<Replicas, Failure> {
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn prepare_groups(dir: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
-    let log = RaftOptions::new().wal(open_log_view::options()).allow_other_records(true).open(dir)?;
+    let options = open_log_view::options_to_open(&open_log_view::open_damaged(dir)?);
+    let log = RaftOptions::new().wal(options).allow_other_records(true).open(dir)?;
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
     let lacking = groups.iter().filter(|group| group.snapshot_source().is_err());
     let lacking_snapshots = lacking.map(GroupStorage::id).collect();

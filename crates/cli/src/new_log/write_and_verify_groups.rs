@@ -7,11 +7,11 @@ use std::path::Path;
 
 use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 use raft::{GetEntriesContext, Storage as _};
+use seawall::Ticket;
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions, Recovered};
-use seawall::{Options, Ticket};
 
 use crate::failure::Failure;
-use crate::style;
+use crate::{keys, style};
 
 /// An entry's index and term; both are 0 for the position before entry 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,10 +62,11 @@ pub(crate) fn sizes(largest: usize) -> (usize, usize) {
     (record, (record + PIECE + OVERHEAD).next_multiple_of(4096).max(64 << 20))
 }
 
-/// Options for this node's log that allow entries of up to `largest` bytes.
+/// Options for this node's log that allow entries of up to `largest` bytes. With
+/// `--key-file`, the log is encrypted.
 pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
     let (record, segment) = sizes(largest);
-    let wal = Options::new()
+    let wal = keys::options()
         .segment_size(segment as u64)
         .max_record_size(u32::try_from(record).unwrap_or(u32::MAX));
     let options = RaftOptions::new().wal(wal);

@@ -38,8 +38,11 @@ impl<'a> Decision<'a> {
         let replicas: Vec<(usize, &Replica)> =
             surveys.iter().enumerate().filter_map(|(n, survey)| Some((n, survey.replica(group)?))).collect();
         let Some(best) = most_advanced(&replicas, |_| true) else {
-            let lists: Vec<String> =
-                args.dirs.iter().map(|dir| format!("\n  seawall groups {}", quoted(dir))).collect();
+            let lists: Vec<String> = args
+                .dirs
+                .iter()
+                .map(|dir| format!("\n  seawall groups {}{}", quoted(dir), crate::keys::arguments()))
+                .collect();
             let why =
                 format!("group {group} is in none of these directories. What is in them:{}", lists.concat());
             return Err(Failure::Undone(why));

@@ -1,9 +1,9 @@
 //! `seawall repair --give-up-standby`: detaches a log's standby directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use seawall::error::{StandbyProblem, quoted};
-use seawall::{Error, LogView, Lsn};
+use seawall::{Error, LogView, Lsn, Options, Wal};
 use serde_json::json;
 
 use super::args::Args;
@@ -23,12 +23,21 @@ fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
     Ok(named.map(|(dir, _)| (dir, is_there)))
 }
 
+/// A log that lacks its standby cannot be viewed, so only the open shows whether it is encrypted.
+fn open_detached(dir: &Path) -> seawall::Result<Wal> {
+    let open = |options: Options| options.create_if_missing(false).give_up_standby(true).open(dir);
+    match open(open_log_view::with_codecs(Options::new())) {
+        Err(Error::MissingKey { .. }) => open(open_log_view::options()),
+        opened => opened,
+    }
+}
+
 pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let found = standby(args)?;
     // An application whose log needs its own codec can detach the standby itself, with
     // `Options::give_up_standby`.
     let opened = match args.yes && found.is_some() {
-        true => Some(open_log_view::options().create_if_missing(false).give_up_standby(true).open(&args.dir)),
+        true => Some(open_detached(&args.dir)),
         false => None,
     };
     // The standby is detached even if segments that only it held are now missing.
@@ -75,7 +84,11 @@ pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
         (Some(end), _) => say!("the log has one directory now, and ends at LSN {end}"),
         (_, Some(damage)) => {
             say!("the log has one directory now, and segments are missing: {damage}");
-            say!("see what can be kept:\n  seawall repair {} --cut", quoted(&args.dir));
+            say!(
+                "see what can be kept:\n  seawall repair {} --cut{}",
+                quoted(&args.dir),
+                crate::keys::arguments()
+            );
         }
         _ if found.is_some() => say!("nothing was changed; add --yes to apply"),
         _ => {}

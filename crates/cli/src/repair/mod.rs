@@ -9,9 +9,9 @@ mod print;
 mod remaining_groups;
 pub(crate) mod undo;
 
-use seawall::SegmentId;
 use seawall::error::Corruption;
 use seawall::repair::{Choice, Layer, Plan, Repaired};
+use seawall::{LogView, SegmentId};
 
 pub(crate) use self::args::Args;
 pub(crate) use self::drop_groups::{Cost, cost};
@@ -22,7 +22,7 @@ use self::undo::{undo, with_undo_hint};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::say;
-use crate::space_usage;
+use crate::{open_log_view, space_usage};
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.give_up_standby {
@@ -31,6 +31,11 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let disk = open_both(args)?;
     if args.undo {
         return undo(args, &disk, as_json);
+    }
+    // Without the keys, no plan could show what it costs, or that a cheaper repair exists. A log that
+    // cannot be viewed at all is left to the plan.
+    if let Ok(log) = LogView::open_damaged_on(&disk) {
+        open_log_view::decoding(log).check_keys()?;
     }
     if let Some(other) = &args.from {
         return from_peer::run(args, &disk, other, as_json);

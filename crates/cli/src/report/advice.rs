@@ -9,6 +9,7 @@ use seawall::Verdict;
 use seawall::error::{Corruption, CorruptionReason, quoted};
 
 use super::facts::{Contents, Facts};
+use crate::keys;
 use crate::verify::Problem;
 
 /// The severity of an [`Answer`] in the report's summary.
@@ -182,13 +183,16 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
         Verdict::Whole => Vec::new(),
         Verdict::Cuts => vec![
             Step::new("Start the application: there is no evidence that the torn tail was acknowledged."),
-            Step::run("To see the records before the torn tail:", format!("seawall dump {dir}")),
+            Step::run(
+                "To see the records before the torn tail:",
+                format!("seawall dump {dir}{}", keys::arguments()),
+            ),
         ],
         Verdict::Damaged => after_damage(facts, &dir),
     };
     if is_it_full(facts).grade != Grade::Good && facts.disk.is_some() {
         let what = "Free space: grow the disk, or let the application compact the largest groups and purge.";
-        steps.push(Step::run(what, format!("seawall groups {dir}")));
+        steps.push(Step::run(what, format!("seawall groups {dir}{}", keys::arguments())));
     }
     steps
 }
@@ -225,7 +229,7 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
     steps.push(Step::new(restore));
     let (choice, keeps) = repair(facts);
     let what = format!("Only if there is neither, see what a repair would do. {keeps} This changes nothing:");
-    steps.push(Step::run(what, format!("seawall repair {dir} {choice}")));
+    steps.push(Step::run(what, format!("seawall repair {dir} {choice}{}", keys::arguments())));
     steps
 }
 

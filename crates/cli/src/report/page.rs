@@ -46,6 +46,7 @@ pub(super) fn html(facts: &Facts) -> String {
                 }
                 (answers(&advice::answers(facts)))
                 @if facts.are_uncertain() { p { strong { "Look again: " } (CHANGED) "." } }
+                @for what in &facts.found.unchecked { p { strong { "Not checked: " } (what) "." } }
                 section { h2 { "What to do next" } (steps(&advice::steps(facts))) }
                 @if facts.found.verdict != Verdict::Whole { section { h2 { "What was found" } (problems(facts)) } }
                 @match &facts.contents {

@@ -59,6 +59,11 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     check_intact(&disk)?;
     let log = decoding(LogView::open_on(&disk)?);
     let groups = Groups::of(&log, &disk)?;
+    if groups.is_none() && crate::keys::are_given() {
+        let why =
+            "a log without groups keeps its LSNs, so the upgrade cannot encrypt it: leave out --key-file";
+        return Err(Failure::Undone(why.to_owned()));
+    }
     let plan = groups.as_ref().map(Groups::plan).transpose()?;
     let planned = plan.as_ref().map(|plan| &plan.groups[..]);
     let recorded = if let Some(new) = new {

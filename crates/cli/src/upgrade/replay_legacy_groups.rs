@@ -160,7 +160,7 @@ impl<'a> Groups<'a> {
     /// Reads the records that belong to no group back from the new log, and compares them with the
     /// source.
     pub(super) fn compare_others(&self, at: &Path) -> Result<(), Failure> {
-        let new = LogView::open(at)?;
+        let new = crate::open_log_view::decoding(LogView::open(at)?);
         let mut old = self.others.iter();
         for segment in new.segments() {
             for head in segment.heads() {

@@ -161,7 +161,8 @@ fn inspecting_a_log() {
     };
     // Without a superblock and an intact segment the log's identity is unknown.
     let nameless = of_damage().into_iter().chain([(".uuid", Value::Null)]);
-    check("verify", of_all(&["verify"]), nameless, &[]);
+    let unchecked = (".unchecked", json!(["whether the data decrypts"]));
+    check("verify", of_all(&["verify"]), nameless.chain([unchecked]), &[]);
     let of_logs =
         of_damage().into_iter().chain([(".standby", json!({ "dir": "/second/disk", "segments": [7] }))]);
     check("inspect", of_all(&["inspect"]), of_logs, &[]);
@@ -180,6 +181,19 @@ fn inspecting_a_log() {
     let of_others = documents(&["inspect", groups, "--group", "3"]);
     let one_group = [one("--group", "7", "77"), of_others].concat();
     check("inspect --group", one_group, of_raft_groups(), &[]);
+}
+
+#[cfg(feature = "encryption")]
+#[test]
+fn managing_keys() {
+    let dir = TempDir::new().unwrap();
+    let file = format!("{}/keys", at(&dir));
+    let log = format!("{}/log", at(&dir));
+    check("key new", documents(&["key", "new", &file]), [], &[]);
+    check("key add", documents(&["key", "add", &file]), [], &[]);
+    let keys = seawall::encryption::Encryption::from_key_file(&file).unwrap();
+    Options::new().encryption(keys).open(&log).unwrap().append(b"a record").unwrap();
+    check("key needed", documents(&["key", "needed", &log]), [], &[]);
 }
 
 /// The optional fields of a Raft group that these logs do not have.

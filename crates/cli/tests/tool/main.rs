@@ -8,6 +8,8 @@ mod tool_support;
 #[cfg(feature = "raft-protobuf")]
 mod archive;
 mod bench;
+#[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
+mod encryption;
 #[cfg(feature = "raft-protobuf")]
 mod exit_status;
 #[cfg(feature = "raft-protobuf")]

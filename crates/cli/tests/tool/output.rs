@@ -30,6 +30,8 @@ const COMMANDS: &[&str] = &[
     "archive restore ARCHIVE PLACE/new --dry-run",
     "restore ARCHIVE",
     "upgrade OLD --dry-run",
+    #[cfg(feature = "encryption")]
+    "key needed LOG",
     "bench PLACE --seconds 0.1",
     "completions bash",
     "man",

@@ -259,7 +259,7 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
         member_with_own_record(&RaftOptions::new().node_id(3).wal(wal), &log, &above.path().join("archive"));
         std::fs::remove_dir(log.join("snapshots")).unwrap();
         let dir = log.to_str().unwrap();
-        expect(&["verify", dir], status, said);
+        expect(&["verify", dir], 0, said);
         let said = if status == 0 { "" } else { said };
         expect(&["recover", dir, "--all-groups"], status, said);
         expect(&["repair", dir, "--drop-groups"], status, said);

@@ -1,0 +1,87 @@
+//! `seawall key`: creates key files, and lists the keys that a log needs.
+
+use std::path::{Path, PathBuf};
+
+use seawall::LogView;
+use seawall::encryption::{KeyFile, KeyId, KeyUsage};
+use serde_json::json;
+
+use crate::exit_status::Health;
+use crate::failure::Failure;
+use crate::open_log_view;
+use crate::output::say;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Create a key file with one random key; an existing file is never overwritten
+    New {
+        /// The file to create, on another volume than the log
+        file: PathBuf,
+    },
+    /// Add a random key to a key file; it encrypts new data once the application reloads the file
+    Add {
+        /// The key file
+        file: PathBuf,
+    },
+    /// List the ids of the keys that a log or a backup needs; this needs no key
+    Needed {
+        /// The log's directory
+        dir: PathBuf,
+    },
+}
+
+pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
+    match command {
+        Command::New { file } => {
+            let advice = "Back the file up separately from the log: the data cannot be recovered without it";
+            print_new_key(file, KeyFile::new(file).create()?, advice, as_json);
+        }
+        Command::Add { file } => {
+            let advice =
+                "Back the file up again. New data uses this key once the application reloads the file";
+            print_new_key(file, KeyFile::new(file).add_key()?, advice, as_json);
+        }
+        Command::Needed { dir } => print_usage(&usage(dir)?, as_json),
+    }
+    Ok(Health::Good)
+}
+
+fn print_new_key(file: &Path, key: KeyId, advice: &str, as_json: bool) {
+    if as_json {
+        say!("{:#}", json!({ "file": file.display().to_string(), "key": key }));
+    } else {
+        say!("wrote key {key} to {}\n{advice}", file.display());
+    }
+}
+
+/// A writer may release segments during the scan, so the log is read until it has not changed.
+fn usage(dir: &Path) -> Result<KeyUsage, Failure> {
+    open_log_view::read(dir, |log| usage_of(dir, log), |_| true)
+}
+
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+fn usage_of(dir: &Path, log: &LogView) -> Result<KeyUsage, Failure> {
+    Ok(seawall::raft::RaftView::key_usage(&seawall::open_log(dir)?, log)?)
+}
+
+#[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
+fn usage_of(dir: &Path, log: &LogView) -> Result<KeyUsage, Failure> {
+    // An answer without the snapshots' keys could make the operator destroy one of them.
+    if dir.join("snapshots").is_dir() {
+        return Err(Failure::Undone(crate::disabled_commands::hint("the Raft layer", "raft-protobuf")));
+    }
+    Ok(log.key_usage()?)
+}
+
+fn print_usage(usage: &KeyUsage, as_json: bool) {
+    if as_json {
+        say!("{:#}", json!(usage));
+        return;
+    }
+    usage.keys.iter().for_each(|key| say!("{key}"));
+    if usage.keys.is_empty() {
+        say!("the log has no encrypted data");
+    } else if usage.has_plain_text {
+        say!("some of the log's data is not encrypted");
+    }
+}

@@ -1,0 +1,71 @@
+//! The keys of `--key-file`, which apply to every log that the command reads.
+
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use seawall::error::quoted;
+use seawall::{LogView, Options};
+
+use crate::failure::Failure;
+
+struct Given {
+    files: Vec<PathBuf>,
+    options: Options,
+}
+
+static GIVEN: OnceLock<Given> = OnceLock::new();
+
+/// Loads the key files, once, before the command runs.
+pub(crate) fn load(files: &[PathBuf]) -> Result<(), Failure> {
+    if !files.is_empty() {
+        let options = options_with(files)?;
+        GIVEN.get_or_init(|| Given { files: files.to_vec(), options });
+    }
+    Ok(())
+}
+
+pub(crate) fn are_given() -> bool {
+    GIVEN.get().is_some()
+}
+
+/// The given keys as arguments, each after a space, for a command that is printed as advice.
+pub(crate) fn arguments() -> String {
+    let argument = |file: &PathBuf| {
+        let file = std::path::absolute(file).unwrap_or_else(|_| file.clone());
+        format!(" --key-file {}", quoted(&file))
+    };
+    GIVEN.get().into_iter().flat_map(|given| &given.files).map(argument).collect()
+}
+
+/// The default options, with the given keys.
+pub(crate) fn options() -> Options {
+    GIVEN.get().map_or_else(Options::new, |given| given.options.clone())
+}
+
+/// Fails if keys were given, but not all that `log` needs. A command would otherwise continue as if
+/// it had no key, and hide the mistake.
+pub(crate) fn check_given(log: &LogView) -> seawall::Result<()> {
+    if are_given() { log.check_keys() } else { Ok(()) }
+}
+
+#[cfg(feature = "encryption")]
+fn options_with(files: &[PathBuf]) -> Result<Options, Failure> {
+    use seawall::encryption::{Encryption, Key, KeyFile, KeyProvider};
+
+    struct KeyFiles(Vec<PathBuf>);
+
+    impl KeyProvider for KeyFiles {
+        /// The first file comes last, so that its current key encrypts a new log.
+        fn keys(&self) -> Result<Vec<Key>, Box<dyn std::error::Error + Send + Sync>> {
+            let keys: Result<Vec<_>, _> = self.0.iter().rev().map(|path| KeyFile::new(path).keys()).collect();
+            Ok(keys?.into_iter().flatten().collect())
+        }
+    }
+
+    Ok(Options::new().encryption(Encryption::new(KeyFiles(files.to_vec()))?))
+}
+
+#[cfg(not(feature = "encryption"))]
+fn options_with(_: &[PathBuf]) -> Result<Options, Failure> {
+    Err(Failure::Undone(crate::disabled_commands::hint("the option --key-file", "encryption")))
+}

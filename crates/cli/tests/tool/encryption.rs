@@ -1,0 +1,202 @@
+//! The commands on an encrypted log: without a key, with a wrong one, and with the right one.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall::Options;
+use seawall::encryption::Encryption;
+use seawall::raft::{RaftLog, RaftOptions};
+use seawall_archive::{Archiver, Directory};
+use seawall_test_support::codec::xor;
+use seawall_test_support::encryption::files_with;
+use seawall_test_support::golden::files_in;
+use tempfile::TempDir;
+
+use crate::tool_support::{damage_an_entry, text};
+
+const MARKER: &str = "nobody's business";
+
+/// A directory in which the commands run. Node `n` has its log in `log-n` and its key in `keys-n`.
+struct Site(TempDir);
+
+impl Site {
+    fn with_nodes(nodes: &[u64]) -> Site {
+        let site = Site(TempDir::new().unwrap());
+        for node in nodes {
+            site.run(0, &format!("key new keys-{node}"));
+            fill(&site.open(*node, &format!("log-{node}")));
+        }
+        site
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn open(&self, node: u64, dir: &str) -> RaftLog {
+        let keys = Encryption::from_key_file(self.path(&format!("keys-{node}"))).unwrap();
+        open(node, Options::new().encryption(keys), &self.path(dir))
+    }
+
+    fn key_id(&self, node: u64) -> String {
+        Encryption::from_key_file(self.path(&format!("keys-{node}"))).unwrap().current_key().to_string()
+    }
+
+    #[track_caller]
+    fn run(&self, status: i32, command: &str) -> String {
+        let mut tool = std::process::Command::new(env!("CARGO_BIN_EXE_seawall"));
+        let output = tool.args(command.split(' ')).current_dir(self.0.path()).output().unwrap();
+        assert_eq!(output.status.code(), Some(status), "{command}: {}", text(&output));
+        text(&output)
+    }
+
+    #[track_caller]
+    fn says(&self, status: i32, command: &str, expected: &str) {
+        let said = self.run(status, command);
+        assert!(said.contains(expected), "{command}: {said}");
+    }
+
+    fn assert_no_plain_text(&self) {
+        assert_eq!(files_with(self.0.path(), MARKER.as_bytes()), [""; 0]);
+    }
+}
+
+fn open(node: u64, options: Options, dir: &Path) -> RaftLog {
+    RaftOptions::new().node_id(node).wal(options.segment_size(32 << 10)).open(dir).unwrap()
+}
+
+fn fill(log: &RaftLog) {
+    let group = log.create_group(8, ConfState::from((vec![1, 2, 3, 4, 5], vec![]))).unwrap();
+    for index in 1..=20 {
+        let mut entry = Entry::default();
+        (entry.index, entry.term) = (index, 2);
+        entry.data = MARKER.repeat(30).into_bytes().into();
+        let mut hard = HardState::default();
+        (hard.term, hard.commit) = (2, index);
+        let mut batch = log.batch();
+        batch.append(8, &[entry]).unwrap();
+        batch.set_hard_state(8, &hard).unwrap();
+        batch.set_applied(8, index, 2).unwrap();
+        log.commit(batch).unwrap();
+    }
+    group.save_snapshot(10, group.conf_state(), MARKER).unwrap();
+}
+
+const INSPECTIONS: [&str; 5] = ["verify", "inspect", "groups", "map", "report"];
+
+#[test]
+fn inspection_without_the_key_or_codec_says_what_it_did_not_check() {
+    let site = Site::with_nodes(&[1]);
+    fill(&open(1, Options::new().codec(xor(7)), &site.path("encoded")));
+    for (dir, reason) in [("log-1", "no key was given"), ("encoded", "codec 300")] {
+        for command in INSPECTIONS {
+            let said = site.run(0, &format!("{command} {dir}"));
+            assert!(said.contains("not checked") && said.contains(reason), "{command} {dir}: {said}");
+        }
+        assert!(std::fs::read_to_string(site.path("seawall-report.html")).unwrap().contains(reason));
+        site.says(0, &format!("verify {dir}"), "1 groups, 1 snapshots verify");
+        damage_an_entry(&site.path(dir), 0);
+        for command in INSPECTIONS {
+            site.run(1, &format!("{command} {dir}"));
+        }
+    }
+    assert!(!site.run(1, "dump log-1").contains(MARKER));
+}
+
+#[test]
+fn with_the_key_nothing_is_left_unchecked_and_a_wrong_key_is_named() {
+    let site = Site::with_nodes(&[1, 2]);
+    let needed =
+        format!("with key {}, which is not among the given keys ({})", site.key_id(1), site.key_id(2));
+    for command in INSPECTIONS.into_iter().chain(["dump", "repair --cut"]) {
+        assert!(!site.run(0, &format!("{command} log-1 --key-file keys-1")).contains("not checked"));
+        site.says(2, &format!("{command} log-1 --key-file keys-2"), &needed);
+    }
+    site.says(0, "dump log-1 --key-file keys-1", MARKER);
+    site.says(2, "verify log-1 --key-file nowhere", "cannot read the key file nowhere");
+    site.says(2, "verify log-1 --key-file log-1/superblock", "is not a valid key file");
+}
+
+#[test]
+fn key_files_are_created_once_and_logs_list_their_keys() {
+    let site = Site::with_nodes(&[1]);
+    let first = site.key_id(1);
+    site.says(2, "key new keys-1", "cannot create the key file");
+    assert_eq!(site.key_id(1), first);
+    let added = site.run(0, "key add keys-1");
+    assert!(added.contains(&site.key_id(1)) && !added.contains(&first), "{added}");
+    assert_eq!(site.run(0, "key needed log-1").trim(), first);
+    site.open(1, "log-1").reencrypt().unwrap();
+    assert_eq!(site.run(0, "key needed log-1").trim(), site.key_id(1));
+}
+
+#[test]
+fn repair_changes_nothing_without_the_key_and_copies_from_a_peer_with_another() {
+    let site = Site::with_nodes(&[1, 2]);
+    damage_an_entry(&site.path("log-1"), 0);
+    let before = files_in(site.0.path());
+    for how in ["--cut", "--drop-groups", "--from log-2"] {
+        site.says(2, &format!("repair log-1 {how} --yes"), "--key-file");
+        site.says(2, &format!("repair log-1 {how} --yes --key-file keys-2"), &site.key_id(1));
+    }
+    site.says(2, "repair log-1 --from log-2 --yes --key-file keys-1", &site.key_id(2));
+    assert!(files_in(site.0.path()) == before);
+
+    site.run(0, "repair log-1 --from log-2 --yes --key-file keys-2 --key-file keys-1");
+    site.run(0, "verify log-1 --key-file keys-1");
+    assert_eq!(site.run(0, "key needed log-1").trim(), site.key_id(1));
+    site.assert_no_plain_text();
+    site.run(0, "repair log-1 --undo --yes");
+    site.run(0, "repair log-1 --drop-groups --yes --key-file keys-1");
+    assert_eq!(site.open(1, "log-1").groups(), [0; 0]);
+}
+
+#[test]
+fn recover_writes_with_each_members_own_key() {
+    let site = Site::with_nodes(&[1, 2]);
+    let recover = "recover log-1 log-2 --all-groups --voters 1,2 --yes";
+    site.says(2, recover, "--key-file");
+    site.run(0, &format!("{recover} --key-file keys-2 --key-file keys-1"));
+    let is_recovered = |node| {
+        assert_eq!(site.run(0, &format!("key needed log-{node}")).trim(), site.key_id(node));
+        site.open(node, &format!("log-{node}")).group(8).unwrap().recovered().forced_conf.is_some()
+    };
+    assert!([1, 2].map(is_recovered).contains(&true));
+    site.assert_no_plain_text();
+}
+
+#[test]
+fn an_archive_restores_without_the_key_and_a_whole_cluster_with_it() {
+    let site = Site::with_nodes(&[1]);
+    let log = site.open(1, "log-1");
+    Archiver::new(&log, Arc::new(Directory::open(site.path("archive")).unwrap())).save().unwrap();
+    drop(log);
+    site.run(0, "archive verify archive");
+    site.says(0, "archive restore archive member", "marked as restored");
+    assert!(site.open(1, "member").group(8).unwrap().recovered().forgotten.is_some());
+
+    site.says(2, "archive restore archive node-2 --whole-cluster 2", "--key-file");
+    site.run(0, "archive restore archive node-2 --whole-cluster 2 --key-file keys-1");
+    site.assert_no_plain_text();
+    let keys = Encryption::from_key_file(site.path("keys-1")).unwrap();
+    let group = open(2, Options::new().encryption(keys), &site.path("node-2")).group(8).unwrap();
+    assert_eq!(group.recovered().forgotten, None);
+    assert_eq!(group.snapshot_data().unwrap().unwrap().get_data(), MARKER.as_bytes());
+}
+
+#[test]
+fn a_key_file_does_not_encrypt_a_plain_log() {
+    let site = Site::with_nodes(&[1]);
+    let standby = Options::new().standby(site.path("standby"));
+    let log = open(1, standby, &site.path("plain"));
+    fill(&log);
+    Archiver::new(&log, Arc::new(Directory::open(site.path("archive")).unwrap())).save().unwrap();
+    drop(log);
+    site.run(0, "repair plain --give-up-standby --yes --key-file keys-1");
+    site.run(0, "recover plain --all-groups --voters 1 --yes --key-file keys-1");
+    site.run(0, "archive restore archive restored --whole-cluster 1 --key-file keys-1");
+    for dir in ["plain", "restored"] {
+        assert_eq!(open(1, Options::new(), &site.path(dir)).groups(), [8]);
+    }
+}
