@@ -4,6 +4,7 @@ mod cluster;
 mod commands;
 mod corruption;
 mod durable;
+mod encryption;
 mod identity;
 mod membership;
 mod mesh;
