@@ -3,7 +3,7 @@
 //!
 //! | task | chapters |
 //! |---|---|
-//! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`codec`], [`testing`] |
+//! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`codec`], [`encryption`], [`testing`] |
 //! | a replicated service | [`replica`], [`cluster`] |
 //! | your own Raft server | [`raft`](mod@raft), [`state_machine`], [`membership`], [`raw_node`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`] |
@@ -35,6 +35,7 @@ macro_rules! links { () => { "
 [corruption]: recovery#corruption
 [disk usage]: operating#disk-usage
 [durability]: durability
+[encryption]: encryption
 [errors]: errors
 [ext4]: systems#when-ext4s-journal-aborts
 [freeing space]: operating#freeing-space
@@ -94,9 +95,13 @@ pub mod asynchronous {}
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/streams.md"))]
 pub mod streams {}
 
-/// Compression and encryption.
+/// Compression, and codecs of your own.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/codec.md"))]
 pub mod codec {}
+
+/// Encryption at rest: keys, rotation, and what stays visible.
+#[cfg_attr(all(doc, any(not(doctest), feature = "encryption")), doc = "", doc = links!(), doc = include_str!("../docs/guide/encryption.md"))]
+pub mod encryption {}
 
 /// Crash-testing your application on the simulated disk.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/testing.md"))]
