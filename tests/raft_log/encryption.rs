@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use seawall::encryption::Encryption;
 use seawall::format::crc32;
@@ -16,7 +17,9 @@ use seawall_test_support::raft::{Node, conf, entries, entry, options, state_at};
 const CHUNK: usize = 4096;
 
 fn with(encryption: Encryption) -> RaftOptions {
-    options().wal(Options::new().segment_size(32 << 10).encryption(encryption))
+    // Without marker blocks, the layout of the segments does not depend on timing.
+    let wal = Options::new().segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    options().wal(wal.encryption(encryption))
 }
 
 fn encrypted(keys: &[u8]) -> RaftOptions {
@@ -29,9 +32,9 @@ fn filled(options: RaftOptions) -> Node {
     node.create(7);
     node.append_committed(7, 1, 40, 2);
     node.snapshot_at(7, 15);
+    node.commit(|batch| batch.set_applied(7, 20, 2));
     node.create(8);
     while node.log().wal().segments().len() < 2 {
-        node.commit(|batch| batch.set_applied(7, 20, 2));
         node.log().remove_group(8).unwrap();
         node.create(8);
     }

@@ -381,7 +381,7 @@ fn newer_snapshot_format() -> Vec<Met> {
     node.close();
     let (path, name) = snapshot_file(node.dir.path());
     let mut bytes = std::fs::read(&path).unwrap();
-    bytes[8..12].copy_from_slice(&2u32.to_le_bytes());
+    bytes[8..12].copy_from_slice(&3u32.to_le_bytes());
     std::fs::write(&path, &bytes).unwrap();
     node.reopen();
     let newer = node.group(7).snapshot_data().unwrap_err();
@@ -389,7 +389,7 @@ fn newer_snapshot_format() -> Vec<Met> {
         node.dir.path(),
         newer,
         format!(
-            "{name}: format version 2 is not supported; this build reads up to 1. The file is not \
+            "{name}: format version 3 is not supported; this build reads up to 2. The file is not \
              damaged: open it with a newer release"
         ),
     )]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::Options;
@@ -63,7 +64,9 @@ impl Site {
 }
 
 fn open(node: u64, options: Options, dir: &Path) -> RaftLog {
-    RaftOptions::new().node_id(node).wal(options.segment_size(32 << 10)).open(dir).unwrap()
+    // Without marker blocks, the layout of the segments does not depend on timing.
+    let options = options.segment_size(32 << 10).idle_marker(Duration::from_secs(3600));
+    RaftOptions::new().node_id(node).wal(options).open(dir).unwrap()
 }
 
 fn fill(log: &RaftLog) {
@@ -122,6 +125,8 @@ fn with_the_key_nothing_is_left_unchecked_and_a_wrong_key_is_named() {
 fn key_files_are_created_once_and_logs_list_their_keys() {
     let site = Site::with_nodes(&[1]);
     let first = site.key_id(1);
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&site.path("keys-1").metadata().unwrap()) & 0o777, 0o600);
     site.says(2, "key new keys-1", "cannot create the key file");
     assert_eq!(site.key_id(1), first);
     let added = site.run(0, "key add keys-1");

@@ -135,3 +135,22 @@ async fn a_group_with_the_snapshots_id_is_left_alone() {
     log.remove_group(1).await.unwrap();
     assert_eq!(log.groups(), [1 | 1 << 63]);
 }
+
+#[tokio::test]
+async fn a_snapshot_is_encrypted_and_survives_a_key_rotation() {
+    use seawall_test_support::encryption::{files_with, ids, with_keys};
+
+    let dir = tempfile::tempdir().unwrap();
+    let open = |keys: &[u8]| {
+        let options = Options::new().segment_size(64 << 10).encryption(with_keys(keys));
+        LogOptions::new().wal(options).open(dir.path()).unwrap()
+    };
+    let log = open(&[1]);
+    assert!(snapshot_at(&mut attach(&log).await.1, 10).await);
+    log.group_log().close().unwrap();
+    assert_eq!(files_with(dir.path(), b"xxxxxxxx"), [""; 0]);
+    let log = open(&[1, 2]);
+    assert_eq!(log.group_log().reencrypt().unwrap().keys, ids(&[2]));
+    log.group_log().close().unwrap();
+    assert_eq!(recovered(&open(&[2])).await, Some(10));
+}
