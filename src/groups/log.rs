@@ -255,8 +255,8 @@ impl GroupLog {
     /// again.
     ///
     /// Returns the keys that are still needed. An older key stays among them while a
-    /// [hold](Wal::hold), such as an archiver's, keeps an old segment, or if a batch from before the
-    /// rotation was submitted late.
+    /// [hold](Wal::hold), such as an archiver's, keeps an old segment, or if a batch from before
+    /// the rotation was submitted late.
     ///
     /// # Errors
     /// [`Error::Log`]: `InvalidOptions` for a log without encryption; the error of an unreadable

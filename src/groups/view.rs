@@ -90,8 +90,8 @@ impl GroupView {
             Err(e) => return Err(e),
         };
         let (view, mut problems) = GroupView::salvage_with(log, States::FromLabels)?;
-        // A footer that cannot be decrypted may describe the records that corruption hides, so a gap
-        // in a group then proves nothing.
+        // A footer that cannot be decrypted may describe the records that corruption hides, so a
+        // gap in a group then proves nothing.
         let is_corruption = |e: &Error| matches!(e, Error::Log(LogError::Corruption(_)));
         if problems.iter().any(|e| is_corruption(e) && !e.is_tombstone()) {
             problems.retain(is_corruption);

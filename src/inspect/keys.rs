@@ -42,9 +42,9 @@ impl LogView {
         self.segments().iter().filter_map(SegmentReader::first_undecryptable).collect()
     }
 
-    /// `options` for a tool that appends to this log. The tool may hold the keys of several members,
-    /// and the application must be able to read what it writes. So a plain log stays plain, and an
-    /// encrypted one continues with the key of its newest record.
+    /// `options` for a tool that appends to this log. The tool may hold the keys of several
+    /// members, and the application must be able to read what it writes. So a plain log stays
+    /// plain, and an encrypted one continues with the key of its newest record.
     #[doc(hidden)]
     #[must_use]
     pub fn keeping_encryption(&self, options: Options) -> Options {

@@ -85,8 +85,8 @@ impl RaftShared {
                 return Err(e);
             }
             let snapshots = Arc::new(SnapshotDir::beside(log, chunk)?);
-            // Snapshot files are not verified here. A missing or corrupt one affects only its group,
-            // and is reported when it is read.
+            // Snapshot files are not verified here. A missing or corrupt one affects only its
+            // group, and is reported when it is read.
             referred = references(all);
             if log.keys().cipher().is_some() {
                 snapshots.check_keys(&referred)?;

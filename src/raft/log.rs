@@ -151,8 +151,8 @@ impl RaftLog {
     /// [`Error::BatchConflict`] when another batch changed one of the groups after this one was
     /// checked, [`Error::NoSuchGroup`] when one was removed, [`Error::ForeignBatch`] for a batch of
     /// another log;
-    /// [`Error::Log`]: `RecordTooLarge`, `BatchTooLarge`, `Poisoned`, `Closed`. In all these cases nothing in the
-    /// batch was done.
+    /// [`Error::Log`]: `RecordTooLarge`, `BatchTooLarge`, `Poisoned`, `Closed`. In all these cases
+    /// nothing in the batch was done.
     pub fn submit(&self, batch: WriteBatch) -> Result<Ticket> {
         self.put(batch, Flush::Now)
     }

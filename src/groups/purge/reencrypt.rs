@@ -1,8 +1,9 @@
 //! Rewrites a whole log under its current encryption key.
 //!
-//! It is a purge that relocates every segment, so [`relocate`](super::relocate) has the argument for
-//! crashes and concurrent changes. Dead records and the stale bytes of recycled files are under old
-//! keys too, or in plain text, so every file that exists at the start is deleted and none is reused.
+//! It is a purge that relocates every segment, so [`relocate`](super::relocate) has the argument
+//! for crashes and concurrent changes. Dead records and the stale bytes of recycled files are under
+//! old keys too, or in plain text, so every file that exists at the start is deleted and none is
+//! reused.
 
 use std::sync::atomic::Ordering;
 

@@ -16,8 +16,8 @@
 //! | the record's header | also kind, length and checksum |
 //! | the next header or the block's end | also an upper bound of the length |
 //!
-//! The checksum cannot be compared if the record is encrypted, if its codec is randomized, or if it was
-//! relocated and has lost the append time that its checksum includes.
+//! The checksum cannot be compared if the record is encrypted, if its codec is randomized, or if it
+//! was relocated and has lost the append time that its checksum includes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -109,7 +109,8 @@ impl Original {
             return Err("its kind differs from the original's");
         }
         if header.codec == Some(encrypted::CODEC) && !segment.decoder.has_own_codec(encrypted::CODEC) {
-            // The corrupt envelope cannot be trusted to name the codec that preceded the encryption.
+            // The corrupt envelope cannot be trusted to name the codec that preceded the
+            // encryption.
             let overhead = encrypted::OVERHEAD + if header.dated { DATE } else { 0 };
             let has_length = |content: &[u8]| content.len() + overhead == header.payload_len as usize;
             let may_be_it =

@@ -30,8 +30,8 @@ use crate::{Batch, Label, Lsn, RecordHead, SegmentReader};
 pub(in crate::groups) enum States {
     /// The payloads of State and field records.
     Decoded,
-    /// Only the labels, which need no codec and no key. They give a group's first index, but none of
-    /// its fields.
+    /// Only the labels, which need no codec and no key. They give a group's first index, but none
+    /// of its fields.
     FromLabels,
 }
 

@@ -118,8 +118,8 @@ impl Decoder {
         self.has_own_codec(id) || (id == encrypted::CODEC && self.keys.cipher().is_some())
     }
 
-    /// Whether the application has given a codec with this id. Low ids are reserved, but nothing has
-    /// kept an application from using them.
+    /// Whether the application has given a codec with this id. Low ids are reserved, but nothing
+    /// has kept an application from using them.
     pub(crate) fn has_own_codec(&self, id: NonZeroU16) -> bool {
         self.codecs.iter().any(|codec| codec.id() == id)
     }

@@ -84,8 +84,8 @@ impl Recycler {
         }
     }
 
-    /// Never reuses the files of segments below `id`. A reused file keeps stale bytes, which must not
-    /// outlive their encryption key, or the conversion of a plain log.
+    /// Never reuses the files of segments below `id`. A reused file keeps stale bytes, which must
+    /// not outlive their encryption key, or the conversion of a plain log.
     pub(super) fn reuse_only_from(&self, id: SegmentId) {
         *self.reusable_from.lock() = Some(id);
     }

@@ -1,7 +1,7 @@
 //! The keys that a segment needs, and the encryption of its footer.
 //!
-//! A summary's head repeats the state of groups, so an encrypted log encrypts it. In front of it the
-//! footer lists the segment's keys, so that an open can check them without reading the records.
+//! A summary's head repeats the state of groups, so an encrypted log encrypts it. In front of it
+//! the footer lists the segment's keys, so that an open can check them without reading the records.
 
 use std::collections::BTreeSet;
 
@@ -31,8 +31,8 @@ impl SegmentReader {
         })
     }
 
-    /// The summary that the footer stores as `stored`; `None` if it cannot be decrypted. The records
-    /// then take its place, and report the reason.
+    /// The summary that the footer stores as `stored`; `None` if it cannot be decrypted. The
+    /// records then take its place, and report the reason.
     pub(crate) fn decrypt_summary(&self, stored: &Summary) -> Option<Summary> {
         let Some(FooterHead { keys, envelope }) = FooterHead::decode(&stored.head) else {
             return Some(stored.clone());

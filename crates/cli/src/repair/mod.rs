@@ -32,8 +32,8 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     if args.undo {
         return undo(args, &disk, as_json);
     }
-    // Without the keys, no plan could show what it costs, or that a cheaper repair exists. A log that
-    // cannot be viewed at all is left to the plan.
+    // Without the keys, no plan could show what it costs, or that a cheaper repair exists. A log
+    // that cannot be viewed at all is left to the plan.
     if let Ok(log) = LogView::open_damaged_on(&disk) {
         open_log_view::decoding(log).check_keys()?;
     }

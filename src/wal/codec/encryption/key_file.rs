@@ -37,7 +37,7 @@ impl KeyFile {
     /// Creates the file with one random key, durably. On Unix only its owner can read it.
     ///
     /// # Errors
-    /// [`KeyError::Io`], also if the file exists: a key is never overwritten.
+    /// [`KeyError::Io`], which includes that the file exists: a key is never overwritten.
     pub fn create(&self) -> Result<KeyId, KeyError> {
         let key = Key::generate().map_err(self.failed("create"))?;
         let mut options = OpenOptions::new();
@@ -62,7 +62,8 @@ impl KeyFile {
         let text = self.read()?;
         parse(&text).map_err(|invalid| invalid.in_file(&self.path))?;
         let key = Key::generate().map_err(self.failed("write"))?;
-        // Appending keeps the file's owner and permissions, and cannot lose a concurrently added key.
+        // Appending keeps the file's owner and permissions, and cannot lose a concurrently added
+        // key.
         let file = OpenOptions::new().append(true).open(&self.path).map_err(self.failed("write"))?;
         let line_break = if text.ends_with(b"\n") { "" } else { "\n" };
         write_key(file, line_break, &key).map_err(self.failed("write"))?;
@@ -77,8 +78,8 @@ impl KeyFile {
         if text.len() > MAX_BYTES {
             return Err(self.failed("read")(io::Error::other("it is longer than 1 MiB")));
         }
-        // A key that an editor has just added must be durable before it encrypts anything. Pipes and
-        // read-only mounts cannot be synced, and need not be.
+        // A key that an editor has just added must be durable before it encrypts anything. Pipes
+        // and read-only mounts cannot be synced, and need not be.
         drop(file.sync_all());
         Ok(text)
     }

@@ -21,7 +21,8 @@ use crate::wal::codec::cipher::{Cipher, Encryptor, Keys, NotDecrypted};
 /// keep one in order to [rotate](Encryption::reload) them while the log runs.
 #[derive(Clone)]
 pub struct Encryption {
-    /// Locked during a reload, so that an earlier answer of the provider cannot replace a later one.
+    /// Locked during a reload, so that an earlier answer of the provider cannot replace a later
+    /// one.
     provider: Arc<Mutex<dyn KeyProvider>>,
     keyring: Arc<Keyring>,
 }

@@ -10,7 +10,8 @@ mod key;
 mod key_file;
 #[cfg(feature = "encryption")]
 mod keyring;
-#[cfg(all(test, feature = "encryption"))]
+#[cfg(test)]
+#[cfg(feature = "encryption")]
 mod tests;
 
 pub use super::cipher::KeyUsage;

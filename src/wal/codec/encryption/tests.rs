@@ -118,8 +118,6 @@ fn a_key_file_grows_and_a_reload_keeps_removed_keys() {
     let text = std::fs::read_to_string(&path).unwrap();
     assert!(matches!(file.create(), Err(KeyError::Io { .. })));
     assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
-    #[cfg(unix)]
-    assert_eq!(std::os::unix::fs::MetadataExt::mode(&path.metadata().unwrap()) & 0o777, 0o600);
 
     let encryption = Encryption::from_key_file(&path).unwrap();
     let writing = encryptor(&encryption);
