@@ -15,9 +15,10 @@ use seawall_test_support::encryption::{KeyService, files_with, ids, with_keys};
 use seawall_test_support::golden::files_in;
 use tempfile::TempDir;
 
-const IN_COMMAND: &str = "marker of a command";
-const IN_ANSWER: &str = "marker of an answer";
-const IN_STATE: &str = "marker of the state";
+// The markers share no substring, so the first of each survives the archive's compression.
+const IN_COMMAND: &str = "<COMMAND-MARKER>";
+const IN_ANSWER: &str = "[answer.marker]";
+const IN_STATE: &str = "{State_Marking}";
 
 type Ledger = InMemory<String, String, String>;
 
@@ -199,7 +200,9 @@ async fn life_of_a_service(storage: Storage) -> TempDir {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn w27_no_file_has_a_marker() {
     let dir = life_of_a_service(Storage::Encrypted).await;
-    assert_eq!(files_with(dir.path(), b"marker of"), [""; 0]);
+    for marker in [IN_COMMAND, IN_ANSWER, IN_STATE] {
+        assert_eq!(files_with(dir.path(), marker.as_bytes()), [""; 0], "{marker}");
+    }
     // The data is there, and needs only the new keys.
     for (name, id) in [("1", 1), ("2", 2), ("4", 4), ("backup", 2), ("restored", 1)] {
         let options = log_options(id, Options::new().encryption(with_keys(&[10 + id as u8])));
