@@ -15,5 +15,6 @@ if [ ! -d "$place" ]; then
 fi
 rm -rf "$place/tests/simulator"
 cp -a tests/simulator "$place/tests/"
+sed -i 's|"encryption", ||' "$place/tests/simulator/Cargo.toml"
 cd "$place"
 exec cargo run --quiet --profile simulation --target-dir target --package seawall-simulator --features earlier-release -- "$@"

@@ -56,6 +56,8 @@ pub struct Scenario {
     pub has_short_log: bool,
     /// Whether the hosts leave it to `Partitions` to open, join and delete replicas.
     pub uses_partitions: bool,
+    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
+    pub is_encrypted: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
     pub workers: usize,
@@ -93,6 +95,7 @@ impl Scenario {
             has_tiny_limits: largest_command <= 1000 && random.one_in(2),
             has_short_log: random.one_in(3) && IS_CURRENT,
             uses_partitions: random.one_in(4) && IS_CURRENT,
+            is_encrypted: random.one_in(5),
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
             has_cluster_name: random.one_in(2),
@@ -109,15 +112,21 @@ impl Scenario {
         group.is_multiple_of(self.durable_every)
     }
 
-    /// The options of a log, without its member id.
-    pub fn wal_options(&self) -> Options {
+    /// The options of a member's log, without its id.
+    #[cfg_attr(feature = "earlier-release", allow(unused_variables))]
+    pub fn wal_options(&self, member: u64) -> Options {
         // Bit rot is aimed at a command by its bytes, which compression would hide.
-        Options::new().segment_size(self.segment_size).compression(Compression::Never)
+        let options = Options::new().segment_size(self.segment_size).compression(Compression::Never);
+        #[cfg(not(feature = "earlier-release"))]
+        if self.is_encrypted {
+            return options.encryption(crate::environment::keys::encryption_of(member));
+        }
+        options
     }
 
     /// The options of a tool that works on a stopped member's log.
     pub fn offline_options(&self, member: u64) -> RaftOptions {
-        RaftOptions::new().node_id(member).wal(self.wal_options().threads(false))
+        RaftOptions::new().node_id(member).wal(self.wal_options(member).threads(false))
     }
 
     pub fn host_options(&self, release: Release, cluster_name: &str) -> HostOptions {

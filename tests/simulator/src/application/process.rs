@@ -114,7 +114,7 @@ impl Process {
     async fn start_service(&self) -> Result<Service, Box<dyn std::error::Error>> {
         let Boot { scenario, site, id, addresses, release, skipped, volume, conditions, .. } = &self.boot;
         let disk = Device::mount(volume.lock().disk.clone(), conditions, scenario.sync_time);
-        let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options());
+        let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options(*id));
         let (_, address) = addresses.iter().find(|(member, _)| member == id).ok_or("no address")?;
         let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
         let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));

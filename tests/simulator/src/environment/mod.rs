@@ -2,6 +2,8 @@
 
 mod conditions;
 mod device;
+#[cfg(not(feature = "earlier-release"))]
+pub mod keys;
 pub mod network;
 mod volume;
 

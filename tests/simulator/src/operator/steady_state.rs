@@ -33,7 +33,13 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
         check_compaction(world, group).await;
     }
     for group in world.live_groups() {
-        let is_at_rest = |status: &Status| status.is_quiescent || status.cluster_id.is_none();
+        // A leader keeps calling a member whose host is up, but was told to delete the group.
+        let lacks_replica = |status: &Status| status.members.iter().any(|it| !group.is_placed_on(it.id));
+        let is_at_rest = |status: &Status| {
+            status.is_quiescent
+                || status.cluster_id.is_none()
+                || (status.leader == Some(status.id) && lacks_replica(status))
+        };
         await_members(world, group, Property::Quiesces, is_at_rest).await;
     }
     check_restart(world, random).await;

@@ -48,6 +48,19 @@ impl Step {
         Some(())
     }
 
+    #[cfg(not(feature = "earlier-release"))]
+    pub(super) async fn reencrypt(&mut self) -> Option<()> {
+        self.world.scenario.is_encrypted.then_some(())?;
+        let process = self.hit_server().process()?;
+        let rewriting = async move {
+            let log = process.service()?.log;
+            tokio::task::spawn_blocking(move || log.reencrypt()).await.ok()?.ok()
+        };
+        process.call(rewriting).await??;
+        report::reached("a log is rewritten under another key");
+        Some(())
+    }
+
     pub(super) async fn disk_error(&mut self) -> Option<()> {
         let server = self.hit_server();
         let process = server.process()?;

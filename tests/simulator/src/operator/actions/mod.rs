@@ -77,6 +77,8 @@ pub enum Action {
     Upgrade,
     RollBackLibrary,
     RollBackApplication,
+    /// Rewrites a running host's log under its current key.
+    Reencrypt,
 
     ReplaceDisk,
     MissingVolume,
@@ -181,8 +183,14 @@ impl Action {
             Action::SetMembers => step.set_members().await,
             #[cfg(not(feature = "earlier-release"))]
             Action::ReplaceHost => step.replace_host().await,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::Reencrypt => step.reencrypt().await,
             #[cfg(feature = "earlier-release")]
-            Action::PreferLeader | Action::Drain | Action::SetMembers | Action::ReplaceHost => None,
+            Action::PreferLeader
+            | Action::Drain
+            | Action::SetMembers
+            | Action::ReplaceHost
+            | Action::Reencrypt => None,
             Action::MoveReplica => step.move_replica().await,
             Action::ReplaceMember => step.replace_member().await,
             Action::StopGroup => step.stop_group().await,

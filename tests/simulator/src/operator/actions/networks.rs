@@ -86,6 +86,7 @@ impl Step {
         let target = world.server(self.random.choose(voters.into_iter().filter(|id| *id != leader.id()))?);
         self.begin(format_args!("{group}, from host {} to {}", leader.id(), target.id));
         let handle = leader.replicas.handle(group.group)?;
+        group.placement().transferred_to.insert(target.id);
         let delay = self.random.millis(1..=1500);
         leader.spawn(async move {
             let insisting = async {
