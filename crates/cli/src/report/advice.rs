@@ -226,6 +226,11 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
     if problems.iter().any(|c| c.reason == CorruptionReason::MissingSegment) {
         steps.push(Step::new("Look for the missing file: restoring it may make the log intact again."));
     }
+    if !facts.found.unchecked.is_empty() {
+        steps.push(Step::new(
+            "If the log is encrypted, run this report again with --key-file: it may then find that less is lost.",
+        ));
+    }
     steps.push(Step::new(restore));
     let (choice, keeps) = repair(facts);
     let what = format!("Only if there is neither, see what a repair would do. {keeps} This changes nothing:");

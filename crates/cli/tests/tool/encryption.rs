@@ -11,7 +11,7 @@ use seawall::raft::{RaftLog, RaftOptions};
 use seawall_archive::{Archiver, Directory};
 use seawall_test_support::codec::xor;
 use seawall_test_support::encryption::files_with;
-use seawall_test_support::golden::files_in;
+use seawall_test_support::golden::{self, files_in};
 use tempfile::TempDir;
 
 use crate::tool_support::{damage_an_entry, text};
@@ -188,6 +188,18 @@ fn an_archive_restores_without_the_key_and_a_whole_cluster_with_it() {
     let group = open(2, Options::new().encryption(keys), &site.path("node-2")).group(8).unwrap();
     assert_eq!(group.recovered().forgotten, None);
     assert_eq!(group.snapshot_data().unwrap().unwrap().get_data(), MARKER.as_bytes());
+}
+
+#[test]
+fn upgrade_writes_an_encrypted_log() {
+    let site = Site::with_nodes(&[]);
+    site.run(0, "key new keys-1");
+    for name in ["v0-raft-closed", "v0-log-closed"] {
+        golden::put(&site.path(name), &files_in(&golden::golden_file(name)));
+    }
+    site.run(0, "upgrade v0-raft-closed groups --key-file keys-1");
+    assert_eq!(site.run(0, "key needed groups").trim(), site.key_id(1));
+    site.says(2, "upgrade v0-log-closed records --key-file keys-1", "cannot encrypt it");
 }
 
 #[test]
