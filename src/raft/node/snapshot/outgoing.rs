@@ -246,13 +246,13 @@ impl Outgoing {
         self.transfers.is_empty()
     }
 
-    /// Ticks on a leader. Returns the members whose transfers have failed.
+    /// Ticks on a leader. Returns the transfers that have failed.
     pub(in crate::raft::node) fn tick(
         &mut self,
         members: &ProgressTracker,
         committed: u64,
         limits: &SnapshotLimits,
-    ) -> Vec<u64> {
+    ) -> Vec<FailedTransfer> {
         self.ticks += 1;
         let (now, mut failed) = (self.ticks, Vec::new());
         // Under steady writes even a healthy member lacks the newest entries.
@@ -270,7 +270,7 @@ impl Outgoing {
             }
             let is_lost = sent.is_lost(now, limits.deadline);
             if is_lost {
-                failed.push(*to);
+                failed.push(FailedTransfer { to: *to, why: sent.why_lost() });
             }
             !is_lost
         });
@@ -278,7 +278,24 @@ impl Outgoing {
     }
 }
 
+pub(in crate::raft::node) struct FailedTransfer {
+    to: u64,
+    why: &'static str,
+}
+
 impl Transfer {
+    fn why_lost(&self) -> &'static str {
+        if self.progress.is_unreadable.load(Ordering::Relaxed) {
+            "its data could not be read"
+        } else if !self.progress.aborted.load(Ordering::Relaxed) {
+            "the transfer made no progress for `snapshot_deadline` ticks"
+        } else if self.seen.0 == 0 {
+            "the transport dropped it without reading it"
+        } else {
+            "the transport dropped it before its end"
+        }
+    }
+
     /// Whether the snapshot was dropped before it was read to the end, or has made no progress for
     /// too long.
     fn is_lost(&mut self, now: u64, deadline: u64) -> bool {
@@ -313,8 +330,10 @@ impl Node {
             self.outgoing.tick_idle();
             return Ok(());
         }
-        for to in self.outgoing.tick(self.raft.prs(), self.raft.raft_log.committed, &self.config.snapshots) {
-            trace::event!(warn, group = self.group, to = to, "snapshot was not delivered");
+        for FailedTransfer { to, why } in
+            self.outgoing.tick(self.raft.prs(), self.raft.raft_log.committed, &self.config.snapshots)
+        {
+            trace::event!(warn, group = self.group, to = to, reason = why, "snapshot was not delivered");
             self.with_raft(|raft| raft.report_snapshot(to, SnapshotStatus::Failure))?;
         }
         let first = self.raft.raft_log.first_index();
