@@ -92,11 +92,15 @@ impl GroupHandle {
     }
 
     pub(crate) async fn status(&self, snapshots_received: u64) -> Result<Status, Error> {
-        Ok(self.status_from(self.report().await?, snapshots_received))
+        let mut status = self.status_from(self.report().await?);
+        status.snapshots_received = snapshots_received;
+        status.troubles.extend(self.context().troubles.lines());
+        Ok(status)
     }
 
-    pub(crate) fn status_from(&self, report: Report, snapshots_received: u64) -> Status {
-        Status::new(report, &self.mailbox, &self.network, self.route.stamp().cluster_id, snapshots_received)
+    /// The status without the host's troubles and the count of snapshots.
+    pub(crate) fn status_from(&self, report: Report) -> Status {
+        Status::new(report, &self.mailbox, &self.network, self.route.stamp().cluster_id)
     }
 
     /// A view that includes every membership change that was committed before this call.

@@ -88,7 +88,6 @@ impl Status {
         mailbox: &Mailbox,
         network: &Network,
         cluster_id: Option<ClusterId>,
-        snapshots_received: u64,
     ) -> Status {
         let Report { node, is_quiescent, unregistered, since, lags, diverged } = report;
         let view = mailbox.view().borrow().clone();
@@ -118,9 +117,9 @@ impl Status {
             why_no_leader: node.leader.is_none().then(|| why_no_leader(&node, &members, &unregistered)),
             uncommitted: node.last.saturating_sub(node.commit),
             unapplied: node.commit.saturating_sub(node.applied),
-            snapshots_received,
+            snapshots_received: 0,
             members,
-            troubles: [mailbox.troubles().lines(), network.context().troubles.lines()].concat(),
+            troubles: mailbox.troubles().lines(),
             node,
             cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,

@@ -67,6 +67,8 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// because the host's log has become too long.
     fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>);
 
+    fn snapshots_received(&self) -> u64;
+
     /// Drops the state machine, and with it any open transaction that would block other groups.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }
@@ -151,10 +153,6 @@ impl<M: StateMachine> Applier<M> {
     /// Returns `None` if the replica has ended.
     pub(crate) async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
         self.state.read().await.as_ref().and_then(ReplicatedState::machine).map(read)
-    }
-
-    pub(crate) fn snapshots_received(&self) -> u64 {
-        self.queue.lock().snapshots_received
     }
 
     /// Changes the queue, and starts the task that works through the queue unless that task is
@@ -439,6 +437,10 @@ impl<M: StateMachine> Applier<M> {
 }
 
 impl<M: StateMachine> AnyApplier for Applier<M> {
+    fn snapshots_received(&self) -> u64 {
+        self.queue.lock().snapshots_received
+    }
+
     fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64> {
         let mut entries = match work {
             Apply::Entries(entries) => VecDeque::from(entries),

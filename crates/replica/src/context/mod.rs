@@ -4,6 +4,8 @@ pub(crate) mod byte_budget;
 pub(crate) mod invitations;
 pub(crate) mod limits;
 pub(crate) mod log_usage;
+#[cfg(feature = "metrics")]
+mod metric_help;
 pub(crate) mod settings;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;

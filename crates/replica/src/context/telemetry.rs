@@ -121,6 +121,8 @@ impl ProposalOutcome {
 
 impl Metrics {
     pub(crate) fn new(member: u64) -> Metrics {
+        #[cfg(feature = "metrics")]
+        super::metric_help::describe();
         let host = vec![("member", member.to_string())];
         let with = |key, value: &str| [host.clone(), vec![(key, value.to_owned())]].concat();
         let snapshots = |event| backend::counter("seawall_replica_snapshots_total", &with("event", event));
@@ -161,8 +163,14 @@ impl Metrics {
         backend::gauge("seawall_replica_peer_unreachable", &labels)
     }
 
+    #[cfg(feature = "metrics")]
+    pub(crate) fn peer_lag(&self, peer: u64) -> Gauge {
+        let labels = vec![("member", self.member.to_string()), ("peer", peer.to_string())];
+        backend::gauge("seawall_replica_peer_lag_entries", &labels)
+    }
+
     /// A gauge of the host as a whole, for a task that sets it from time to time.
-    #[cfg_attr(not(feature = "tls"), allow(dead_code))]
+    #[cfg_attr(not(any(feature = "metrics", feature = "tls")), allow(dead_code))]
     pub(crate) fn host_gauge(&self, name: &'static str) -> Gauge {
         backend::gauge(name, &vec![("member", self.member.to_string())])
     }
