@@ -23,6 +23,22 @@ pub fn handshake(input: &[u8]) {
     }
 }
 
+/// Fuzzes the decoders of the admin endpoint and of its client.
+#[cfg(feature = "admin")]
+pub fn admin(input: &[u8]) {
+    use crate::admin::{CallRequest, Greeting, HostOverview};
+
+    if let Some(greeting) = Greeting::decode(input) {
+        assert_eq!(Greeting::decode(&greeting.encode()), Some(greeting));
+    }
+    if let Ok(request) = CallRequest::decode(input) {
+        assert_eq!(request.encode().and_then(|bytes| CallRequest::decode(&bytes)).ok(), Some(request));
+    }
+    drop(crate::admin::describe_entry(input));
+    drop(crate::admin::describe_conf_change(input));
+    drop(serde_json::from_slice::<Result<HostOverview, String>>(input));
+}
+
 /// Decodes the input as a sequence of frames, in each protocol version. A length prefix may reach
 /// past the input's end.
 pub fn frame(mut input: &[u8]) {
@@ -92,6 +108,7 @@ mod tests {
                     &mutated[..mutated.len().saturating_sub(4)],
                 ] {
                     super::handshake(input);
+                    super::admin(input);
                     super::frame(input);
                     super::envelope(input);
                     inputs += 1;

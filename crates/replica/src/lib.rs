@@ -55,9 +55,11 @@
 
 #[cfg(any(doc, doctest))]
 /// [a member that lost data]: seawall::guide::lost_data
+/// [a partitioned service]: seawall::guide::partitions
 /// [archives]: seawall::guide::archive
 /// [corruption]: seawall::guide::recovery#corruption
 /// [from its peers]: seawall::guide::healing
+/// [its log's metrics]: seawall::guide::observing#metrics
 /// [lost quorums]: seawall::guide::lost_quorum
 /// [options]: seawall::guide::options
 /// [recovery]: seawall::guide::recovery
@@ -75,6 +77,9 @@ pub mod cluster {}
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
 
+#[cfg(feature = "admin")]
+#[doc(hidden)]
+pub mod admin;
 mod api;
 mod application;
 mod apply;
@@ -121,3 +126,8 @@ pub use partitions::factory::Factory;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// So is that of the chapter on partitioned services.
+#[cfg(all(doctest, feature = "admin", feature = "tls"))]
+#[doc = include_str!("../partitions.md")]
+struct PartitionsChapter;

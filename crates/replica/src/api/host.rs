@@ -37,6 +37,8 @@ pub struct HostOptions {
     transport: Option<Arc<dyn AnyTransport>>,
     #[cfg(feature = "tls")]
     tls: Option<crate::network::tls::Tls>,
+    #[cfg(feature = "admin")]
+    admin: Option<String>,
 }
 
 impl fmt::Debug for HostOptions {
@@ -59,6 +61,8 @@ impl HostOptions {
             transport: None,
             #[cfg(feature = "tls")]
             tls: None,
+            #[cfg(feature = "admin")]
+            admin: None,
         }
     }
 
@@ -135,6 +139,27 @@ impl HostOptions {
     pub fn tls(mut self, tls: crate::network::tls::Tls) -> Self {
         self.tls = Some(tls);
         self
+    }
+
+    /// Serves `seawall cluster` on this TCP address; by default nothing is served. With the option
+    /// `tls`, a caller needs a certificate with the DNS name `admin`. Without it, the address must
+    /// be a loopback address, and every local user can administer the cluster.
+    #[cfg(feature = "admin")]
+    pub fn admin(mut self, address: impl Into<String>) -> Self {
+        self.admin = Some(address.into());
+        self
+    }
+
+    #[cfg(feature = "admin")]
+    async fn listen_for_admins(&self) -> Result<Option<tokio::net::TcpListener>, Error> {
+        use crate::admin::server::{AdminAccess, listen};
+
+        let Some(address) = &self.admin else { return Ok(None) };
+        #[cfg(feature = "tls")]
+        if self.tls.is_some() {
+            return listen(address, AdminAccess::ByCertificate).await.map(Some);
+        }
+        listen(address, AdminAccess::LoopbackOnly).await.map(Some)
     }
 
     /// Refuses hosts that have another name (at most 255 bytes). Hosts recognize their cluster
@@ -280,6 +305,8 @@ impl HostOptions {
         if let Some(tls) = &self.tls {
             tls.certificate().check(id).map_err(Error::invalid)?;
         }
+        #[cfg(feature = "admin")]
+        let admin = self.listen_for_admins().await?;
         let cannot_listen =
             |e| Error::invalid(format!("cannot listen at {own}, the address of member {id}: {e}"));
         let transport = match self.transport {
@@ -307,7 +334,15 @@ impl HostOptions {
         if let Some(tls) = network.tls() {
             context.tasks.spawn(super::certificate_watch::run(tls.clone(), Arc::clone(&context)));
         }
-        Ok(Host { runtime: Arc::new(RunningHost::start(log, network)) })
+        let runtime = Arc::new(RunningHost::start(log, network));
+        #[cfg(feature = "metrics")]
+        super::host_gauges::start(&runtime, &runtime.log(0)?);
+        #[cfg(feature = "admin")]
+        if let Some(listener) = admin {
+            let network = Arc::clone(runtime.network());
+            context.tasks.spawn(crate::admin::server::serve(listener, Arc::downgrade(&runtime), network));
+        }
+        Ok(Host { runtime })
     }
 }
 
@@ -530,6 +565,11 @@ impl Host {
         let current = self.runtime.network().tls();
         let current = current.ok_or_else(|| Error::invalid("this host was started without TLS"))?;
         current.replace(self.id(), tls)
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn of(runtime: Arc<RunningHost>) -> Host {
+        Host { runtime }
     }
 
     pub(crate) fn runtime(&self) -> &Arc<RunningHost> {

@@ -1,10 +1,14 @@
 //! The handles through which an application uses a host and its replicas.
 
+#[cfg(any(feature = "admin", feature = "metrics"))]
+pub(crate) mod census;
 #[cfg(feature = "tls")]
 mod certificate_watch;
 mod drain;
 pub(crate) mod group_handle;
 pub(crate) mod host;
+#[cfg(feature = "metrics")]
+mod host_gauges;
 pub(crate) mod membership;
 pub(crate) mod replica;
 pub(crate) mod running_host;

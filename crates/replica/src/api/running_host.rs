@@ -189,6 +189,12 @@ impl RunningHost {
         groups.get(&group).map(|hosted| GroupHandle::new(&self.network, &hosted.mailbox, &hosted.route))
     }
 
+    #[cfg(feature = "admin")]
+    pub(crate) fn snapshots_received(&self, group: u64) -> u64 {
+        let applier = self.groups.lock().get(&group).and_then(|hosted| hosted.applier.upgrade());
+        applier.map_or(0, |applier| applier.snapshots_received())
+    }
+
     /// For each group in the log, its running replica, or why it has none.
     pub(crate) fn replicas(&self) -> BTreeMap<u64, Result<GroupHandle, Error>> {
         let stored = self.log(0).map(|log| log.groups()).unwrap_or_default();

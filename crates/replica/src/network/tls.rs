@@ -81,6 +81,11 @@ impl Certificate {
         checked.map_err(|source| CertificateError { member, source })
     }
 
+    #[cfg(feature = "admin")]
+    pub(crate) fn is_admin(&self) -> bool {
+        ServerName::try_from("admin").is_ok_and(|name| self.check_name(&name).is_ok())
+    }
+
     fn check_name(&self, name: &ServerName<'_>) -> io::Result<()> {
         let parsed = ParsedCertificate::try_from(&self.0).map_err(io::Error::other)?;
         verify_server_name(&parsed, name).map_err(io::Error::other)

@@ -201,6 +201,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Message> {
 /// The parts of a `ConfChangeV2` that concern the registry.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConfChange<'a> {
+    pub(crate) voters: Vec<u64>,
+    pub(crate) learners: Vec<u64>,
     pub(crate) removed: Vec<u64>,
     pub(crate) context: &'a [u8],
 }
@@ -210,17 +212,20 @@ pub(crate) fn decode_conf_change(bytes: &[u8]) -> Option<ConfChange<'_>> {
     fields(bytes, |field, value| {
         match (field, value) {
             (2, Bytes(single)) => {
-                let mut is_removal = false;
+                let mut kind = ConfChangeType::AddNode as u64;
                 let mut member = 0;
                 fields(single, |field, value| {
                     match (field, value) {
-                        (1, Number(kind)) => is_removal = kind == ConfChangeType::RemoveNode as u64,
+                        (1, Number(number)) => kind = number,
                         (2, Number(id)) => member = id,
                         _ => {}
                     }
                     Some(())
                 })?;
-                change.removed.extend(is_removal.then_some(member));
+                let member_if = |wanted: ConfChangeType| (kind == wanted as u64).then_some(member);
+                change.voters.extend(member_if(ConfChangeType::AddNode));
+                change.learners.extend(member_if(ConfChangeType::AddLearnerNode));
+                change.removed.extend(member_if(ConfChangeType::RemoveNode));
             }
             (3, Bytes(context)) => change.context = context,
             _ => {}

@@ -1,0 +1,65 @@
+//! Carries out an admin call on this host.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::message::{AdminCall, CallRequest, GroupDetail};
+use super::overview;
+use crate::api::host::Host;
+use crate::api::membership;
+use crate::api::running_host::RunningHost;
+use crate::context::telemetry::event;
+use crate::error::Error;
+use crate::network::Source;
+use crate::wire::admin_request::{Operation, Request};
+use crate::wire::introduction::MAX_TEXT;
+
+fn json(value: impl Serialize) -> Result<Value, Error> {
+    serde_json::to_value(value).map_err(Error::invalid)
+}
+
+pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Result<Value, Error> {
+    let limit = request.timeout();
+    if !matches!(request.call(), AdminCall::Overview { .. } | AdminCall::Group { .. }) {
+        event!(info, "admin call", member = host.context().id, call = format!("{:?}", request.call()));
+    }
+    // A change may take long, and must not keep a host running whose handles are all dropped.
+    let replica = |host: Arc<RunningHost>, group| host.running(group).map(|handle| handle.within(limit));
+    match *request.call() {
+        AdminCall::Overview { first_group } => json(overview::of_host(&host, first_group, limit).await),
+        AdminCall::Group { group } => {
+            let received = host.snapshots_received(group);
+            let handle = replica(host, group)?;
+            let status =
+                timeout(limit, handle.status(received)).await.map_err(|_| handle.unavailable())??;
+            json(GroupDetail { text: status.to_string(), status: json(&status)? })
+        }
+        AdminCall::Introduce { member, ref address } => {
+            if member == 0 || !(1..=MAX_TEXT).contains(&address.len()) {
+                return Err(Error::invalid(format!(
+                    "ids begin at 1, and an address has 1 to {MAX_TEXT} bytes"
+                )));
+            }
+            if host.network().address(member).is_none() {
+                host.network().set_address(member, address.clone(), Source::Fallback);
+            }
+            json(())
+        }
+        AdminCall::Drain => {
+            let unfinished =
+                |_| Error::invalid("the host is drained, but has not handed all its groups over yet");
+            json(timeout(limit, Host::of(host).drain()).await.map_err(unfinished)??)
+        }
+        AdminCall::Resume => json(Host::of(host).resume().await?),
+        AdminCall::TransferLeader { group, to } => {
+            json(replica(host, group)?.administer(Request::new(Operation::TransferLeader, to)).await?)
+        }
+        AdminCall::Replace { group, old, new } => {
+            membership::check_replacement(old, new)?;
+            json(membership::replace(&replica(host, group)?, old, new).await?)
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The admin endpoint over loopback TCP. The tests of `seawall cluster` cover its calls.
+
+use std::time::Duration;
+
+use seawall::io::sim::SimDisk;
+use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
+use seawall_replica::{Error, Host, HostOptions};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::cluster::{Journal, Syncing, address, host_with, log};
+use crate::mesh::Mesh;
+use crate::tls::Authority;
+
+const FOREVER: Duration = Duration::from_secs(1 << 33);
+
+async fn start(options: HostOptions) -> (AdminClient, Host, Syncing) {
+    let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let (host, syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options.admin(&endpoint)).await;
+    (AdminClient::new(&endpoint), host, syncing)
+}
+
+#[tokio::test]
+async fn without_tls_the_endpoint_listens_only_on_loopback() {
+    for endpoint in ["0.0.0.0:0", "[::]:0"] {
+        let (log, _syncing) = log(Some(1), &SimDisk::new());
+        let options = HostOptions::new().transport(Mesh::default().listen(&address(1))).admin(endpoint);
+        let started = options.start(log, [(1, address(1))]).await;
+        assert!(matches!(&started, Err(Error::Invalid { what }) if what.contains("loopback")), "{started:?}");
+    }
+}
+
+#[tokio::test]
+async fn with_tls_only_an_admin_certificate_of_the_cluster_is_served() {
+    let authority = Authority::new();
+    let (client, _host, _syncing) = start(HostOptions::new().tls(authority.tls(1, &authority))).await;
+    assert!(matches!(client.overview().await, Err(AdminError::TlsRequired)));
+    let with = |tls| client.clone().with_tls(tls);
+    for (tls, why) in [
+        (authority.tls(2, &authority), "lacks the DNS name `admin`"),
+        (authority.named("admin", Duration::from_secs(1 << 30)), ""),
+        (Authority::new().tls(2, &authority), ""),
+        (Authority::new().named("admin", FOREVER), "invalid peer certificate"),
+    ] {
+        let e = with(tls).overview().await.unwrap_err();
+        assert!(e.to_string().contains(why), "{e}");
+    }
+    let overview = with(authority.named("admin", FOREVER)).overview().await.unwrap();
+    assert!(overview.troubles.concat().contains("refused an admin connection"), "{overview:?}");
+
+    let (plain, _host, _syncing) = start(HostOptions::new()).await;
+    let downgraded = plain.with_tls(authority.named("admin", FOREVER)).overview().await;
+    assert!(matches!(downgraded, Err(AdminError::TlsMissing)));
+}
+
+#[tokio::test]
+async fn bad_requests_are_refused_and_the_endpoint_keeps_serving() {
+    let (client, host, _syncing) = start(HostOptions::new()).await;
+    let framed = |body: &[u8]| [&u32::try_from(body.len()).unwrap().to_le_bytes(), body].concat();
+    for (request, reply) in [
+        (b"POST / HTTP/1.1\r\n\r\n".to_vec(), ""),
+        (4097_u32.to_le_bytes().to_vec(), ""),
+        (framed(&[b'['; 4096]), "does not understand"),
+        (framed(br#"{"timeout_ms":1,"call":"explode"}"#), "does not understand"),
+        (framed(br#"{"timeout_ms":18446744073709551615,"call":{"group":{"group":9}}}"#), "group 9"),
+    ] {
+        let mut stream = TcpStream::connect(client.endpoint()).await.unwrap();
+        stream.write_all(&request).await.unwrap();
+        let mut bytes = Vec::new();
+        drop(stream.read_to_end(&mut bytes).await);
+        let text = String::from_utf8_lossy(&bytes);
+        assert!(text.contains(reply) && text.contains("Err") != reply.is_empty(), "{text}");
+    }
+    for call in [
+        AdminCall::Replace { group: 1, old: 2, new: 2 },
+        AdminCall::Introduce { member: 9, address: "x".repeat(256) },
+    ] {
+        assert!(matches!(client.call::<()>(call, FOREVER).await, Err(AdminError::Refused(_))));
+    }
+    assert_eq!(client.overview().await.unwrap().id, 1);
+    host.shutdown().await;
+    assert!(matches!(client.overview().await, Err(AdminError::Connection(_))));
+}
+
+#[tokio::test]
+async fn an_overview_has_more_groups_than_one_reply() {
+    let (client, host, _syncing) = start(HostOptions::new()).await;
+    let log = host.log().unwrap();
+    for group in 1..=1100 {
+        log.create_group(group, Default::default()).unwrap();
+    }
+    host.open(1001, Journal::default()).await.unwrap();
+    let replicas = client.overview().await.unwrap().replicas;
+    assert!(replicas.iter().map(|replica| replica.group).eq(1..=1100));
+    assert!(replicas.iter().all(|replica| replica.error.is_none() == (replica.group == 1001)));
+}
