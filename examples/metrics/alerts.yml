@@ -1,4 +1,5 @@
-# Rules for Prometheus, with the metrics that the example exports. Adapt the times and limits to your device.
+# Rules for Prometheus, with the metrics that this example or a host of `seawall-replica` exports.
+# Adapt the times and limits to your device.
 groups:
   - name: seawall
     rules:
@@ -10,7 +11,7 @@ groups:
           description: "A write or sync failed. Acknowledged data is safe. Find the cause in the system log, then restart the application."
 
       - alert: SeawallStuck
-        expr: seawall_oldest_write_seconds > 5
+        expr: seawall_oldest_write_seconds > 5 unless seawall_poisoned > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -24,6 +25,21 @@ groups:
         annotations:
           summary: "The disk of the log on {{ $labels.instance }} is full"
           description: "Free space, or compact the largest groups and purge. `seawall report DIR` names them."
+
+      - alert: SeawallCorruption
+        expr: seawall_corrupt_ranges > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The log on {{ $labels.instance }} has had corrupt entries or snapshots for ten minutes"
+          description: "No peer has repaired them. `seawall verify DIR` names the groups; see the guide's chapter on recovery."
+
+      - alert: SeawallCorruptionFound
+        expr: seawall_groups_corruptions_total > 0 or seawall_scrub_errors_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The log on {{ $labels.instance }} has found corruption since it was opened"
+          description: "Check the disk, even if peers have repaired the data. A restart clears this alert."
 
       - alert: SeawallOnStandby
         expr: seawall_on_standby > 0
@@ -75,11 +91,41 @@ groups:
   - name: seawall-replica
     rules:
       - alert: SeawallReplicaFailed
-        expr: increase(seawall_replica_failures_total[15m]) > 0
+        expr: seawall_replica_failed_groups > 0 or increase(seawall_replica_failures_total[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "A replica on {{ $labels.instance }} has failed"
-          description: "The error of `Replica::ended` names the cause."
+          description: "`seawall cluster status` and the error of `Replica::ended` name the cause."
+
+      - alert: SeawallReplicaEntriesLost
+        expr: seawall_replica_lost_entries > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "No member has an intact copy of a corrupt entry on {{ $labels.instance }}"
+          description: "The group has stopped there. See the guide's chapter on recovery."
+
+      - alert: SeawallReplicaDegraded
+        expr: seawall_replica_degraded_groups > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} groups that {{ $labels.instance }} leads lack a voter"
+          description: "`seawall cluster status` names the host. Bring it back, or replace it."
+
+      - alert: SeawallReplicaDrained
+        expr: seawall_replica_drained > 0
+        for: 12h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has been drained for twelve hours"
+          description: "If its maintenance is over, run `seawall cluster resume {{ $labels.member }}`."
+
+      - alert: SeawallReplicaCertificateExpires
+        expr: seawall_replica_certificate_expiring > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} is about to expire, or has expired"
+          description: "Renew it. After it expires, the host can open no connection to a peer."
 
       - alert: SeawallReplicaRebuilt
         expr: seawall_replica_rebuilds_total > 0
@@ -128,18 +174,18 @@ groups:
           description: "Reduce the load, or speed up the state machine."
 
       - alert: SeawallReplicaSlowToApply
-        expr: seawall_replica_apply_lag_seconds > 5
+        expr: seawall_replica_max_apply_lag_seconds > 5
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The state machine of group {{ $labels.group }} on {{ $labels.instance }} is more than 5 seconds behind"
+          summary: "A state machine on {{ $labels.instance }} is more than 5 seconds behind"
 
       - alert: SeawallReplicaLeaderChanges
-        expr: increase(seawall_replica_elections_total[15m]) > 5
+        expr: increase(seawall_replica_elections_total[15m]) > 5 + 2 * seawall_replica_groups
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} campaigns often"
-          description: "Check the network and the disks. With many groups, raise the threshold."
+          description: "Check the network and the disks."
 
       - alert: SeawallReplicaSnapshotsFail
         expr: increase(seawall_replica_snapshots_total{event="failed"}[15m]) > 3

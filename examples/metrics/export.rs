@@ -25,6 +25,7 @@ pub(crate) fn update(
     let (stats, health, space) = (log.wal().stats(), log.wal().health(), log.space()?);
     gauge!("seawall_poisoned").set(f64::from(u8::from(health.poisoned.is_some())));
     gauge!("seawall_full").set(f64::from(u8::from(health.full.is_some())));
+    gauge!("seawall_corrupt_ranges").set(health.unreadable.len() as f64);
     gauge!("seawall_on_standby").set(f64::from(u8::from(health.on_standby.is_some())));
     gauge!("seawall_standby_failed").set(f64::from(u8::from(health.standby_failed.is_some())));
     gauge!("seawall_oldest_write_seconds").set(health.oldest_write.unwrap_or_default().as_secs_f64());

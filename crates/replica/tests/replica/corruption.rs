@@ -13,11 +13,11 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, How, Note, once, others, status_says, status_when};
 
-const FIRST: u64 = 0x5eaa_0000_1111_0000;
+pub const FIRST: u64 = 0x5eaa_0000_1111_0000;
 const COMMANDS: Range<u64> = FIRST..FIRST + 30;
 
 /// Flips a bit in each copy of a command, in the files with this ending.
-fn corrupt(disk: &SimDisk, ending: &str, command: u64) {
+pub fn corrupt(disk: &SimDisk, ending: &str, command: u64) {
     let mut flipped = 0;
     for name in disk.files().into_iter().filter(|name| name.ends_with(ending)) {
         let mut bytes = disk.take(&name).unwrap();
@@ -31,7 +31,7 @@ fn corrupt(disk: &SimDisk, ending: &str, command: u64) {
 }
 
 /// A cluster whose first commands are in sealed segments, restarted after `harm` to each disk.
-async fn restarted(options: fn(u64) -> HostOptions, harm: impl Fn(u64, &SimDisk)) -> Cluster {
+pub async fn restarted(options: fn(u64) -> HostOptions, harm: impl Fn(u64, &SimDisk)) -> Cluster {
     let mut cluster = Cluster::new(5, options).with_three().await;
     let leader = cluster.settle().await;
     for command in COMMANDS {

@@ -1,5 +1,7 @@
 //! Tests of whole hosts. Most run in paused time, on simulated disks and an in-memory network.
 
+mod admin;
+mod alerts;
 mod cluster;
 mod commands;
 mod corruption;

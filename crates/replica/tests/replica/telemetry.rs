@@ -96,6 +96,8 @@ async fn metrics_follow_what_happens() {
     assert_eq!((gauge("leader", &group), gauge("pending_bytes", "")), (leader as f64, 0.0));
     assert!(gauge("term", &group) >= 1.0 && gauge("follower_lag_entries", &group) >= 10.0);
     assert_eq!([follower, dead].map(|peer| gauge("peer_unreachable", &format!(",peer={peer}"))), [0.0, 1.0]);
+    let [none, behind] = [follower, dead].map(|peer| gauge("peer_lag_entries", &format!(",peer={peer}")));
+    assert!(none == 0.0 && behind >= 10.0 && gauge("degraded_groups", "") == 1.0);
     assert_eq!(gauge("leaderless_groups", ""), 0.0);
     cluster.kill(follower, CrashStyle::LoseAll);
     sleep(Duration::from_secs(5)).await;
@@ -115,6 +117,7 @@ async fn the_number_of_series_does_not_grow_with_the_groups() {
         sleep(Duration::from_secs(2)).await;
         counts.push(series.0.lock().len());
     }
+    assert_eq!(["groups", "led_groups"].map(|name| series.gauge(&format!("{name},member=1"))), [99.0; 2]);
     assert!(counts[0] > 64 && counts[0] == counts[1], "{counts:?}");
 }
 
@@ -134,8 +137,11 @@ async fn the_dashboard_shows_every_metric_and_the_alerts_name_only_real_ones() {
     let in_file = |path: &str| {
         names(&std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap())
     };
-    let exported: BTreeSet<_> = series.0.lock().keys().flat_map(|key| names(key)).collect();
+    let mut exported: BTreeSet<_> = series.0.lock().keys().flat_map(|key| names(key)).collect();
+    // Only a host with TLS has these; the tests of the alerts cover them.
+    exported.insert("seawall_replica_certificate_remaining_seconds".to_owned());
     assert_eq!(in_file("examples/metrics/dashboard.json"), exported);
+    exported.insert("seawall_replica_certificate_expiring".to_owned());
     let alerts = in_file("examples/metrics/alerts.yml");
     assert!(alerts.len() > 5 && alerts.is_subset(&exported), "{alerts:?}");
 }

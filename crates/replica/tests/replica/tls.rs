@@ -13,10 +13,10 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::cluster::{GROUP, Journal, Note, Syncing, log, status_says};
 
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    fn new() -> Authority {
+    pub fn new() -> Authority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
@@ -27,8 +27,18 @@ impl Authority {
         (CertificateParams::new([format!("member-{id}")]).unwrap().signed_by(&key, &self.0).unwrap(), key)
     }
 
+    /// A certificate with any name, valid until this time after 1970.
+    pub fn named(&self, name: &str, until: Duration) -> Tls {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + until;
+        let certificate = params.signed_by(&key, &self.0).unwrap().pem();
+        Tls::from_pem(self.0.pem().as_bytes(), certificate.as_bytes(), key.serialize_pem().as_bytes())
+            .unwrap()
+    }
+
     /// A member that has a certificate of this authority, and trusts `trusted`.
-    fn tls(&self, id: u64, trusted: &Authority) -> Tls {
+    pub fn tls(&self, id: u64, trusted: &Authority) -> Tls {
         let (certificate, key) = self.issue(id);
         Tls::from_pem(
             trusted.0.pem().as_bytes(),

@@ -1,0 +1,192 @@
+//! Evaluates the shipped alert rules with `promtool`, on the metrics that hosts export.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
+use seawall::Options;
+use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
+use seawall::raft::RaftOptions;
+use seawall_replica::HostOptions;
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, GROUP, Journal, Note, POISON, address, host, host_with, others};
+use crate::corruption::{FIRST, corrupt, restarted};
+use crate::mesh::Mesh;
+use crate::tls::Authority;
+
+const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/metrics/alerts.yml");
+
+fn recorder() -> PrometheusRecorder {
+    let builder =
+        PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &[0.1, 1.0]);
+    builder.unwrap().build_recorder()
+}
+
+fn samples(recorder: &PrometheusRecorder) -> BTreeMap<String, String> {
+    let text = recorder.handle().render();
+    let lines = text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.rsplit_once(' '));
+    lines.map(|(series, value)| (series.to_owned(), value.to_owned())).collect()
+}
+
+/// Asserts that exactly these alerts fire when the metrics have stayed as they are for an hour.
+fn assert_firing(recorder: &PrometheusRecorder, alerts: &[&str]) {
+    let series = |(series, value)| json!({ "series": series, "values": format!("{value}+0x60") });
+    let firing = |name| json!({ "labels": format!("{{alertname=\"Seawall{name}\"}}"), "value": 1 });
+    let test = json!({
+        "rule_files": [RULES],
+        "tests": [{
+            "interval": "1m",
+            "input_series": samples(recorder).into_iter().map(series).collect::<Vec<_>>(),
+            "promql_expr_test": [{
+                "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
+                "eval_time": "1h",
+                "exp_samples": alerts.iter().map(firing).collect::<Vec<_>>(),
+            }],
+        }],
+    });
+    // JSON is YAML.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, test.to_string()).unwrap();
+    let output = Command::new("promtool").args(["test", "rules"]).arg(file.path()).output().unwrap();
+    let [said, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{said}{errors}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_exports_every_metric_that_an_alert_or_a_panel_names_with_a_help_text() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let tls = Authority::new().named("member-4", Duration::from_secs(1 << 32));
+    let _with_tls = host_with(&Mesh::default(), 4, &SimDisk::new(), HostOptions::new().tls(tls)).await;
+    let cluster = Cluster::of_three(1).await;
+    cluster.replica(1).propose(Note(1, 0)).await.unwrap();
+    sleep(Duration::from_secs(15)).await;
+    let names = |text: &str| -> BTreeSet<String> {
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        words.filter(|word| word.starts_with("seawall_")).map(str::to_owned).collect()
+    };
+    let mut exported: BTreeSet<_> = samples(&recorder).keys().flat_map(|series| names(series)).collect();
+    // The scrubber registers it on its own thread, which does not have this recorder.
+    exported.insert("seawall_scrub_errors_total".to_owned());
+    for path in [RULES.to_owned(), RULES.replace("alerts.yml", "dashboard.json")] {
+        let used = names(&std::fs::read_to_string(&path).unwrap());
+        let missing: Vec<_> = used.difference(&exported).collect();
+        assert!(used.len() > 20 && missing.is_empty(), "{path}: {missing:?}");
+    }
+    let text = recorder.handle().render();
+    for (name, kind) in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
+        let is_of_host = name.starts_with("seawall_replica_") || kind == "gauge";
+        assert!(!is_of_host || text.contains(&format!("# HELP {name} ")), "{name} has no help text");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_healthy_cluster_is_quiet_and_dead_hosts_are_not() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let mut cluster = Cluster::of_three(1).await;
+    let (first, second) = others(cluster.settle().await);
+    sleep(Duration::from_secs(15)).await;
+    assert_firing(&recorder, &[]);
+    cluster.kill(first, CrashStyle::KeepAll);
+    sleep(Duration::from_secs(15)).await;
+    assert_firing(&recorder, &["ReplicaDegraded", "ReplicaPeerUnreachable"]);
+    cluster.kill(second, CrashStyle::KeepAll);
+    sleep(Duration::from_secs(15)).await;
+    assert_firing(&recorder, &["ReplicaNoLeader", "ReplicaPeerUnreachable"]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_failed_replica_alerts_until_it_is_deleted() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let (host, _syncing) = host(&Mesh::default(), 1, &SimDisk::new()).await;
+    let replica = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    replica.propose(Note(POISON, 0)).await.unwrap_err();
+    sleep(Duration::from_secs(3)).await;
+    assert_firing(&recorder, &["ReplicaFailed"]);
+    host.delete_group(GROUP).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    assert_firing(&recorder, &[]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_full_disk_alerts() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let cluster = Cluster::of_three(1).await;
+    let leader = cluster.settle().await;
+    cluster.servers[&others(leader).0].disk.set_space(Some(0));
+    for command in 0..40 {
+        cluster.replica(leader).propose(Note(command, 50_000)).await.unwrap();
+    }
+    sleep(Duration::from_secs(15)).await;
+    assert_firing(&recorder, &["Full"]);
+}
+
+/// In real time, in which the log measures the age of a write.
+#[tokio::test]
+#[ignore = "needs promtool"]
+async fn a_log_that_is_stuck_or_poisoned_alerts() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    // Without threads, nothing syncs this log unless a caller waits.
+    let disk = SimDisk::new();
+    let options = RaftOptions::new().node_id(1).wal(Options::new().threads(false).segment_size(256 << 10));
+    let log = options.open_on(Arc::new(disk.clone())).unwrap();
+    let options = HostOptions::new().transport(Mesh::default().listen(&address(1)));
+    let _host = options.start(log.clone(), [(1, address(1))]).await.unwrap();
+    let mut batch = seawall::Batch::new();
+    batch.push(b"never synced");
+    let ticket = log.wal().submit(batch).unwrap();
+    sleep(Duration::from_millis(6500)).await;
+    assert_firing(&recorder, &["Stuck"]);
+    disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Error(ErrorKind::Other)));
+    ticket.wait().unwrap_err();
+    sleep(Duration::from_millis(1500)).await;
+    assert_firing(&recorder, &["Poisoned"]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn corruption_warns_once_it_is_repaired_and_pages_if_it_cannot_be() {
+    let lost = ["Corruption", "CorruptionFound", "ReplicaEntriesLost"];
+    for (corrupt_members, alerts) in [(1, &["CorruptionFound"][..]), (3, &lost)] {
+        let recorder = recorder();
+        let _installed = metrics::set_default_local_recorder(&recorder);
+        let harm = |id, disk: &SimDisk| {
+            if id <= corrupt_members {
+                corrupt(disk, ".seg", FIRST + 2);
+            }
+        };
+        let _cluster = restarted(|_| HostOptions::new(), harm).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_firing(&recorder, alerts);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs promtool"]
+async fn a_certificate_alerts_until_it_is_renewed() {
+    let recorder = recorder();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let authority = Authority::new();
+    let valid_for = |days: u64| {
+        authority.named("member-1", UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(days * 86_400))
+    };
+    let (host, _syncing) =
+        host_with(&Mesh::default(), 1, &SimDisk::new(), HostOptions::new().tls(valid_for(13))).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_firing(&recorder, &["ReplicaCertificateExpires"]);
+    host.set_tls(&valid_for(15)).unwrap();
+    sleep(Duration::from_secs(15)).await;
+    assert_firing(&recorder, &[]);
+}
