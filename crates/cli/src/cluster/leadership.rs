@@ -1,0 +1,150 @@
+//! `seawall cluster drain`, `resume` and `transfer-leader`.
+
+use std::time::Duration;
+
+use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::ChangeOptions;
+use super::health::why_lacking;
+use super::state::{Cluster, Group, printable};
+use super::status::{POLL_INTERVAL, list_groups};
+use crate::exit_status::Health;
+use crate::failure::Failure;
+use crate::output::{self, say};
+use crate::style;
+
+/// A host needs about this long to say why it cannot hand a group over.
+const LAST_ATTEMPT: Duration = Duration::from_secs(6);
+
+fn failed(e: AdminError) -> Failure {
+    Failure::Undone(printable(&e.to_string()))
+}
+
+/// The groups that would have no majority of healthy voters without this host.
+fn dependent_groups(cluster: &Cluster, host: u64) -> Vec<u64> {
+    let depends = |group: &Group| {
+        let voters = &group.view.voters;
+        let others = voters.iter().filter(|id| **id != host && why_lacking(cluster, group, **id).is_none());
+        voters.contains(&host) && 2 * others.count() <= voters.len()
+    };
+    cluster.groups.iter().filter(|(_, group)| depends(group)).map(|(id, _)| *id).collect()
+}
+
+/// Repeats the call until the time is up, because the other voters may just be starting.
+async fn hand_over(client: AdminClient, deadline: Instant) -> Result<(), AdminError> {
+    loop {
+        match client.call(AdminCall::Drain, deadline - Instant::now()).await {
+            Err(AdminError::Refused(_)) if Instant::now() + LAST_ATTEMPT < deadline => {
+                sleep(POLL_INTERVAL).await
+            }
+            result => return result,
+        }
+    }
+}
+
+pub(super) async fn drain(
+    clients: &[AdminClient],
+    host: u64,
+    options: &ChangeOptions,
+    as_json: bool,
+) -> Result<Health, Failure> {
+    let mut cluster = Cluster::ask(clients).await?;
+    let client = cluster.host(host)?.client.clone();
+    let led = cluster.led_by(host).count();
+    if !options.dry_run {
+        let mut draining = tokio::spawn(hand_over(client.clone(), Instant::now() + options.timeout()));
+        let mut shown = None;
+        let drained = loop {
+            if let Ok(drained) = timeout(2 * POLL_INTERVAL, &mut draining).await {
+                break drained;
+            }
+            let leads = Cluster::ask(std::slice::from_ref(&client)).await?.led_by(host).count();
+            if !as_json && shown.replace(leads) != Some(leads) {
+                say!("host {host} still leads {leads} of {led} groups");
+                output::flush();
+            }
+        };
+        let stays = |e| Failure::Undone(format!("{}. The host stays drained until `resume`", failed(e)));
+        drained.map_err(std::io::Error::from)?.map_err(|e| match e {
+            AdminError::Refused(_) => stays(e),
+            _ => failed(e),
+        })?;
+        cluster = Cluster::ask(clients).await?;
+    }
+    let leads = cluster.led_by(host).count();
+    let dependent = dependent_groups(&cluster, host);
+    if as_json {
+        say!(
+            "{:#}",
+            json!({ "dry_run": options.dry_run, "host": host, "led": led, "leads": leads, "needed_by": dependent })
+        );
+    } else if options.dry_run {
+        say!("dry run: host {host} would hand over the {led} groups that it leads");
+    } else {
+        say!("host {host} is drained: it led {led} groups, and leads {leads}");
+    }
+    if !as_json && !dependent.is_empty() {
+        say!(
+            "{}",
+            style::wrong(&format!("stopping it now would leave no majority in {}", list_groups(&dependent)))
+        );
+    }
+    Ok(if dependent.is_empty() { Health::Good } else { Health::Degraded })
+}
+
+pub(super) async fn resume(
+    cluster: &Cluster,
+    id: u64,
+    options: &ChangeOptions,
+    as_json: bool,
+) -> Result<Health, Failure> {
+    let host = cluster.host(id)?;
+    let was_drained = host.overview.is_drained;
+    if !options.dry_run {
+        host.client.call::<()>(AdminCall::Resume, options.timeout()).await.map_err(failed)?;
+    }
+    match (as_json, was_drained, options.dry_run) {
+        (true, ..) => {
+            say!("{:#}", json!({ "dry_run": options.dry_run, "host": id, "was_drained": was_drained }))
+        }
+        (false, false, _) => say!("host {id} is not drained"),
+        (false, true, true) => say!("dry run: host {id} would lead again"),
+        (false, true, false) => say!("host {id} is resumed, and gets its share of leaders"),
+    }
+    Ok(Health::Good)
+}
+
+pub(super) async fn transfer(
+    cluster: &Cluster,
+    id: u64,
+    to: u64,
+    options: &ChangeOptions,
+    as_json: bool,
+) -> Result<Health, Failure> {
+    let group = cluster.group(id)?;
+    let agent = cluster.agent(group, None);
+    let agent = agent.ok_or_else(|| Failure::Undone(format!("no host that answered runs group {id}")))?;
+    if !group.view.voters.contains(&to) {
+        return Err(Failure::Undone(format!(
+            "host {to} is none of the voters {:?} of group {id}",
+            group.view.voters
+        )));
+    }
+    if !options.dry_run {
+        agent
+            .call::<()>(AdminCall::TransferLeader { group: id, to }, options.timeout())
+            .await
+            .map_err(failed)?;
+    }
+    let before = group.leader.map_or("nobody".to_owned(), |host| format!("host {host}"));
+    match (as_json, options.dry_run) {
+        (true, _) => {
+            say!("{:#}", json!({ "dry_run": options.dry_run, "group": id, "from": group.leader, "to": to }))
+        }
+        (false, true) => say!("dry run: host {to} would lead group {id}, which {before} leads"),
+        (false, false) => say!("host {to} leads group {id}, which {before} led"),
+    }
+    Ok(Health::Good)
+}

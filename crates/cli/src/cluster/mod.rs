@@ -1,0 +1,174 @@
+//! `seawall cluster`: shows and changes a running cluster, through the admin endpoints of its
+//! hosts.
+//!
+//! Each command first asks all endpoints for their state, and plans from that. The tool stores
+//! nothing, so an interrupted command is resumed by running it again.
+
+mod changes;
+mod health;
+mod leadership;
+mod plan;
+mod state;
+mod status;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use seawall_replica::Tls;
+use seawall_replica::admin::AdminClient;
+
+use crate::exit_status::Health;
+use crate::failure::Failure;
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The admin endpoints of all hosts, separated by commas
+    #[arg(long, global = true, env = "SEAWALL_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
+    endpoints: Vec<String>,
+    /// The cluster's certificate authorities, in PEM
+    #[arg(long, global = true, env = "SEAWALL_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// A certificate with the DNS name `admin`, in PEM
+    #[arg(long, global = true, env = "SEAWALL_CERT", value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// The certificate's private key, in PEM
+    #[arg(long, global = true, env = "SEAWALL_CERT_KEY", value_name = "FILE")]
+    cert_key: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// Show the hosts, their leaders, the groups that lack a leader or a replica, and troubles
+    ///
+    /// Exit status: 0 healthy; 1 a group has no leader; 2 no host answered; 3 all groups have a
+    /// leader, but something needs attention.
+    Status {
+        /// Show this group, as each of its replicas sees it
+        #[arg(long)]
+        group: Option<u64>,
+        /// Wait up to this long for the status to become healthy
+        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+        wait: u32,
+    },
+    /// Hand over all groups that a host leads, for maintenance; it stays drained after a restart
+    ///
+    /// Exit status: 0 the host can be stopped; 2 it still leads groups that have other voters; 3 it
+    /// is drained, but stopping it would leave a group without a majority.
+    Drain {
+        host: u64,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Let a drained host lead again
+    Resume {
+        host: u64,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+    /// Move replicas to a host: those of the named groups, or else until it has its share
+    Move {
+        /// The groups to move
+        groups: Vec<u64>,
+        /// The host that gives the replicas up; by default, the hosts that have the most
+        #[arg(long, value_name = "HOST")]
+        from: Option<u64>,
+        /// The host that gets the replicas
+        #[arg(long, value_name = "HOST")]
+        to: u64,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+    /// Replace a host, dead or alive, by another in all its groups
+    Replace {
+        /// The host that leaves
+        old: u64,
+        /// The host that takes its replicas
+        new: u64,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
+    /// Make a host the leader of a group, until it stops, fails or is drained
+    TransferLeader {
+        group: u64,
+        /// One of the group's voters
+        host: u64,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
+}
+
+#[derive(clap::Args)]
+struct ChangeOptions {
+    /// Show what would be done, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// The limit for each step, such as a new replica catching up
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    timeout: u32,
+}
+
+#[derive(clap::Args)]
+struct MoveOptions {
+    /// The number of groups that change at a time
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..=64))]
+    parallel: u8,
+    /// The address at which members reach the new host; needed if its endpoint cannot be asked
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<String>,
+    #[command(flatten)]
+    change: ChangeOptions,
+}
+
+impl ChangeOptions {
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout.into())
+    }
+}
+
+impl Args {
+    fn clients(&self) -> Result<Vec<AdminClient>, Failure> {
+        if self.endpoints.is_empty() {
+            return Err(Failure::Undone("name the hosts with --endpoints or SEAWALL_ENDPOINTS".to_owned()));
+        }
+        let clients = self.endpoints.iter().map(|endpoint| AdminClient::new(endpoint.trim()));
+        match (&self.ca, &self.cert, &self.cert_key) {
+            (None, None, None) => Ok(clients.collect()),
+            (Some(ca), Some(cert), Some(key)) => {
+                let tls = Tls::from_files(ca, cert, key).map_err(|e| Failure::Undone(e.to_string()))?;
+                Ok(clients.map(|client| client.with_tls(tls.clone())).collect())
+            }
+            _ => Err(Failure::Undone("TLS needs all of --ca, --cert and --cert-key".to_owned())),
+        }
+    }
+}
+
+pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+    let clients = args.clients()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let cluster = || state::Cluster::ask(&clients);
+        match &args.command {
+            Command::Status { group, wait } => {
+                status::run(&clients, *group, Duration::from_secs((*wait).into()), as_json).await
+            }
+            Command::Drain { host, options } => leadership::drain(&clients, *host, options, as_json).await,
+            Command::Resume { host, options } => {
+                leadership::resume(&cluster().await?, *host, options, as_json).await
+            }
+            Command::Move { groups, from, to, options } => {
+                let cluster = cluster().await?;
+                let plan = plan::of_move(&cluster, groups, *from, *to)?;
+                changes::run(&cluster, plan, options, as_json).await
+            }
+            Command::Replace { old, new, options } => {
+                let cluster = cluster().await?;
+                changes::run(&cluster, plan::of_replace(&cluster, *old, *new)?, options, as_json).await
+            }
+            Command::TransferLeader { group, host, options } => {
+                leadership::transfer(&cluster().await?, *group, *host, options, as_json).await
+            }
+        }
+    })
+}

@@ -1,0 +1,199 @@
+//! Chooses the replicas that `move` and `replace` change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::state::{Cluster, Group};
+use crate::failure::Failure;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Change {
+    pub(super) group: u64,
+    pub(super) from: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The host that gets the replicas.
+    pub(super) to: u64,
+    pub(super) changes: Vec<Change>,
+    /// Groups whose members no answering host knows.
+    pub(super) unknown_groups: Vec<u64>,
+    /// Hosts that may be up, and may have groups of their own that the plan should include.
+    pub(super) unasked_hosts: Vec<u64>,
+}
+
+fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), Failure> {
+    if to == 0 || from == Some(to) {
+        return Err(Failure::Undone("the two hosts must differ, and ids begin at 1".to_owned()));
+    }
+    match from.filter(|from| cluster.address(*from).is_none() && !cluster.replica_counts().contains_key(from))
+    {
+        Some(from) => Err(Failure::Undone(format!("no host that answered knows a host {from}"))),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, Failure> {
+    check_hosts(cluster, Some(old), new)?;
+    let groups = |filter: &dyn Fn(&Group) -> bool| -> Vec<u64> {
+        cluster.groups.iter().filter(|(_, group)| filter(group)).map(|(id, _)| *id).collect()
+    };
+    let is_unasked = |id: &u64| *id != old && !cluster.hosts.contains_key(id);
+    Ok(Plan {
+        to: new,
+        changes: groups(&|group| group.has(old))
+            .into_iter()
+            .map(|group| Change { group, from: old })
+            .collect(),
+        unknown_groups: groups(&|group| group.view.voters.is_empty()),
+        unasked_hosts: cluster.replica_counts().into_keys().filter(is_unasked).collect(),
+    })
+}
+
+pub(super) fn of_move(
+    cluster: &Cluster,
+    groups: &[u64],
+    from: Option<u64>,
+    to: u64,
+) -> Result<Plan, Failure> {
+    check_hosts(cluster, from, to)?;
+    let mut planner = Planner::new(cluster, from, to);
+    for id in BTreeSet::from_iter(groups) {
+        let group = cluster.group(*id)?;
+        let is_done = match from {
+            Some(from) => !group.has(from) && group.has(to),
+            None => group.view.voters.contains(&to) && !planner.is_unfinished(group),
+        };
+        if !is_done {
+            let source = planner.source(group).ok_or_else(|| {
+                Failure::Undone(format!(
+                    "group {id} has no replica to move: its voters are {:?}",
+                    group.view.voters
+                ))
+            })?;
+            planner.add(*id, group, source);
+        }
+    }
+    if groups.is_empty() {
+        planner.fill();
+    }
+    Ok(Plan { to, changes: planner.changes, unknown_groups: Vec::new(), unasked_hosts: Vec::new() })
+}
+
+struct Planner<'a> {
+    cluster: &'a Cluster,
+    from: Option<u64>,
+    to: u64,
+    /// The replicas by host, after the changes so far.
+    counts: BTreeMap<u64, usize>,
+    /// The most common number of voters.
+    usual_voters: usize,
+    changes: Vec<Change>,
+}
+
+impl<'a> Planner<'a> {
+    fn new(cluster: &'a Cluster, from: Option<u64>, to: u64) -> Self {
+        let mut sizes = BTreeMap::<usize, usize>::new();
+        cluster.groups.values().for_each(|group| *sizes.entry(group.view.voters.len()).or_default() += 1);
+        let usual_voters = sizes.into_iter().max_by_key(|(_, groups)| *groups).map_or(0, |(size, _)| size);
+        Planner { cluster, from, to, counts: cluster.replica_counts(), usual_voters, changes: Vec::new() }
+    }
+
+    fn count(&self, host: u64) -> usize {
+        self.counts.get(&host).copied().unwrap_or(0)
+    }
+
+    /// Whether an interrupted move has added the target, and not removed its predecessor.
+    fn is_unfinished(&self, group: &Group) -> bool {
+        let voters = &group.view.voters;
+        let has_extra_voter = voters.len() == self.usual_voters + 1 && voters.len().is_multiple_of(2);
+        group.view.learners.contains(&self.to) || (voters.contains(&self.to) && has_extra_voter)
+    }
+
+    /// The member that gives up its replica: a dead one, or else the one that has the most.
+    fn source(&self, group: &Group) -> Option<u64> {
+        if let Some(from) = self.from {
+            return group.has(from).then_some(from);
+        }
+        let others = group.view.voters.iter().copied().filter(|host| *host != self.to);
+        others.max_by_key(|host| {
+            (self.cluster.why_down(*host).is_some(), self.count(*host), group.leader != Some(*host))
+        })
+    }
+
+    fn add(&mut self, id: u64, group: &Group, from: u64) {
+        self.counts.insert(from, self.count(from).saturating_sub(1));
+        *self.counts.entry(self.to).or_default() += usize::from(!group.has(self.to));
+        self.changes.push(Change { group: id, from });
+    }
+
+    /// Finishes interrupted moves, and then moves replicas while that evens the counts out.
+    fn fill(&mut self) {
+        let cluster = self.cluster;
+        for (id, group) in &cluster.groups {
+            if let Some(source) = self.source(group).filter(|_| self.is_unfinished(group)) {
+                self.add(*id, group, source);
+            }
+        }
+        let mut candidates: Vec<_> = cluster.groups.iter().filter(|(_, group)| !group.has(self.to)).collect();
+        // The fullest hosts give first. Otherwise one that shares few groups with them could be
+        // left with less than its share.
+        let highest = self.counts.values().copied().max().unwrap_or(0);
+        for level in (0..=highest).rev() {
+            candidates.retain(|(id, group)| {
+                let is_due = |source: &u64| self.count(*source) >= level.max(self.count(self.to) + 2);
+                self.source(group).filter(is_due).inspect(|source| self.add(**id, group, *source)).is_none()
+            });
+            if level < self.count(self.to) + 2 {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
+
+    use super::*;
+    use crate::cluster::state::AnsweringHost;
+
+    /// Host 1 answers for groups 1, 2 and so on, which have these voters.
+    fn cluster(voters: impl IntoIterator<Item = Vec<u64>>) -> Cluster {
+        let replica = |(group, voters)| ReplicaOverview { group, voters, ..ReplicaOverview::default() };
+        let overview =
+            HostOverview { id: 1, replicas: (1..).zip(voters).map(replica).collect(), ..Default::default() };
+        Cluster::merge(vec![AnsweringHost { client: AdminClient::new("unused"), overview }], Vec::new())
+            .unwrap()
+    }
+
+    fn given_by(plan: &Plan) -> [usize; 3] {
+        [1, 2, 3].map(|host| plan.changes.iter().filter(|change| change.from == host).count())
+    }
+
+    #[test]
+    fn a_new_host_gets_its_share_from_all_others() {
+        let cluster = cluster(vec![vec![1, 2, 3]; 300]);
+        assert_eq!(given_by(&of_move(&cluster, &[], None, 4).unwrap()), [75; 3]);
+        assert_eq!(given_by(&of_move(&cluster, &[], Some(2), 4).unwrap()), [0, 150, 0]);
+        assert_eq!(given_by(&of_move(&cluster, &[], None, 3).unwrap()), [0; 3]);
+    }
+
+    #[test]
+    fn an_interrupted_move_is_finished_but_no_group_shrinks_below_the_usual_size() {
+        let interrupted = cluster([vec![1, 2, 3, 4], vec![1, 2, 4], vec![1, 3, 4], vec![2, 3, 4]]);
+        assert_eq!(of_move(&interrupted, &[], None, 4).unwrap().changes, [Change { group: 1, from: 3 }]);
+        assert_eq!(of_move(&interrupted, &[1, 2, 1], None, 4).unwrap().changes.len(), 1);
+        assert!(of_move(&cluster(vec![vec![1, 2, 3, 4]; 5]), &[], None, 4).unwrap().changes.is_empty());
+    }
+
+    #[test]
+    fn unknown_groups_and_hosts_are_refused() {
+        let cluster = cluster([vec![1, 2, 3], vec![1, 2, 5]]);
+        for (groups, from, to) in
+            [(&[9][..], None, 4), (&[], Some(8), 4), (&[1], Some(5), 4), (&[], Some(1), 1)]
+        {
+            assert!(of_move(&cluster, groups, from, to).is_err(), "{groups:?} {from:?}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! `seawall cluster status`.
+
+use std::time::Duration;
+
+use seawall_replica::admin::{AdminCall, AdminClient, GroupDetail};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::health::{Finding, Lag, Summary, Verdict, summarize};
+use super::state::{Cluster, printable};
+use crate::exit_status::Health;
+use crate::failure::Failure;
+use crate::output::say;
+use crate::style;
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The groups in a list, and the findings of one kind, that the text shows. The JSON has all.
+const GROUPS_SHOWN: usize = 8;
+const FINDINGS_SHOWN: usize = 20;
+
+pub(super) async fn run(
+    clients: &[AdminClient],
+    group: Option<u64>,
+    wait: Duration,
+    as_json: bool,
+) -> Result<Health, Failure> {
+    let deadline = Instant::now() + wait;
+    let is_healthy = |cluster: &Cluster| {
+        group.is_none_or(|id| cluster.group(id).is_ok())
+            && summarize(cluster, group).verdict == Verdict::Healthy
+    };
+    let mut cluster = Cluster::ask(clients).await;
+    while !cluster.as_ref().is_ok_and(is_healthy) && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+        cluster = Cluster::ask(clients).await;
+    }
+    let cluster = cluster?;
+    let summary = summarize(&cluster, group);
+    match group {
+        Some(id) => show_group(&cluster, id, &summary, as_json).await?,
+        None if as_json => say!("{:#}", json!(summary)),
+        None => print(&summary),
+    }
+    Ok(summary.verdict.health())
+}
+
+pub(super) fn list_groups(groups: &[u64]) -> String {
+    let shown: Vec<_> = groups.iter().take(GROUPS_SHOWN).map(u64::to_string).collect();
+    let rest = groups.len() - shown.len();
+    let more = if rest > 0 { format!(" and {rest} more") } else { String::new() };
+    format!("{} {}{more}", if groups.len() == 1 { "group" } else { "groups" }, shown.join(", "))
+}
+
+fn print_findings(heading: &str, findings: &[Finding]) {
+    if !findings.is_empty() {
+        say!("\n{}", style::heading(heading));
+    }
+    for Finding { text, groups } in findings.iter().take(FINDINGS_SHOWN) {
+        let scope = if groups.is_empty() { String::new() } else { list_groups(groups) + ": " };
+        say!("  {scope}{text}");
+    }
+    if findings.len() > FINDINGS_SHOWN {
+        say!("  and {} more, which --json shows", findings.len() - FINDINGS_SHOWN);
+    }
+}
+
+fn verdict(summary: &Summary) -> String {
+    match summary.verdict {
+        Verdict::Healthy => "healthy".to_owned(),
+        Verdict::Degraded => style::wrong("degraded"),
+        Verdict::Unavailable => style::wrong("unavailable"),
+    }
+}
+
+fn print(summary: &Summary) {
+    say!(
+        "{}: {} groups, {} without a leader, {} lacking a replica",
+        verdict(summary),
+        summary.groups,
+        summary.without_leader.len(),
+        summary.lacking_replica.len()
+    );
+    if let Some(Lag { group, host, entries }) = summary.worst_lag {
+        let unit = if entries == 1 { "entry" } else { "entries" };
+        say!("worst lag: host {host} is {entries} {unit} behind in group {group}");
+    }
+    say!(
+        "\n{}",
+        style::heading(&format!("{:>6}  {:<8} {:>8} {:>6}  address", "host", "state", "replicas", "leads"))
+    );
+    for host in &summary.hosts {
+        let address = host.address.as_deref().unwrap_or("unknown");
+        say!("{:>6}  {:<8} {:>8} {:>6}  {address}", host.id, host.state, host.replicas, host.leads);
+    }
+    print_findings("problems", &summary.problems);
+    print_findings("troubles", &summary.troubles);
+}
+
+async fn show_group(cluster: &Cluster, id: u64, summary: &Summary, as_json: bool) -> Result<(), Failure> {
+    let group = cluster.group(id)?;
+    let mut details = Vec::new();
+    for (host, answering) in cluster.hosts.iter().filter(|(host, _)| group.replicas.contains_key(host)) {
+        let detail =
+            answering.client.call::<GroupDetail>(AdminCall::Group { group: id }, DETAIL_TIMEOUT).await;
+        details.push((*host, detail.map_err(|e| e.to_string())));
+    }
+    if as_json {
+        let replica = |(host, detail): &(u64, Result<GroupDetail, String>)| json!({ "host": host, "status": detail.as_ref().ok().map(|it| &it.status), "error": detail.as_ref().err() });
+        let document = json!({
+            "verdict": summary.verdict, "group": id, "leader": group.leader,
+            "voters": group.view.voters, "learners": group.view.learners,
+            "problems": summary.problems, "replicas": details.iter().map(replica).collect::<Vec<_>>(),
+        });
+        say!("{document:#}");
+        return Ok(());
+    }
+    let leader = group.leader.map_or("no leader".to_owned(), |host| format!("led by host {host}"));
+    say!(
+        "{}: group {id}, {leader}, voters {:?}, learners {:?}",
+        verdict(summary),
+        group.view.voters,
+        group.view.learners
+    );
+    print_findings("problems", &summary.problems);
+    for (host, detail) in details {
+        say!("\n{}", style::heading(&format!("host {host}")));
+        detail.map_or_else(|e| e, |detail| detail.text).lines().for_each(|line| say!("{}", printable(line)));
+    }
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! `seawall cluster` without TLS, against hosts in this process. The example `partitions` has the
+//! test with TLS, processes and load.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::time::Duration;
+
+use seawall::Options;
+use seawall::raft::RaftOptions;
+use seawall_replica::{Host, HostOptions, InMemory, Partitions, Tcp};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use crate::json::check;
+use crate::tool_support::{seawall, text};
+
+type Echo = InMemory<String, String, u64>;
+
+struct Cluster {
+    hosts: BTreeMap<u64, (Host, Partitions<Echo>)>,
+    endpoints: Vec<String>,
+    runtime: Runtime,
+    dir: TempDir,
+}
+
+impl Cluster {
+    /// Four hosts, of which the first three have groups 1 to 6.
+    fn start() -> Cluster {
+        let runtime = Runtime::new().unwrap();
+        let dir = TempDir::new().unwrap();
+        let listen = |_| runtime.block_on(Tcp::listen("127.0.0.1:0")).unwrap();
+        let address = |tcp: &Tcp| tcp.local_addr().unwrap().to_string();
+        let listeners: Vec<_> = (1..=4).map(listen).collect();
+        let addresses: Vec<_> = (1..).zip(listeners.iter().map(address)).collect();
+        let mut endpoints = Vec::new();
+        let mut hosts = BTreeMap::new();
+        for (id, tcp) in (1..).zip(listeners) {
+            let endpoint = address(&listen(id));
+            let options = HostOptions::new().tick(Duration::from_millis(30)).transport(tcp).admin(&endpoint);
+            let log = RaftOptions::new().node_id(id).wal(Options::new().segment_size(1 << 20));
+            let starting = async {
+                let host =
+                    options.start_in(dir.path().join(id.to_string()), log, addresses.clone()).await.unwrap();
+                let echo = |_| Echo::new(String::new(), |_, command| command.len() as u64);
+                let partitions = Partitions::start(&host, .., echo).await.unwrap();
+                for group in 1..=6 {
+                    partitions.create(group, 1..=3).await.unwrap();
+                }
+                (host, partitions)
+            };
+            hosts.insert(id, runtime.block_on(starting));
+            endpoints.push(endpoint);
+        }
+        let cluster = Cluster { hosts, endpoints, runtime, dir };
+        cluster.run("status --wait 60", 0);
+        cluster
+    }
+
+    fn run(&self, arguments: &str, status: i32) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
+        command.arg("cluster").args(arguments.split(' ')).args(["--endpoints", &self.endpoints.join(",")]);
+        let output = command.env_clear().output().unwrap();
+        println!("$ seawall cluster {arguments}\n{}", text(&output));
+        assert_eq!(output.status.code(), Some(status));
+        text(&output)
+    }
+
+    fn json(&self, arguments: &str, status: i32) -> Value {
+        let text = self.run(&format!("{arguments} --json"), status);
+        serde_json::Deserializer::from_str(&text).into_iter().next().unwrap().unwrap()
+    }
+
+    fn stop(&mut self, id: u64) {
+        self.runtime.block_on(self.hosts.remove(&id).unwrap().0.shutdown());
+    }
+
+    fn propose(&self, group: u64, command: &str) {
+        let replica = self.hosts[&1].1.get(group).unwrap().within(Duration::from_secs(60));
+        self.runtime.block_on(replica.propose(command.to_owned())).unwrap();
+    }
+}
+
+#[test]
+fn the_status_tells_healthy_from_degraded_and_unavailable() {
+    let mut cluster = Cluster::start();
+    let mut statuses = vec![cluster.json("status --wait 60", 0)];
+    cluster.runtime.block_on(cluster.hosts[&3].1.delete(5)).unwrap();
+    cluster.propose(5, "host 3 misses this");
+    assert!(cluster.run("status", 3).contains("group 5: the replica on host 3 is missing"));
+    assert!(cluster.run("status --group 4 --wait 60", 0).contains("group 4, member 2"));
+    let detail = cluster.json("status --group 5", 3);
+    assert_eq!((&detail["voters"], &detail["replicas"][1]["status"]["id"]), (&json!([1, 2, 3]), &json!(2)));
+    assert!(cluster.run("status --group 9", 2).contains("has a group 9"));
+
+    cluster.stop(2);
+    cluster.stop(3);
+    statuses.push(cluster.json("status --wait 3", 1));
+    assert!(cluster.run("status", 1).contains("host 2 is down"));
+    cluster.stop(1);
+    cluster.stop(4);
+    assert!(cluster.run("status", 2).contains("no host answered"));
+    let finding = json!({ "text": "", "groups": [1] });
+    let lag = json!({ "group": 1, "host": 1, "entries": 1 });
+    let possible = [
+        (".troubles", json!([finding])),
+        (".worst_lag", lag),
+        (".worst_lag", Value::Null),
+        (".address", Value::Null),
+    ];
+    check("cluster status", statuses, possible, &[]);
+}
+
+#[test]
+fn a_dry_run_changes_nothing_and_a_change_can_be_repeated() {
+    let mut cluster = Cluster::start();
+    let replicas = |cluster: &Cluster| -> Vec<Value> {
+        let status = cluster.json("status --wait 60", 0);
+        status["hosts"].as_array().unwrap().iter().map(|host| host["replicas"].clone()).collect()
+    };
+    let mut moves = vec![cluster.json("move --to 4 --dry-run", 0), cluster.json("replace 3 4 --dry-run", 0)];
+    assert_eq!(replicas(&cluster), [6, 6, 6, 0]);
+    assert!(cluster.run("replace 3 9", 2).contains("host 9 has not answered"));
+    assert!(cluster.run("replace 33 4", 2).contains("knows a host 33"));
+    moves.push(cluster.json("replace 3 2", 2));
+    assert!(cluster.run("transfer-leader 1 4", 2).contains("none of the voters"));
+    check("cluster transfer-leader", [cluster.json("transfer-leader 1 3", 0)], [(".from", Value::Null)], &[]);
+    assert_eq!(cluster.json("status --group 1 --wait 60", 0)["leader"], 3);
+
+    assert!(cluster.run("move 1 2 --from 3 --to 4", 0).contains("2 of 2 replicas moved"));
+    assert!(cluster.run("move 1 2 --from 3 --to 4", 0).contains("0 of 0 replicas moved"));
+    moves.push(cluster.json("replace 3 4", 0));
+    cluster.run("replace 3 4", 0);
+    assert_eq!(replicas(&cluster), [6, 6, 0, 6]);
+    check("cluster move", moves, [], &[]);
+
+    cluster.endpoints.push(cluster.endpoints[0].clone());
+    assert!(cluster.run("status", 2).contains("are both host 1"));
+}
+
+#[test]
+fn dump_decodes_the_entries_of_a_replica_and_groups_shows_its_members() {
+    let mut cluster = Cluster::start();
+    cluster.propose(1, "wash the car");
+    cluster.run("move 1 --from 3 --to 4", 0);
+    cluster.propose(1, "dry it");
+    cluster.stop(1);
+    let dir = cluster.dir.path().join("1");
+    let dir = dir.to_str().unwrap();
+    let dump = text(&seawall(&["dump", dir, "--group", "1"]));
+    println!("{dump}");
+    for expected in [
+        "sets the cluster id",
+        "command 1 of session",
+        "12 bytes: wash the car",
+        "adds member 4 as a learner",
+        "makes member 4 a voter",
+        "removes member 3",
+    ] {
+        assert!(dump.contains(expected), "{expected}");
+    }
+    assert!(text(&seawall(&["dump", dir, "--json"])).contains(r#""command":"647279206974""#));
+    assert!(text(&seawall(&["groups", dir])).contains(" 1,2,4 "));
+}
+
+#[test]
+fn a_drain_says_whether_the_host_can_be_stopped() {
+    let mut cluster = Cluster::start();
+    let mut drains = vec![cluster.json("drain 2 --dry-run", 0)];
+    assert!(!cluster.hosts[&2].0.is_drained());
+    assert!(cluster.run("drain 2", 0).contains("and leads 0"));
+    assert_eq!(cluster.json("status --wait 60", 0)["hosts"][1]["state"], "drained");
+    check("cluster resume", [cluster.json("resume 2", 0)], [], &[]);
+    assert!(!cluster.hosts[&2].0.is_drained());
+    assert!(cluster.run("drain 7", 2).contains("answered as host 7"));
+
+    cluster.stop(3);
+    cluster.run("status --wait 2", 3);
+    drains.push(cluster.json("drain 1", 3));
+    assert_eq!(drains[1]["needed_by"], json!([1, 2, 3, 4, 5, 6]));
+    assert!(cluster.run("drain 2 --timeout 1", 2).contains("stays drained"));
+    check("cluster drain", drains, [], &[]);
+}
