@@ -29,6 +29,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+    let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let log = open_log_view::open_damaged(&args.dir)?;
     let selection = args.filter.select(&log)?;
     let kind = space_usage::likely_kind(&args.dir, &log);

@@ -215,6 +215,19 @@ pub(crate) fn recovered(_: &Row) -> Option<String> {
     None
 }
 
+/// The voters, and after a plus sign the learners, as one word.
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+pub(crate) fn members(state: &Recovered) -> String {
+    let list =
+        |ids: &[u64]| BTreeSet::from_iter(ids).iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let conf = &state.conf_state;
+    match (list(&[&conf.voters[..], &conf.voters_outgoing].concat()), list(&conf.learners)) {
+        (voters, _) if voters.is_empty() => "none".to_owned(),
+        (voters, learners) if learners.is_empty() => voters,
+        (voters, learners) => format!("{voters}+{learners}"),
+    }
+}
+
 /// The caveat printed for the groups of a corrupt log.
 const BEHIND: &str = "the groups are shown as far as they can be read; after corruption in a segment \
                       without a footer, a group's state may be inaccurate";
@@ -227,8 +240,17 @@ pub(crate) fn heading(row: &Row) -> String {
         }
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         State::Raft(_) => format!(
-            "{:>8} {:>6} {:>6} {:>9} {:>9} {:>9} {:>9} {:>11} {:>9}  pins",
-            "group", "term", "vote", "commit", "applied", "first", "last", "live bytes", "snapshot"
+            "{:>8} {:>6} {:>6} {:>9} {:>9} {:>9} {:>9} {:>11} {:>9}  {:<12}  pins",
+            "group",
+            "term",
+            "vote",
+            "commit",
+            "applied",
+            "first",
+            "last",
+            "live bytes",
+            "snapshot",
+            "members"
         ),
         State::Plain { .. } => format!(
             "{:>8} {:>9} {:>9} {:>9} {:>11} {:>24}  pins",
@@ -259,7 +281,7 @@ pub(crate) fn line(row: &Row) -> String {
         State::Raft(s) => {
             let snapshot = s.snapshot.map_or("none".to_owned(), |(index, _)| index.to_string());
             format!(
-                "{:>8} {:>6} {:>6} {:>9} {:>9} {:>9} {:>9} {:>11} {:>9}  {pins}",
+                "{:>8} {:>6} {:>6} {:>9} {:>9} {:>9} {:>9} {:>11} {:>9}  {:<12}  {pins}",
                 row.id,
                 s.term,
                 s.vote,
@@ -268,7 +290,8 @@ pub(crate) fn line(row: &Row) -> String {
                 s.first_index,
                 s.last_index,
                 row.total.live,
-                snapshot
+                snapshot,
+                members(s)
             )
         }
         State::Plain { first, end, last_term, fields, openraft } => {

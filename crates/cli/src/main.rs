@@ -1,7 +1,7 @@
 //! The `seawall` command: argument parsing and dispatch.
 //!
-//! All commands except `repair` and `recover` leave the log unchanged, and the inspection commands
-//! take no lock, so they work while a writer is running. `bench`, `upgrade` and
+//! All commands except `repair`, `recover` and `purge` leave the log unchanged, and the inspection
+//! commands take no lock, so they work while a writer is running. `bench`, `upgrade` and
 //! `import-raft-engine` write new logs; the last two lock their source.
 //!
 //! Exit status: 0 on success, 1 if the log is corrupt, 2 if the command could not be carried out, 3
@@ -14,6 +14,8 @@
 
 mod archive;
 mod bench;
+#[cfg(feature = "cluster")]
+mod cluster;
 mod corruption;
 mod disabled_commands;
 mod dump;
@@ -31,10 +33,12 @@ mod map;
 mod new_log;
 mod open_log_view;
 mod output;
+mod purge;
 mod record_display;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 mod recover;
 mod repair;
+mod replica_display;
 mod report;
 mod space_usage;
 mod stream_display;
@@ -57,7 +61,7 @@ use failure::Failure;
 #[command(
     name = "seawall",
     version,
-    about = "Inspects, verifies and repairs Seawall logs; only `repair` and `recover` modify a log",
+    about = "Inspects, verifies and repairs Seawall logs; only `repair`, `recover` and `purge` modify a log",
     after_help = "Exit status: 0 success, 1 the log is corrupt, 2 the command could not be carried out, \
                   3 (verify, report) the log opens and the open truncates a torn tail"
 )]
@@ -108,6 +112,13 @@ enum Command {
     Report(report::Args),
     /// Follow the records of a running log; with --json, one JSON document on each line
     Tail(tail::Args),
+    /// Free the segments and snapshots that no group needs, as the application would
+    ///
+    /// Stop the application first. No group loses an entry.
+    Purge(purge::Args),
+    /// Show and change a running cluster of `seawall-replica`, through its admin endpoints
+    #[cfg(feature = "cluster")]
+    Cluster(cluster::Args),
     /// Discard corrupt data as a last resort; shows what would be lost first, and can be undone
     Repair(repair::Args),
     /// Force new members on Raft groups that have permanently lost their quorum; shows the plan
@@ -166,6 +177,9 @@ enum Command {
     #[cfg(not(feature = "encryption"))]
     #[command(hide = true)]
     Key(disabled_commands::Args),
+    #[cfg(not(feature = "cluster"))]
+    #[command(hide = true)]
+    Cluster(disabled_commands::Args),
 }
 
 fn main() -> ExitCode {
@@ -189,6 +203,10 @@ fn status(result: Result<Health, Failure>) -> u8 {
         Ok(Health::Good) => 0,
         Ok(Health::Damaged) => 1,
         Ok(Health::Cuts) => 3,
+        #[cfg(feature = "cluster")]
+        Ok(Health::Unavailable) => 1,
+        #[cfg(feature = "cluster")]
+        Ok(Health::Degraded) => 3,
         Err(failure) => {
             output::warn(&failure);
             failure.status()
@@ -206,6 +224,11 @@ fn run(args: &Args) -> Result<Health, Failure> {
         Command::Map(map) => map::run(map, args.json),
         Command::Report(report) => report::run(report, args.json),
         Command::Tail(tail) => tail::run(tail, args.json),
+        Command::Purge(purge) => purge::run(purge, args.json),
+        #[cfg(feature = "cluster")]
+        Command::Cluster(cluster) => cluster::run(cluster, args.json),
+        #[cfg(not(feature = "cluster"))]
+        Command::Cluster(_) => Err(disabled_commands::command("cluster", "cluster")),
         Command::Repair(repair) => repair::run(repair, args.json),
         Command::Archive(command) => archive::run(command, args.json),
         Command::Restore(restore) => archive::restore::run_earlier(restore, args.json),

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU16;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use seawall::format::encrypted;
 use seawall::groups::GroupView;
@@ -11,8 +12,9 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::space_usage::Kind;
 use crate::stream_display::{Entry, NamedStream};
+use crate::{disabled_commands, replica_display};
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub(crate) struct Filter {
     /// Only records of this group
     #[arg(long)]
@@ -30,6 +32,10 @@ pub(crate) struct Filter {
     /// Decode MessagePack payloads, such as the entries of openraft groups, and show them as JSON
     #[arg(long)]
     messagepack: bool,
+    /// Decode the entries of `seawall-replica`. This is the default in a host's directory, but not
+    /// in a backup of it
+    #[arg(long)]
+    replica: bool,
 }
 
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
@@ -60,6 +66,14 @@ impl Selection {
 }
 
 impl Filter {
+    /// This filter, with the defaults for the log in `dir`.
+    pub(crate) fn for_log(&self, dir: &Path) -> Result<Filter, Failure> {
+        if self.replica && !cfg!(feature = "cluster") {
+            return Err(Failure::Undone(disabled_commands::hint("the decoder for --replica", "cluster")));
+        }
+        Ok(Filter { replica: self.replica || replica_display::is_of_host(dir), ..self.clone() })
+    }
+
     pub(crate) fn select(&self, log: &LogView) -> Result<Selection, Failure> {
         let all = Selection { group: self.group, since: Lsn::ZERO, index: self.index.clone() };
         let Some(name) = &self.stream else { return Ok(all) };
@@ -80,7 +94,11 @@ impl Filter {
     ) -> String {
         let payload = record.payload.as_slice();
         let (lsn, label) = (record.lsn, record.label);
-        let value = if self.messagepack { messagepack(payload) } else { None };
+        let is_enveloped = self.replica && kind == Kind::Raft && record.encoded_by.is_none();
+        let replica =
+            label.filter(|_| is_enveloped).and_then(|label| replica_display::decode(label, payload));
+        let command = replica.as_ref().and_then(|entry| entry.command);
+        let value = if self.messagepack { messagepack(command.unwrap_or(payload)) } else { None };
         if as_json {
             let label = label.map(
                 |l| json!({ "kind": l.kind, "stream": l.stream, "sequence": l.sequence, "extra": l.extra }),
@@ -95,11 +113,21 @@ impl Filter {
             if let (Some(entry), Some(line)) = (stream, line.as_object_mut()) {
                 line.insert("stream".to_owned(), entry.json());
             }
+            if let (Some(entry), Some(line)) = (replica, line.as_object_mut()) {
+                line.insert("replica".to_owned(), json!({ "text": entry.text, "command": command.map(hex) }));
+            }
             return line.to_string();
         }
         let (about, payload) = match stream.zip(label) {
             Some((entry, label)) => (format!("group {}: {}, ", label.stream, entry.describe()), payload),
             None => record.describe(kind),
+        };
+        let (about, payload) = match replica {
+            // --hex shows the stored bytes.
+            Some(entry) if self.hex => (format!("{about}{}, ", entry.text), payload),
+            Some(entry) if command.is_none() => return format!("{lsn:>14} {about}{}", entry.text),
+            Some(entry) => (format!("{about}{}, ", entry.text), command.unwrap_or_default()),
+            None => (about, payload),
         };
         let text = match value {
             Some(value) => value.to_string(),

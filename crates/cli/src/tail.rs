@@ -45,6 +45,7 @@ struct Progress {
 }
 
 pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+    let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
     let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
     let mut at = Progress { next: args.from.map_or(end, Lsn::new), is_behind: false };

@@ -166,7 +166,7 @@ fn groups(dir: &Path, rows: &[Row]) -> Markup {
         div.wide { table {
             tr {
                 th { "group" } th { "live" } th { "oldest segment" } th { "first" } th { "last" }
-                @if is_raft { th { "term" } th { "commit" } th { "applied" } th { "snapshot" } }
+                @if is_raft { th { "term" } th { "commit" } th { "applied" } th { "snapshot" } th { "members" } }
                 @if has_streams { th.text { "stream" } th { "offsets" } }
             }
             @for row in largest.iter().take(GROUPS) {
@@ -190,6 +190,7 @@ fn state(state: &State) -> Markup {
         State::Raft(s) => html! {
             td { (s.first_index) } td { (s.last_index) } td { (s.term) } td { (s.commit) } td { (s.applied) }
             td { @if let Some((index, _)) = s.snapshot { (index) } @else { "none" } }
+            td { (crate::groups::members(s)) }
         },
         State::Plain { first, end, .. } => html! { td { (first) } td { (end.saturating_sub(1)) } },
     }

@@ -126,7 +126,7 @@ fn of_damage() -> Vec<(&'static str, Value)> {
 
 /// Compares the inferred schema with the committed one. `also` adds values, by path, that these
 /// documents do not contain; the paths in `unseen` stay unconstrained.
-fn check(
+pub fn check(
     command: &str,
     documents: impl IntoIterator<Item = Value>,
     also: impl IntoIterator<Item = (&'static str, Value)>,
@@ -326,6 +326,16 @@ fn converting_an_old_log() {
         ]
     });
     check("upgrade", found.into_iter().flatten().flatten(), [], &[]);
+}
+
+#[test]
+fn a_purge() {
+    check(
+        "purge",
+        documents(&["purge", at(&crate::purge::after_a_deletion())]),
+        [(".pinned_by", json!([1]))],
+        &[],
+    );
 }
 
 #[test]

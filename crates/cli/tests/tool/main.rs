@@ -10,6 +10,8 @@ mod archive;
 mod bench;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
 mod encryption;
+#[cfg(feature = "cluster")]
+mod cluster;
 #[cfg(feature = "raft-protobuf")]
 mod exit_status;
 #[cfg(feature = "raft-protobuf")]
@@ -22,6 +24,8 @@ mod openraft_groups;
 mod output;
 #[cfg(all(feature = "raft-protobuf", unix))]
 mod printed_commands;
+#[cfg(feature = "raft-protobuf")]
+mod purge;
 #[cfg(feature = "raft-protobuf")]
 mod raft_archives;
 #[cfg(feature = "raft-protobuf")]

@@ -20,6 +20,7 @@ const COMMANDS: &[&str] = &[
     "map LOG",
     "map LOG --svg PLACE/map.svg",
     "report LOG --html PLACE/log.html",
+    "purge LOG",
     "repair LOG --cut",
     "repair LOG --drop-groups",
     "recover LOG --group 7",
@@ -46,8 +47,9 @@ fn has_json(command: &str) -> bool {
     ["LOG", "OLD", "ARCHIVE", "PLACE"].iter().any(|place| command.contains(place))
 }
 
-/// `import-raft-engine` is covered by the separate binary `tests/import`.
-const ELSEWHERE: &[&str] = &["import-raft-engine", "help"];
+/// `import-raft-engine` is covered by the separate binary `tests/import`, and `cluster` needs
+/// hosts.
+const ELSEWHERE: &[&str] = &["import-raft-engine", "cluster", "help"];
 
 #[test]
 fn every_command_is_covered() {
