@@ -13,3 +13,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: SEAWALL_MINUTES=240 .ci/run simulator-long
+  partitions:
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - run: .ci/run partitions

@@ -1,0 +1,190 @@
+//! Broker processes on loopback, and the `seawall` command that operates them.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Instant;
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use serde_json::Value;
+use tempfile::TempDir;
+
+pub const PARTITIONS: u64 = 300;
+pub const HOSTS: u64 = 5;
+
+/// The program in `SEAWALL_CLI`, or else one that is built now.
+fn cli() -> &'static Path {
+    static CLI: OnceLock<PathBuf> = OnceLock::new();
+    CLI.get_or_init(|| {
+        std::env::var_os("SEAWALL_CLI").map(PathBuf::from).unwrap_or_else(|| {
+            let build = ["build", "--package=seawall-cli", "--features=cluster", "--message-format=json"];
+            let output = Command::new(env!("CARGO")).args(build).output().unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+            messages
+                .filter_map(|message| message.unwrap()["executable"].as_str().map(PathBuf::from))
+                .last()
+                .unwrap()
+        })
+    })
+}
+
+/// A port below the ephemeral range, which no outgoing connection takes during a restart.
+fn free_address() -> String {
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    let first = 12_000 + (std::process::id() % 150) as u16 * 100;
+    let next = || format!("127.0.0.1:{}", first + TAKEN.fetch_add(1, Ordering::Relaxed));
+    std::iter::repeat_with(next).find(|address| TcpListener::bind(address).is_ok()).unwrap()
+}
+
+fn write_certificates(dir: &Path) {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    std::fs::write(dir.join("ca.pem"), authority.pem()).unwrap();
+    for name in (1..=HOSTS).map(|id| format!("member-{id}")).chain(["admin".to_owned()]) {
+        let key = KeyPair::generate().unwrap();
+        let certificate =
+            CertificateParams::new([name.clone()]).unwrap().signed_by(&key, &authority).unwrap();
+        std::fs::write(dir.join(format!("{name}.pem")), certificate.pem()).unwrap();
+        std::fs::write(dir.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+    }
+}
+
+struct Addresses {
+    member: String,
+    admin: String,
+    http: String,
+}
+
+pub struct Cluster {
+    addresses: BTreeMap<u64, Addresses>,
+    processes: BTreeMap<u64, Child>,
+    mounted: Option<PathBuf>,
+    started: Instant,
+    dir: TempDir,
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for id in Vec::from_iter(self.processes.keys().copied()) {
+            self.kill(id);
+        }
+        if let Some(mounted) = &self.mounted {
+            drop(Command::new("umount").arg(mounted).status());
+        }
+        for id in (1..=HOSTS).filter(|_| std::thread::panicking()) {
+            let errors = std::fs::read_to_string(self.dir.path().join(format!("{id}.err")));
+            println!("host {id} said: {}", errors.unwrap_or_default());
+        }
+    }
+}
+
+impl Cluster {
+    pub fn new() -> Cluster {
+        cli();
+        let dir = TempDir::new().unwrap();
+        write_certificates(dir.path());
+        let addresses =
+            |id| (id, Addresses { member: free_address(), admin: free_address(), http: free_address() });
+        Cluster {
+            addresses: (1..=HOSTS).map(addresses).collect(),
+            processes: BTreeMap::new(),
+            mounted: None,
+            started: Instant::now(),
+            dir,
+        }
+    }
+
+    pub fn dir(&self, id: u64) -> PathBuf {
+        self.dir.path().join(id.to_string())
+    }
+
+    /// Gives a host a file system of its own.
+    pub fn mount(&mut self, id: u64, mebibytes: u64) {
+        std::fs::create_dir(self.dir(id)).unwrap();
+        let options = ["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"];
+        assert!(Command::new("mount").args(options).arg(self.dir(id)).status().unwrap().success());
+        self.mounted = Some(self.dir(id));
+    }
+
+    pub fn http(&self) -> Vec<String> {
+        self.addresses.values().map(|addresses| addresses.http.clone()).collect()
+    }
+
+    /// A host is told only of those with lower ids, apart from the first three.
+    pub fn start(&mut self, id: u64, create: u64) {
+        let hosts: Vec<_> = self.addresses.range(..=id.max(3)).map(|(_, it)| &*it.member).collect();
+        let Addresses { admin, http, .. } = &self.addresses[&id];
+        let errors =
+            File::options().create(true).append(true).open(self.dir.path().join(format!("{id}.err")));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_partitions"));
+        command.arg(id.to_string()).arg(self.dir(id)).arg("--certificates").arg(self.dir.path());
+        command.args([
+            "--hosts",
+            &hosts.join(","),
+            "--admin",
+            admin,
+            "--http",
+            http,
+            "--create",
+            &create.to_string(),
+        ]);
+        self.processes.insert(id, command.stderr(errors.unwrap()).spawn().unwrap());
+    }
+
+    pub fn stop(&mut self, id: u64) {
+        let mut process = self.processes.remove(&id).unwrap();
+        assert!(Command::new("kill").arg(process.id().to_string()).status().unwrap().success());
+        assert!(process.wait().unwrap().success());
+    }
+
+    pub fn kill(&mut self, id: u64) {
+        let mut process = self.processes.remove(&id).unwrap();
+        process.kill().unwrap();
+        process.wait().unwrap();
+    }
+
+    /// `seawall cluster` with the endpoints of the running hosts, and this certificate.
+    pub fn command(&self, certificate: &str, arguments: &str) -> Command {
+        let endpoints: Vec<_> = self.processes.keys().map(|id| &*self.addresses[id].admin).collect();
+        let file = |name: &str| self.dir.path().join(name);
+        let mut command = Command::new(cli());
+        command.arg("cluster").args(arguments.split(' ')).env("SEAWALL_ENDPOINTS", endpoints.join(","));
+        command.env("SEAWALL_CA", file("ca.pem")).env("SEAWALL_CERT", file(&format!("{certificate}.pem")));
+        command.env("SEAWALL_CERT_KEY", file(&format!("{certificate}.key")));
+        command
+    }
+
+    /// Runs a command, and prints it with the end of its output.
+    pub fn run(&self, arguments: &str, expected: i32) -> String {
+        let began = Instant::now();
+        let Output { status, stdout, stderr } = self.command("admin", arguments).output().unwrap();
+        let text = String::from_utf8([stdout, stderr].concat()).unwrap();
+        let lines: Vec<_> = text.lines().collect();
+        let shown = if arguments.starts_with("status") { 40 } else { 4 };
+        println!(
+            "\n[{:.0?}] $ seawall cluster {arguments}  # {:.1?}",
+            self.started.elapsed(),
+            began.elapsed()
+        );
+        println!("{}", lines[lines.len().saturating_sub(shown)..].join("\n"));
+        assert_eq!(status.code(), Some(expected), "{text}");
+        text
+    }
+
+    pub fn status(&self) -> Value {
+        serde_json::from_slice(&self.command("admin", "status --json").output().unwrap().stdout)
+            .unwrap_or_default()
+    }
+
+    /// A column of the table of hosts.
+    pub fn by_host(&self, column: &str) -> BTreeMap<u64, u64> {
+        let cell = |host: &Value| (host["id"].as_u64().unwrap(), host[column].as_u64().unwrap());
+        self.status()["hosts"].as_array().unwrap().iter().map(cell).collect()
+    }
+}

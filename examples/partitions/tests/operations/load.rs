@@ -1,0 +1,104 @@
+//! Clients that append to all partitions, and remember what was acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{JoinHandle, sleep, spawn};
+use std::time::{Duration, Instant};
+
+const CLIENTS: u64 = 4;
+
+/// The status and the body of the response; `None` if the connection fails.
+pub fn http(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
+    let mut stream = TcpStream::connect(host).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
+    let request = format!("{request} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (head, body) = response.split_once("\r\n\r\n")?;
+    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+}
+
+struct Acknowledged {
+    partition: u64,
+    offset: usize,
+    message: String,
+    latency: Duration,
+}
+
+pub struct Load {
+    hosts: Vec<String>,
+    partitions: u64,
+    is_over: Arc<AtomicBool>,
+    clients: Vec<JoinHandle<Vec<Acknowledged>>>,
+}
+
+/// Tries the hosts in turn until one acknowledges. Each attempt has a message of its own.
+fn produce(client: u64, hosts: &[String], partitions: u64, is_over: &AtomicBool) -> Vec<Acknowledged> {
+    let mut acknowledged = Vec::new();
+    let mut began = Instant::now();
+    for (attempt, host) in hosts.iter().cycle().enumerate().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let partition = 1 + (client * partitions / CLIENTS + acknowledged.len() as u64) % partitions;
+        let message = format!("{client}-{attempt}");
+        let response = http(host, &format!("POST /{partition}"), &message);
+        let latency = began.elapsed();
+        sleep(Duration::from_millis(5));
+        if let Some((200, offset)) = response {
+            acknowledged.push(Acknowledged { partition, offset: offset.parse().unwrap(), message, latency });
+            began = Instant::now();
+        }
+    }
+    acknowledged
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Load {
+    pub fn start(hosts: Vec<String>, partitions: u64) -> Load {
+        let is_over = Arc::new(AtomicBool::new(false));
+        let client = |client| {
+            let hosts = hosts.clone();
+            let is_over = Arc::clone(&is_over);
+            spawn(move || produce(client, &hosts, partitions, &is_over))
+        };
+        Load { clients: (0..CLIENTS).map(client).collect(), hosts, partitions, is_over }
+    }
+
+    /// Asserts that three replicas of each partition have every acknowledged message, once.
+    pub fn check_nothing_is_lost(mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+        let mut by_partition = BTreeMap::<u64, Vec<Acknowledged>>::new();
+        let mut latencies = Vec::new();
+        for acknowledged in self.clients.drain(..).flat_map(|client| client.join().unwrap()) {
+            latencies.push(acknowledged.latency);
+            by_partition.entry(acknowledged.partition).or_default().push(acknowledged);
+        }
+        assert_eq!(by_partition.len() as u64, self.partitions, "the load has missed partitions");
+        for (partition, acknowledged) in by_partition {
+            let responses = self.hosts.iter().filter_map(|host| http(host, &format!("GET /{partition}"), ""));
+            let copies: Vec<_> = responses.filter(|(status, _)| *status == 200).collect();
+            assert_eq!(copies.len(), 3, "partition {partition}");
+            for (_, copy) in copies {
+                let messages: Vec<String> = serde_json::from_str(&copy).unwrap();
+                assert_eq!(BTreeSet::from_iter(&messages).len(), messages.len(), "partition {partition}");
+                for Acknowledged { offset, message, .. } in &acknowledged {
+                    assert_eq!(messages.get(*offset), Some(message), "partition {partition}");
+                }
+            }
+        }
+        latencies.sort();
+        let [median, p99, most] =
+            [50, 99, 100].map(|percent| latencies[(latencies.len() - 1) * percent / 100]);
+        println!(
+            "{} messages, none lost; latency: median {median:.0?}, p99 {p99:.0?}, most {most:.0?}",
+            latencies.len()
+        );
+    }
+}
