@@ -4,7 +4,7 @@
 //! | task | chapters |
 //! |---|---|
 //! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`codec`], [`encryption`], [`testing`] |
-//! | a replicated service | [`replica`], [`cluster`] |
+//! | a replicated service | [`replica`], [`cluster`], [`partitions`] |
 //! | your own Raft server | [`raft`](mod@raft), [`state_machine`], [`membership`], [`raw_node`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`lost_data`], [`lost_quorum`] |
@@ -20,6 +20,7 @@
 macro_rules! links { () => { "
 [a full disk]: operating#a-full-disk
 [a member that lost data]: lost_data
+[a partitioned service]: partitions
 [acknowledged entries are gone]: slow_disk#acknowledged-entries-are-gone
 [after a crash]: durability#after-a-crash
 [archives]: archive
@@ -44,6 +45,7 @@ macro_rules! links { () => { "
 [health]: observing#health
 [identity]: cluster#identity
 [rebuilds]: healing#a-log-that-does-not-open
+[its log's metrics]: observing#metrics
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
 [members]: membership
@@ -70,6 +72,7 @@ macro_rules! links { () => { "
 [the first start]: mod@raft#the-first-start
 [the promises]: durability#the-promises
 [the whole cluster]: lost_quorum#from-backups
+[TLS]: cluster#tls
 [upgrading the application]: cluster#upgrading-the-application
 [when a write fails]: durability#when-a-write-fails
 [written now, synced soon]: durability#written-now-synced-soon
@@ -114,6 +117,10 @@ pub mod replica {}
 /// Operating a replicated service: identity, members, overload, upgrades, TLS and metrics.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
 pub mod cluster {}
+
+/// A service with a group for each partition, and `seawall cluster`.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/partitions.md"))]
+pub mod partitions {}
 
 /// `RaftLog` and `Node` in your own server, with one group or many.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raft.md"))]
