@@ -71,7 +71,7 @@ enum Command {
     Move {
         /// The groups to move
         groups: Vec<u64>,
-        /// The host that gives the replicas up; by default, the hosts that have the most
+        /// The host from which the replicas move; by default, the hosts that have the most
         #[arg(long, value_name = "HOST")]
         from: Option<u64>,
         /// The host that gets the replicas

@@ -110,7 +110,7 @@ impl<'a> Planner<'a> {
         group.view.learners.contains(&self.to) || (voters.contains(&self.to) && has_extra_voter)
     }
 
-    /// The member that gives up its replica: a dead one, or else the one that has the most.
+    /// The member whose replica moves: a dead one, or else the one that has the most.
     fn source(&self, group: &Group) -> Option<u64> {
         if let Some(from) = self.from {
             return group.has(from).then_some(from);

@@ -9,7 +9,7 @@ use crate::wire::registry::RegistryChange;
 /// An entry without its envelope.
 #[derive(Debug, PartialEq, Eq)]
 pub struct EntryDescription<'a> {
-    /// What the envelope says.
+    /// The contents of the envelope.
     pub text: String,
     /// The application's bytes, if the entry is a command.
     pub command: Option<&'a [u8]>,
