@@ -217,3 +217,15 @@ fn a_key_file_does_not_encrypt_a_plain_log() {
         assert_eq!(open(1, Options::new(), &site.path(dir)).groups(), [8]);
     }
 }
+
+#[test]
+fn a_purge_needs_the_key_and_encrypts_no_plain_log() {
+    let site = Site::with_nodes(&[1]);
+    site.run(2, "purge log-1");
+    site.run(0, "purge log-1 --key-file keys-1");
+    site.assert_no_plain_text();
+    fill(&open(2, Options::new(), &site.path("plain")));
+    site.run(0, "purge plain --key-file keys-1");
+    site.says(0, "dump plain", MARKER);
+    open(2, Options::new(), &site.path("plain")).close().unwrap();
+}

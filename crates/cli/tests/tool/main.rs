@@ -8,10 +8,10 @@ mod tool_support;
 #[cfg(feature = "raft-protobuf")]
 mod archive;
 mod bench;
-#[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
-mod encryption;
 #[cfg(feature = "cluster")]
 mod cluster;
+#[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
+mod encryption;
 #[cfg(feature = "raft-protobuf")]
 mod exit_status;
 #[cfg(feature = "raft-protobuf")]
