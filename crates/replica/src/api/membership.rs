@@ -98,7 +98,9 @@ pub(crate) async fn replace(handle: &GroupHandle, old: u64, new: u64) -> Result<
     if view.voters.contains(&old) {
         promote(handle, new).await?;
     }
-    remove(handle, old).await
+    // Another call may be replacing another member by the same new one, and only one may go ahead.
+    let min_voters = view.voters.iter().filter(|id| **id != new).count() as u64;
+    handle.administer(Request { min_voters, ..Request::new(Operation::Remove, old) }).await
 }
 
 /// An interrupted replacement leaves both members as voters, one more than before. With an even

@@ -224,6 +224,9 @@ impl QueuedRequest {
         if voters.is_empty() {
             return refuse(format!("member {own} leads, and nobody else could"));
         }
+        if (voters.len() as u64) < self.request.min_voters {
+            return refuse(format!("another change has removed a voter meanwhile, so member {id} stays"));
+        }
         if let Some(step) = self.check_majority(group, &voters) {
             return step;
         }

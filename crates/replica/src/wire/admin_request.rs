@@ -29,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) is_forced: bool,
     /// The member's address as the caller knows it.
     pub(crate) address: Option<String>,
+    /// A removal is refused if it would leave fewer voters. Older protocols than 3 drop it.
+    pub(crate) min_voters: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +48,7 @@ pub(crate) type Responder = Box<dyn FnOnce(Reply) + Send>;
 
 impl Request {
     pub(crate) fn new(operation: Operation, member: u64) -> Request {
-        Request { operation, member, is_forced: false, address: None }
+        Request { operation, member, is_forced: false, address: None, min_voters: 0 }
     }
 
     /// The lowest protocol version that has this operation.
@@ -65,6 +67,9 @@ impl Request {
             to.push(u8::from(self.is_forced));
             put_text(to, self.address.as_deref().unwrap_or_default());
         }
+        if protocol.includes(Protocol::V3) && self.operation == Operation::Remove {
+            put_u64(to, self.min_voters);
+        }
     }
 
     pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Request> {
@@ -82,6 +87,9 @@ impl Request {
         if protocol.includes(Protocol::V2) {
             request.is_forced = from.bool()?;
             request.address = Some(from.text()?).filter(|address| !address.is_empty());
+        }
+        if protocol.includes(Protocol::V3) && operation == Operation::Remove {
+            request.min_voters = from.u64()?;
         }
         (request.protocol() <= protocol).then_some(request)
     }

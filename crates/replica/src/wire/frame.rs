@@ -331,7 +331,7 @@ mod tests {
         ];
         if protocol.includes(Protocol::V2) {
             let address = Some("10.0.0.4:7001".to_owned());
-            let request = Request { operation: Operation::SetAddress, member: 4, is_forced: true, address };
+            let request = Request { is_forced: true, address, ..Request::new(Operation::SetAddress, 4) };
             bodies.push(Body::AdminRequest { number: 4, request });
             bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
             bodies.push(Body::Digest { index: 10, digest: 11 });

@@ -211,6 +211,17 @@ async fn an_interrupted_replacement_is_completed_on_another_host() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn two_replacements_by_one_member_remove_only_one_voter() {
+    let service = Service::with(20..=25).await;
+    let host = &service.nodes[&1].host;
+    let results =
+        tokio::join!(host.replace_member(2, 4, PATIENCE, drop), host.replace_member(3, 4, PATIENCE, drop));
+    assert!(format!("{results:?}").contains("removed a voter meanwhile"), "{results:?}");
+    sleep(Duration::from_secs(1)).await;
+    assert!((20..=25).all(|group| service.voters(1, group).len() == 3));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_mistaken_change_costs_no_voter() {
     let mut service = Service::with(20..=59).await;
     service.kill(5);
@@ -225,6 +236,10 @@ async fn a_mistaken_change_costs_no_voter() {
     assert!(matches!(replica.set_members([], [1]).await, Err(Error::Invalid { .. })));
     assert!(matches!(replica.set_members([1, 2], [3]).await, Err(Error::Refused { .. })));
     assert!(matches!(replica.set_members([1, 2, 9], []).await, Err(Error::Refused { .. })));
+    // A member that is there already takes the place of the learners that were left behind.
+    host.replace_member(5, 1, PATIENCE, drop).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert!(host.replicas().into_values().all(|view| view.unwrap().learners.is_empty()));
     assert!((20..=59).all(|group| service.voters(1, group) == [1, 2, 3]));
 }
 
