@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use seawall::format::encrypted::Envelope;
 use seawall::{Batch, Error, Lsn, Options, TrySubmitError, Wal, verify};
 use seawall_test_support::process::{alone, fork_and, in_forked_child, is_alive, kill, process_for};
 
@@ -442,4 +443,36 @@ mod raft_layer {
         assert!(proposal.outcome().unwrap().is_ok());
         log.close().unwrap();
     }
+}
+
+/// The child has a copy of the parent's subkey, and of a batch that has begun its nonces.
+#[test]
+#[cfg_attr(windows, ignore = "Windows has no `fork`")]
+fn a_forked_child_repeats_no_nonce() {
+    if !alone("forked::a_forked_child_repeats_no_nonce") {
+        return;
+    }
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let options = options().threads(false).encryption(seawall_test_support::encryption::with_keys(&[1]));
+    let wal = options.open(dirs[0].path()).unwrap();
+    let mut batch = wal.batch();
+    batch.push(b"before the fork");
+    let mut continue_in = |wal: &Wal| {
+        batch.push(b"in the same batch");
+        wal.commit(&batch).unwrap();
+        wal.append(b"in a new batch").unwrap();
+        wal.close().unwrap();
+    };
+    in_forked_child((), |()| continue_in(&options.open(dirs[1].path()).unwrap()));
+    continue_in(&wal);
+
+    let nonces_in = |dir: &tempfile::TempDir| -> Vec<[u8; 12]> {
+        let view = seawall::LogView::open(dir.path()).unwrap();
+        let segment = &view.segments()[0];
+        let stored = segment.heads().map(|head| segment.read_stored(head.unwrap().lsn).unwrap());
+        stored.map(|record| Envelope::decode(record.bytes()).unwrap().0.nonce).collect()
+    };
+    let [parent, child] = dirs.each_ref().map(nonces_in);
+    let is_same: Vec<bool> = parent.iter().zip(&child).map(|(parent, child)| parent == child).collect();
+    assert_eq!(is_same, [true, false, false]);
 }
