@@ -70,6 +70,7 @@
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
 #[cfg(any(doc, doctest))]
+/// [a partitioned service]: seawall::guide::partitions
 /// [options]: seawall::guide::options
 /// [running a cluster]: crate::cluster
 /// [state machines]: seawall::guide::state_machine
