@@ -252,7 +252,8 @@ impl Capture {
     /// [`Error::Corruption`], [`Error::Io`].
     pub fn for_each_block(&self, from: Lsn, mut visit: impl FnMut(CapturedBlock)) -> Result<()> {
         for segment in self.segments.iter().filter(|segment| from < self.end_in(segment)) {
-            let (mut at, end) = (self.block_start(segment, from)?, self.end_in(segment));
+            let mut at = self.block_start(segment, from)?;
+            let end = self.end_in(segment);
             while at < end {
                 let header = segment.read_block_header(at, end)?;
                 at = header.end(segment.generation.block_align);
@@ -288,7 +289,8 @@ impl Capture {
 
     /// The start of the block that contains `lsn`, or of the first block if `lsn` precedes it.
     fn block_start(&self, segment: &Segment, lsn: Lsn) -> Result<Lsn> {
-        let (mut at, end) = (segment.first_lsn(), self.end_in(segment));
+        let mut at = segment.first_lsn();
+        let end = self.end_in(segment);
         // Callers nearly always pass a block boundary, which saves walking the block headers from
         // the segment's start.
         if at < lsn && (lsn >= end || segment.read_block_header(lsn, end).is_ok()) {
@@ -434,7 +436,8 @@ impl CapturedSegment<'_> {
     /// # Errors
     /// [`Error::Corruption`], [`Error::Io`].
     pub fn read(&self, from: u64, most: u64) -> Result<Vec<u8>> {
-        let (first, end) = (self.segment.first_lsn(), self.capture.end_in(self.segment));
+        let first = self.segment.first_lsn();
+        let end = self.capture.end_in(self.segment);
         let reader = SegmentReader::new(Arc::clone(self.segment), end, Decoder::new(0));
         let begin = self.capture.block_start(self.segment, first.plus(from.saturating_sub(DATA_START)))?;
         let mut until = begin;
@@ -505,7 +508,8 @@ impl Extent {
 fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
     let end = from + bytes.len() as u64;
     for gap in gaps.iter().filter(|gap| gap.start < end && from < gap.end) {
-        let (start, end) = (gap.start.max(from) - from, gap.end.min(end) - from);
+        let start = gap.start.max(from) - from;
+        let end = gap.end.min(end) - from;
         let stale = bytes.split_at_mut(in_memory(end)).0.split_at_mut(in_memory(start)).1;
         mutant!(stale.fill(0), Gap => ());
     }
@@ -578,7 +582,8 @@ impl UnfinishedBackup {
         let directories = vec![(Arc::clone(&disk), Vec::new())];
         create_in_place(&*disk, UNFINISHED).map_err(Error::at("create", disk.path().join(UNFINISHED)))?;
         sync_names(&*disk)?;
-        let (opener, report) = (Opener::of(disk.path()), BackupReport::default());
+        let opener = Opener::of(disk.path());
+        let report = BackupReport::default();
         Ok(UnfinishedBackup { opener, disk, superblock, report, directories, lock })
     }
 

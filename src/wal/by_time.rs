@@ -25,11 +25,14 @@ impl Wal {
     /// [`Error::Corruption`] when a block header fails its checksum; [`Error::Io`].
     pub fn find_time(&self, time: SystemTime) -> Result<Option<Lsn>> {
         self.log.opener.check()?;
-        let (wanted, now, durable) = (seconds(time), self.log.clock().now(), self.log.durable_lsn());
+        let wanted = seconds(time);
+        let now = self.log.clock().now();
+        let durable = self.log.durable_lsn();
         let known = |time: u32| Some(time).filter(|time| (1..=now).contains(time));
         // Walk from newest to oldest. `found` is the oldest match so far, and `later` is the next
         // known timestamp, which stands in for an unknown one.
-        let (mut found, mut later) = (None, now);
+        let mut found = None;
+        let mut later = now;
         for segment in self.log.table().all().into_iter().rev() {
             let end = durable_end(&segment, durable);
             if end <= segment.first_lsn() {

@@ -563,7 +563,8 @@ impl Wal {
         stats.disk_bytes = segments.iter().map(|s| s.file_bytes()).sum();
         stats.without_mapping = self.log.segments.table().without_mapping();
         let beside = self.log.segments.overhead();
-        (stats.spare_bytes, stats.reserve_bytes) = (beside.spare, beside.reserve);
+        stats.spare_bytes = beside.spare;
+        stats.reserve_bytes = beside.reserve;
         stats.unfreed_bytes = self.log.segments.unfreed().iter().map(|s| s.file_bytes).sum();
         stats
     }

@@ -45,7 +45,8 @@ impl Options {
     /// As [`Options::open`].
     pub fn open_on(&self, disk: Arc<dyn Disk>) -> Result<Wal> {
         let dirs = Dirs::of(&disk);
-        let (options, lock) = (self.check()?, self.wait_for_log(&dirs)?);
+        let options = self.check()?;
+        let lock = self.wait_for_log(&dirs)?;
         Ok(Wal { log: Log::open(dirs, lock, &options, None, |_| Ok::<_, Error>(()))? })
     }
 

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_thread_that_panics_is_an_error() {
-        let (caller, panics) = (std::thread::current().id(), AtomicBool::new(false));
+        let caller = std::thread::current().id();
+        let panics = AtomicBool::new(false);
         let each = |_: &u32| -> Result<(), Error> {
             if std::thread::current().id() == caller {
                 // Wait until the other thread has taken an item, so that this thread does not

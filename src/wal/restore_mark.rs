@@ -84,11 +84,13 @@ impl SplitBlock {
         let identity = old.identity();
         check_block(&block, header, &identity).ok()?;
         let mut block = decompress_block(block, header, &identity).ok()?;
-        let (mut len, mut records) = (BLOCK_HEADER, 0);
+        let mut len = BLOCK_HEADER;
+        let mut records = 0;
         while records < header.records && header.lsn.plus(len as u64) < below {
             let record =
                 RecordHeader::decode(block.get(len..)?, &identity, header.lsn.plus(len as u64)).ok()?;
-            (len, records) = (len + in_memory(record.padded_len()), records + 1);
+            len = len + in_memory(record.padded_len());
+            records = records + 1;
         }
         let kept = BlockHeader { body_len: in_header(len - BLOCK_HEADER), records, ..*header };
         block.truncate(len);
@@ -101,7 +103,8 @@ impl SplitBlock {
                 (old.id.next(), Some(Predecessor { id: old.id, end: header.lsn, digest: header.previous }))
             }
         };
-        let (salt, first_lsn) = (random_salt(), header.lsn);
+        let salt = random_salt();
+        let first_lsn = header.lsn;
         let generation = Generation { id, salt, first_lsn, recycled: false, before: None, ..*old };
         move_block(&mut block, kept, &identity, &generation.identity(), header.previous);
         let durable = predecessor.map_or(header.durable, |predecessor| predecessor.end);

@@ -113,7 +113,8 @@ impl CallTracker {
         // If this thread has replaced a stalled one, that thread's call may still be recorded as in
         // progress. End it first.
         self.end(&mut state);
-        (state.op, state.since) = (op, Some(now));
+        state.op = op;
+        state.since = Some(now);
         drop(state);
         CallGuard { tracker: self, since: now }
     }
@@ -164,7 +165,8 @@ impl CallGuard<'_> {
     pub(crate) fn then(&mut self, op: &'static str, now: Instant) {
         let mut state = self.tracker.call.lock();
         self.tracker.end(&mut state);
-        (state.op, state.since) = (op, Some(now));
+        state.op = op;
+        state.since = Some(now);
         self.since = now;
     }
 }

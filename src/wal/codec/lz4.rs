@@ -110,7 +110,8 @@ mod tests {
             parts in proptest::collection::vec(proptest::collection::vec(0u8..4, 0..600), 1..4),
         ) {
             let slices: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
-            let (mut out, payload) = (Vec::new(), parts.concat());
+            let mut out = Vec::new();
+            let payload = parts.concat();
             if Lz4.encode(&slices, &mut out) {
                 prop_assert!(out.len() < payload.len());
                 prop_assert_eq!(decoded(&out, payload.len()).unwrap(), payload);

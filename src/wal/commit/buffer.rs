@@ -38,7 +38,8 @@ impl Buffer {
         if self.bytes.len() < BLOCK_HEADER {
             self.bytes.resize(BLOCK_HEADER, 0);
         }
-        (self.end, self.padded) = (BLOCK_HEADER, 0);
+        self.end = BLOCK_HEADER;
+        self.padded = 0;
     }
 
     /// The length without padding.

@@ -159,7 +159,8 @@ impl Pipeline {
             };
             let Some(done) = done else { break };
             if !done.is_empty() || !events.is_empty() {
-                let (took, waits_before) = (begun.elapsed(), self.waits.get());
+                let took = begun.elapsed();
+                let waits_before = self.waits.get();
                 let is_concurrent = state.leader().has_concurrent_writers();
                 let mut backoff = state.leader().begin_linger();
                 MutexGuard::unlocked(&mut state, || {
@@ -200,11 +201,12 @@ impl Pipeline {
         last_in_flight: &mut Option<BlockSeq>,
         file_check: Option<Duration>,
     ) {
-        let (newest, in_flight) =
-            (state.staging().newest(), state.staging().in_flight().map(StagedBlock::seq));
+        let newest = state.staging().newest();
+        let in_flight = state.staging().in_flight().map(StagedBlock::seq);
         let is_slow = in_flight.is_some() && *last_in_flight == in_flight;
         *last_in_flight = in_flight;
-        let (idle, threshold) = (self.options.idle_marker, self.monitor.limit());
+        let idle = self.options.idle_marker;
+        let threshold = self.monitor.limit();
         // Sleep an eighth longer than `idle`, the idle time after which a marker block (an empty
         // block that proves the previous one durable) is due. If the running sync ends within that
         // eighth, the log has been idle long enough for that block when this sleep ends, which

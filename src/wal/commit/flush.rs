@@ -98,7 +98,8 @@ impl InFlightBlock {
 
     /// Re-encodes the block for another segment that covers its LSNs.
     pub(super) fn move_to(&mut self, segment: &Arc<Segment>) -> Result<()> {
-        let (old, new) = (&self.segment.identity, &segment.identity);
+        let old = &self.segment.identity;
+        let new = &segment.identity;
         // `make_mut` copies the buffer, because the staging area shares it to serve reads.
         let bytes = Arc::make_mut(&mut self.bytes);
         let header = bytes.block().first_chunk().map(|header| BlockHeader::decode(header, old, self.lsn));
@@ -108,7 +109,8 @@ impl InFlightBlock {
         let digest = move_block(bytes.block_mut(), header, old, new, self.before.digest);
         self.after = Tip { segment: Some(segment.id()), digest, ..self.after };
         self.segment = Arc::clone(segment);
-        (self.prefix, self.is_moved) = (None, true);
+        self.prefix = None;
+        self.is_moved = true;
         Ok(())
     }
 
@@ -167,7 +169,8 @@ impl Pipeline {
         // A ticket does not keep the log open, so a callback below may drop the last handle. This
         // scope then closes the log once the thread has stopped leading.
         let _closing = self.opener.close_scope();
-        let (mut done, mut events) = (WakeOnDrop::default(), Vec::new());
+        let mut done = WakeOnDrop::default();
+        let mut events = Vec::new();
         let result = self.flush_until(state, end, done.waiters(), &mut events);
         done.wake();
         self.options.observed.notify_all(&events);
@@ -400,7 +403,8 @@ impl Pipeline {
             .as_mut()
             .and_then(|session| session.compress(segment, block.lsn, &block.bytes, self.options.threads));
         let encoded = compressed.unwrap_or(block.bytes.block());
-        let (bytes, begun) = (encoded.len() as u64, Instant::now());
+        let bytes = encoded.len() as u64;
+        let begun = Instant::now();
         let mut call = self.monitor.flush.begin("write", &segment.path, begun);
         let watched = self.arm_watchdog(block);
         if watched.is_some() {
@@ -428,7 +432,8 @@ impl Pipeline {
         if let Some(session) = session {
             session.finish(durable_at);
         }
-        let (write, sync) = (written.duration_since(begun), durable_at.duration_since(written));
+        let write = written.duration_since(begun);
+        let sync = durable_at.duration_since(written);
         Ok(Timing { bytes, write, sync, durable_at })
     }
 

@@ -50,12 +50,15 @@ pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Dura
         return;
     }
     let woken = woken as u64;
-    let (mut now, mut seen) = (Instant::now(), 0);
-    let (end, mut until) = (now + limit, now + WINDOW);
+    let mut now = Instant::now();
+    let mut seen = 0;
+    let end = now + limit;
+    let mut until = now + WINDOW;
     while seen < woken && !has_passed(until.min(end)) {
         thread::yield_now();
         let returned = waits.get() - before;
-        let (new, yielded_at) = (returned - seen, std::mem::replace(&mut now, Instant::now()));
+        let new = returned - seen;
+        let yielded_at = std::mem::replace(&mut now, Instant::now());
         let used_by_writers = WINDOW / 4 * u32::try_from(new).unwrap_or(u32::MAX);
         if now.duration_since(yielded_at) > used_by_writers + 4 * WINDOW {
             // Unrelated threads got the CPU, and they may keep it for longer than a sync takes.
@@ -64,7 +67,8 @@ pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Dura
         if new > 0 {
             // Once three quarters of the woken writers are waiting again, wait less for the
             // stragglers.
-            (seen, until) = (returned, now + if 4 * returned >= 3 * woken { WINDOW / 4 } else { WINDOW });
+            seen = returned;
+            until = now + if 4 * returned >= 3 * woken { WINDOW / 4 } else { WINDOW };
         }
     }
     backoff.record(2 * seen >= woken, false);
@@ -98,7 +102,8 @@ impl Backoff {
     fn record(&mut self, came_back: bool, is_busy: bool) {
         let longer = (self.length * 2).clamp(if is_busy { BUSY_BACKOFF } else { 2 }, MAX_BACKOFF);
         self.length = if came_back && !is_busy { self.length / 2 } else { longer };
-        (self.remaining, self.is_busy) = (self.length, is_busy);
+        self.remaining = self.length;
+        self.is_busy = is_busy;
     }
 }
 
@@ -109,7 +114,8 @@ mod tests {
     /// Simulates 1000 blocks in which every linger has the given outcome. Returns the number of
     /// lingers, and the number of blocks that the committer may lead.
     fn simulate(backoff: &mut Backoff, came_back: bool, is_busy: bool) -> (usize, usize) {
-        let (mut lingers, mut allowed) = (0, 0);
+        let mut lingers = 0;
+        let mut allowed = 0;
         for _ in 0..1000 {
             allowed += usize::from(backoff.tick());
             if backoff.should_linger() {

@@ -351,7 +351,8 @@ impl Pipeline {
         if !self.has_space(state, len, pool) {
             return Ok(Some(Blocked::Space));
         }
-        let (staging, rotation) = (state.staging(), state.rotation());
+        let staging = state.staging();
+        let rotation = state.rotation();
         let fits = staging.can_append(len, pool, self.max_block_body(pool))
             || rotation.current_with_space(staging.next_block_start(), len, pool).is_some()
             || rotation.next_has_space(len);

@@ -121,7 +121,8 @@ impl Pipeline {
             // does all the work itself.
             wait = Wait::Blocking;
         }
-        let (blocks, flush) = (matches!(wait, Wait::Blocking), how.flush);
+        let blocks = matches!(wait, Wait::Blocking);
+        let flush = how.flush;
         let mut state = self.state.lock();
         let staged = match &mut wait {
             Wait::Blocking => {

@@ -142,7 +142,8 @@ impl Pipeline {
         if let Some(poison) = state.status().poison() {
             return Err(poison.clone());
         }
-        let (now, limit) = (self.options.clock.now(), self.options.max_staged);
+        let now = self.options.clock.now();
+        let limit = self.options.max_staged;
         let plan =
             PartialWrite::plan(state.staging_mut(), batch.seq, &mut scratch, &self.progress, limit, now);
         let Some(plan) = plan else { return Ok(false) };
@@ -207,9 +208,11 @@ impl PartialWrite {
             None => (staging.tip(), 0),
         };
         let is_all_durable = staging.in_flight().is_none();
-        let (durable, is_previous_written) = (progress.durable(), is_in_flight_written(staging, progress));
+        let durable = progress.durable();
+        let is_previous_written = is_in_flight_written(staging, progress);
         let block = staging.sole_open_block(seq)?;
-        let (id, at) = (Some(block.segment().id()), block.segment().offset(block.lsn()));
+        let id = Some(block.segment().id());
+        let at = block.segment().offset(block.lsn());
         let starts_segment = before.segment != id;
         // A segment with a lower id than its predecessor was prepared before a failover. Do not
         // write to it: the flush will move the block to a new segment.
@@ -222,7 +225,8 @@ impl PartialWrite {
             return None;
         }
         block.stamp(now);
-        let (written_before, content) = (block.mark_written(), block.content());
+        let written_before = block.mark_written();
+        let content = block.content();
         let header = |content| block.partial_header(content, durable, before.digest);
         let used = block.bytes().used();
         let (offset, header_before, header_after) = match written_before {
@@ -296,7 +300,8 @@ pub(super) fn write_block(
 ) -> Result<()> {
     match prefix {
         Some(prefix) if !is_within_a_page(segment.offset(lsn), block.len()) => {
-            let (header, rest) = (block.split_at(BLOCK_HEADER).0, block.split_at(prefix.len).1);
+            let header = block.split_at(BLOCK_HEADER).0;
+            let rest = block.split_at(prefix.len).1;
             write_at(segment, lsn, mutant!(&prefix.header, HeaderFirst => header))?;
             write_at(segment, lsn.plus(prefix.len as u64), rest)?;
             write_at(segment, lsn, header)

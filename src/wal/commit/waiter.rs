@@ -299,7 +299,8 @@ impl PoisonedWaiters {
 
     /// Wakes all waiters with the error, and then runs `user_code`, even if one of them panics.
     pub(super) fn wake_then(self, user_code: impl FnOnce()) {
-        let (outcome, mut calls) = (Err(self.poison), UserCalls::default());
+        let outcome = Err(self.poison);
+        let mut calls = UserCalls::default();
         self.waiters.into_iter().for_each(|waiters| waiters.wake(FAILED, &outcome, &mut calls));
         self.queued.iter().for_each(|task| calls.call(|| task.wake()));
         calls.call(user_code);

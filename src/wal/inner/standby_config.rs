@@ -44,7 +44,8 @@ impl Log {
         candidate.enable_timeouts(move || progress.is_urgent());
         candidate.set_lock(take_lock(&Dirs::single(candidate.disk()))?);
         if !self.is_available(candidate.disk())? {
-            let (dir, standby) = (self.dirs.disk().path().to_owned(), candidate.disk().path().to_owned());
+            let dir = self.dirs.disk().path().to_owned();
+            let standby = candidate.disk().path().to_owned();
             return Err(Error::Standby { dir, standby, problem: StandbyProblem::AnotherLog });
         }
         // The superblock must record the standby before any segment is created there.

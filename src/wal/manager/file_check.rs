@@ -46,7 +46,8 @@ impl SegmentManager {
     /// writes.
     pub(super) fn check_files(&self) -> Result<()> {
         let log_dir = self.dirs.disk();
-        let (mut names, mut is_complete) = (HashSet::new(), true);
+        let mut names = HashSet::new();
+        let mut is_complete = true;
         for disk in [Some(self.dirs.at(Side::Primary)), self.dirs.standby()].into_iter().flatten() {
             match self.monitor.background.call("list", disk.path(), || disk.list()) {
                 Ok(more) => names.extend(more),

@@ -35,7 +35,8 @@ impl Quarantine {
 impl SegmentManager {
     /// Durably marks a segment, so that its file is kept after its release.
     pub(crate) fn quarantine(&self, segment: &Segment) -> Result<()> {
-        let (disk, marker) = (self.dirs.disk(), quarantine_marker(&segment.name));
+        let disk = self.dirs.disk();
+        let marker = quarantine_marker(&segment.name);
         let _one_at_a_time = self.pause_releases();
         let tracker = &self.monitor.release;
         match tracker.call("create", &disk.path_of(&marker), || disk.create(&marker)) {
@@ -54,8 +55,10 @@ impl SegmentManager {
     /// Opens the file of a quarantined segment, without a mapping. `None` if it is gone, or its
     /// first page cannot be read.
     pub(crate) fn open_quarantined(&self, id: SegmentId) -> Option<Arc<Segment>> {
-        let (disk, name) = (self.dirs.disk(), self.quarantine.0.lock().get(&id)?.clone());
-        let (file, mut page) = (disk.open(&name, Access::Read).ok()?, [0; PAGE]);
+        let disk = self.dirs.disk();
+        let name = self.quarantine.0.lock().get(&id)?.clone();
+        let file = disk.open(&name, Access::Read).ok()?;
+        let mut page = [0; PAGE];
         read_full_at(&*file, &mut page, 0).ok()?;
         let generation = Generation::decode(&page).ok().filter(|g| (g.uuid, g.id) == (self.uuid(), id))?;
         let path = disk.path_of(&name);

@@ -243,7 +243,8 @@ mod tests {
             wal.release(wal.durable_lsn()).unwrap();
             wal.stats()
         };
-        let (before, after) = (round(), round());
+        let before = round();
+        let after = round();
         assert!(after.spare_segments > 5, "{after:?}");
         assert!(after.segments_recycled > before.segments_recycled + 5, "{after:?}");
         let files = || {

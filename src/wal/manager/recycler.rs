@@ -139,7 +139,9 @@ impl Recycler {
     /// Deletes the obsolete files. Failures are retried when a segment is next prepared or
     /// released.
     pub(super) fn delete_obsolete(&self, tracker: &CallTracker) -> Result<()> {
-        let (disk, mut failed, mut result) = (self.dirs.disk(), Vec::new(), Ok(()));
+        let disk = self.dirs.disk();
+        let mut failed = Vec::new();
+        let mut result = Ok(());
         // Pop the files one by one, so that the lock is not held during I/O.
         while let Some(file) = { self.obsolete.lock().pop() } {
             match tracker.call("remove", &disk.path_of(file.name()), || disk.remove(file.name())) {

@@ -91,7 +91,8 @@ impl Reserve {
 
     /// The active directory and the size of its reserve.
     fn active(&self) -> (Arc<dyn Disk>, &AtomicU64) {
-        let ([primary, standby], side) = (&self.bytes, self.dirs.active());
+        let [primary, standby] = &self.bytes;
+        let side = self.dirs.active();
         (self.dirs.at(side), if side == Side::Primary { primary } else { standby })
     }
 
@@ -137,7 +138,8 @@ impl Reserve {
         let mut capacity = 0;
         while bytes > DATA_START {
             let piece = self.piece_of(bytes, 0);
-            (capacity, bytes) = (capacity + piece - DATA_START, bytes - piece);
+            capacity = capacity + piece - DATA_START;
+            bytes = bytes - piece;
         }
         capacity
     }

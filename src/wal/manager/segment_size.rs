@@ -91,7 +91,8 @@ impl SegmentSizer {
     pub(super) fn note_created(&mut self, capacity: u64) {
         self.newest = DATA_START + capacity;
         self.since = self.is_in_use.then(Instant::now);
-        (self.is_in_use, self.was_disk_full) = (true, false);
+        self.is_in_use = true;
+        self.was_disk_full = false;
     }
 
     /// Whether the disk was too full for the last requested segment.

@@ -78,7 +78,8 @@ impl Unchained {
         candidate: Candidate,
         referenced: Option<&ReferencedSegment>,
     ) -> Result<()> {
-        let (path, first_lsn) = (disk.path_of(&candidate.name), candidate.first_lsn);
+        let path = disk.path_of(&candidate.name);
+        let first_lsn = candidate.first_lsn;
         let ended = referenced.and_then(|p| p.ended);
         let header = candidate.header.ok();
         let mut damaged = |offset, reason| {

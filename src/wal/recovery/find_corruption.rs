@@ -41,7 +41,9 @@ pub(crate) fn walk(
     let io = |e| Error::io("read", &segment.path, e);
     let file_end = segment.file.len().map_err(io)?;
     let mut window = Window::new(&*segment.file, file_end.min(segment.offset(end)));
-    let (mut at, mut previous, mut good) = (segment.first_lsn(), previous, GoodBlocks::default());
+    let mut at = segment.first_lsn();
+    let mut previous = previous;
+    let mut good = GoodBlocks::default();
     while at < end {
         let block = window.block(at, &segment.generation).map_err(io)?;
         let Some(Ok((header, digest, bytes))) = block else {
@@ -49,7 +51,8 @@ pub(crate) fn walk(
             let short = segment.offset(at) >= file_end;
             let reason = if short { CorruptionReason::ShortFile } else { CorruptionReason::BlockHeader };
             walker.stretch(at, next, reason)?;
-            (at, previous) = (next, None);
+            at = next;
+            previous = None;
             continue;
         };
         let next = header.end(segment.generation.block_align);
@@ -59,7 +62,8 @@ pub(crate) fn walk(
         }
         walker.block(bytes, &header, next)?;
         walker.found.blocks += u64::from(walker.found.damage.len() == damaged);
-        (at, previous) = (next, Some(digest));
+        at = next;
+        previous = Some(digest);
     }
     Ok(walker.found)
 }
@@ -84,7 +88,8 @@ impl Walker<'_> {
 
     /// Checks the records of a block that ends at `end`. A file that ends earlier is reported once.
     fn block(&mut self, bytes: &[u8], header: &BlockHeader, end: Lsn) -> Result<()> {
-        let (start, segment) = (header.lsn, self.segment);
+        let start = header.lsn;
+        let segment = self.segment;
         let decompressed = match compressed_pieces(bytes, header, &segment.identity) {
             Some(Ok(pieces)) => {
                 let Ok(block) = decompress_block(bytes.to_vec(), header, &segment.identity) else {

@@ -117,7 +117,8 @@ impl Candidates {
     fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Self> {
         let listing = Listing::read(disk, sb, Access::Read)?;
         let rest = listing.contradictions.into_iter().map(|(name, _)| Beyond { name, segment: None });
-        let (rest, highest_id) = (rest.collect(), listing.highest_id);
+        let rest = rest.collect();
+        let highest_id = listing.highest_id;
         let mut candidates = Candidates { members: Vec::new(), rest, highest_id };
         for candidate in listing.candidates.into_values().filter(|c| c.ours) {
             candidates.sort(disk, candidate)?;

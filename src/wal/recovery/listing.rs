@@ -193,7 +193,9 @@ fn open(
         let salt_fits = generation.as_ref().ok().is_none_or(|l| l.salt == h.salt);
         if (h.id, h.first_lsn) == named && salt_fits { Ok(h) } else { Err(Invalid::Field) }
     });
-    let (name, first_lsn, ours) = (name.to_owned(), named.1, first.is_ours());
+    let name = name.to_owned();
+    let first_lsn = named.1;
+    let ours = first.is_ours();
     Ok(Named::Candidate(Candidate { name, file, first_lsn, generation, header, ours }))
 }
 

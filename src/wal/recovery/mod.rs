@@ -342,7 +342,8 @@ fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
     let (low, high) = uuid.split_at_mut(8);
     low.copy_from_slice(&random().to_le_bytes());
     high.copy_from_slice(&random().to_le_bytes());
-    let (owner, codec) = (options.owner, options.encoder.id());
+    let owner = options.owner;
+    let codec = options.encoder.id();
     let content = Superblock { owner, codec, ..Superblock::of_new_log(LogUuid(uuid)) };
     Ok((SuperblockFile::create_log(dirs, content)?, true))
 }

@@ -66,7 +66,8 @@ pub(crate) fn with_standby(
             let ours = superblock_of(&primary);
             if ours.is_some_and(|superblock| is_recorded_by_original(&standby_dir, &primary, superblock.uuid))
             {
-                let (dir, standby) = (primary.path().to_owned(), standby_dir.path().to_owned());
+                let dir = primary.path().to_owned();
+                let standby = standby_dir.path().to_owned();
                 return Err(Error::Standby { dir, standby, problem: StandbyProblem::AnotherLog });
             }
             Ok(Arc::new(Pair::new(primary, standby_dir, failover)))
@@ -266,7 +267,8 @@ fn copy_durably(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str) -> Result<
 /// Deletes the log's files from a former standby. The superblock goes last, because segments
 /// without one would look like a corrupt log.
 pub(crate) fn clear_standby(mut standby: StandbyDir) -> Result<()> {
-    let (disk, lock) = (Arc::clone(standby.disk()), standby.take_lock());
+    let disk = Arc::clone(standby.disk());
+    let lock = standby.take_lock();
     let (last, segments): (Vec<_>, Vec<_>) = names(&*disk)?
         .into_iter()
         .filter(|name| is_log_name(name) && name != LOCK)

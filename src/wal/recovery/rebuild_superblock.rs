@@ -64,7 +64,10 @@ pub(crate) fn rebuild(
         return refuse(disk, "", RepairProblem::NoSegment);
     };
     let mut wanted: Option<(SegmentId, Option<Predecessor>)> = Some((newest, None));
-    let (mut first, mut last, mut before, mut predecessor) = (newest, None, None, None);
+    let mut first = newest;
+    let mut last = None;
+    let mut before = None;
+    let mut predecessor = None;
     let mut version = base.version;
     while let Some((id, end)) = wanted.take() {
         if oldest.is_some_and(|oldest| id < oldest) {
@@ -86,7 +89,8 @@ pub(crate) fn rebuild(
             let proven = proven_by(&segment, header.predecessor.map(|p| p.digest))?.max(header.durable);
             last = Some((header.predecessor, proven, proven > segment.first_lsn()));
         }
-        (first, predecessor) = (id, header.predecessor);
+        first = id;
+        predecessor = header.predecessor;
         wanted = predecessor.map(|p| (p.id, Some(p)));
     }
     match oldest {
@@ -143,7 +147,8 @@ pub(crate) fn assumed(disk: &Arc<dyn Disk>) -> Result<Option<Superblock>> {
 /// broken chain should have reached.
 fn no_older(disk: &Arc<dyn Disk>, files: BTreeMap<SegmentId, Candidate>, first: SegmentId) -> Result<()> {
     for (_, candidate) in files.into_iter().filter(|(id, _)| *id < first).rev() {
-        let (name, path) = (candidate.name.clone(), disk.path_of(&candidate.name));
+        let name = candidate.name.clone();
+        let path = disk.path_of(&candidate.name);
         let holds = match (candidate.generation, candidate.header.is_ok()) {
             (_, true) => true,
             (Err(_), _) => false,

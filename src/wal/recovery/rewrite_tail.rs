@@ -63,13 +63,15 @@ impl Copied {
     /// Renames the copy of the tail, which makes it part of the log. Returns the segment, reopened
     /// under its final name.
     pub(crate) fn name(mut self) -> Result<Arc<Segment>> {
-        let (disk, made) = (Arc::clone(&self.disk), Arc::clone(&self.segment));
+        let disk = Arc::clone(&self.disk);
+        let made = Arc::clone(&self.segment);
         let temporary = disk.path_of(&self.temporary);
         disk.rename(&self.temporary, &made.name).map_err(Error::at("rename", temporary))?;
         self.has_name = true;
         sync_names(&*disk)?;
         let file = disk.open(&made.name, Access::ReadWrite).map_err(Error::at("open", &made.path))?;
-        let (name, path) = (made.name.clone(), made.path.clone());
+        let name = made.name.clone();
+        let path = made.path.clone();
         let named = Segment::new(made.generation, file, name, path, self.mmap)?;
         named.date(made.newest_time());
         Ok(Arc::new(named))
@@ -105,7 +107,8 @@ impl Rewrite<'_> {
     /// Copies the unconfirmed tail into a new segment file under a temporary name. With
     /// `SpacePool::Reserve`, the copy may use the disk space set aside for a full disk.
     pub(crate) fn run(&self, pool: SpacePool) -> Result<Copied> {
-        let (name, temporary) = (file_name(self.id, self.start), self.temporary());
+        let name = file_name(self.id, self.start);
+        let temporary = self.temporary();
         let path = self.disk.path_of(&temporary);
         let io = |op| Error::at(op, &path);
         let need = self.end.since(self.start);
@@ -159,7 +162,9 @@ impl Rewrite<'_> {
         // A file taken from the reserve may be too long or too short.
         file.set_len(generation.file_len()).map_err(io("truncate"))?;
         file.allocate(generation.file_len()).map_err(io("allocate"))?;
-        let (identity, mut previous, mut at) = (generation.identity(), self.previous, self.start);
+        let identity = generation.identity();
+        let mut previous = self.previous;
+        let mut at = self.start;
         let mut time = 0;
         while at < self.end {
             let (mut bytes, header) = self.block(at)?;

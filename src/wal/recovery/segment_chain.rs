@@ -276,7 +276,8 @@ pub(super) fn check_neighbours(earlier: &ChainSegment, later: &ChainSegment) -> 
         return Ok(());
     }
     let at = later.segment.first_lsn();
-    let (lsns, reason) = (at.min(p.end)..at.max(p.end), CorruptionReason::SegmentChain);
+    let lsns = at.min(p.end)..at.max(p.end);
+    let reason = CorruptionReason::SegmentChain;
     refuse_overlap(Corruption::new(&later.segment.path, PAGE as u64, lsns, reason))
 }
 
@@ -298,7 +299,8 @@ fn find_stray(
     if !generation.recycled && is_zero(window.get(DATA_START, 1 << 20).map_err(io)?) {
         return Ok(None);
     }
-    let (mut first, mut witness) = (None, None::<Witness>);
+    let mut first = None;
+    let mut witness = None::<Witness>;
     search_from(&*candidate.file, &generation, generation.first_lsn, |landmark| {
         let evidence = match landmark {
             Landmark::Block(h) => {

@@ -106,7 +106,8 @@ impl TailScan {
         };
         // Rotation skips the LSNs between two segments, and none of those was ever durable.
         // Evidence for an LSN beyond the new end therefore means that durable data is missing.
-        let (end, durable) = (self.tip.end, witness.durable);
+        let end = self.tip.end;
+        let durable = witness.durable;
         let proof = if end < durable { Proof::Below } else { Proof::Beyond };
         let facts =
             Facts { within: Some(Within::Newest), proof: Some(proof), found: Found::Unwritten, policy: None };
@@ -490,7 +491,8 @@ fn check_strays(
         let witness = stray.witness;
         let verdict = decide(Facts::of_newest(end, witness.durable, Found::Torn, policy));
         let streams = streams(&stray.segment, start, witness.durable.max(block_end))?;
-        let (file, offset) = (stray.segment.path.clone(), PAGE as u64);
+        let file = stray.segment.path.clone();
+        let offset = PAGE as u64;
         let reason = CorruptionReason::SegmentHeader;
         if verdict != Verdict::Cut {
             let witness = (verdict == Verdict::Refuse).then_some(witness);

@@ -69,7 +69,9 @@ impl Segment {
     /// Finds the block that contains `lsn`. For a partial block, the header is as stored and may
     /// not cover all records.
     pub(super) fn locate(&self, lsn: Lsn) -> Result<Located> {
-        let (align, first, lsn) = (self.generation.block_align, self.first_lsn(), lsn.max(self.first_lsn()));
+        let align = self.generation.block_align;
+        let first = self.first_lsn();
+        let lsn = lsn.max(self.first_lsn());
         let known = self.stretches.before(lsn);
         let known = known.unwrap_or(Span { start: first, end: first, is_damaged: false });
         let is_known = lsn < known.end;
@@ -145,7 +147,8 @@ impl Segment {
             Located::Unknown(start) => start,
         };
         let align = u64::from(self.generation.block_align);
-        let (mut end, mut unreadable) = (start.plus(align), 0);
+        let mut end = start.plus(align);
+        let mut unreadable = 0;
         while end < limit {
             end = match self.header_at(end) {
                 Ok(Some(_)) => break,
@@ -176,12 +179,15 @@ impl Segment {
 
     /// The last valid block header that begins in `from..=lsn`.
     fn last_header(&self, from: Lsn, lsn: Lsn) -> Result<Option<BlockHeader>> {
-        let (align, page) = (u64::from(self.generation.block_align), PAGE as u64);
+        let align = u64::from(self.generation.block_align);
+        let page = PAGE as u64;
         let Some(last) = lsn.distance_from(from) else { return Ok(None) };
         // These are file offsets. Positions at or after `end` have already been searched.
         let begin = self.offset(from);
-        let (mut end, mut len) = (begin + last / align * align + align, page);
-        let (mut bytes, mut unreadable) = (Vec::new(), 0);
+        let mut end = begin + last / align * align + align;
+        let mut len = page;
+        let mut bytes = Vec::new();
+        let mut unreadable = 0;
         while end > begin {
             let start = ((end - 1).saturating_sub(len - page) / page * page).max(begin);
             bytes.resize(in_memory(end - start - align) + BLOCK_HEADER, 0);
@@ -196,7 +202,8 @@ impl Segment {
                     if found.is_some() {
                         return Ok(found);
                     }
-                    (end, len) = (start, (4 * len).min(MAX_READ));
+                    end = start;
+                    len = (4 * len).min(MAX_READ);
                 }
                 // Retry page by page, so that one unreadable page does not hide its neighbours.
                 Err(_) if len > page => len = page,

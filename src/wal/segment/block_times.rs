@@ -105,7 +105,8 @@ impl Segment {
         let align = u64::from(self.generation.block_align);
         // Invariant: a block begins at `from`, all blocks before it are older than `time`, and no
         // block at or after `to` is older than `time`.
-        let (mut from, mut to) = (self.first_lsn(), end);
+        let mut from = self.first_lsn();
+        let mut to = end;
         while let Some(stretch) = to.distance_from(from).filter(|stretch| *stretch > NEAR) {
             let middle = from.plus((stretch / 2) & !(align - 1));
             match self.next_block(middle, to)? {

@@ -52,7 +52,8 @@ impl Progress {
         let before = self.durable();
         assert!(before <= end, "the durable LSN fell from {before} to {end}");
         self.durable.store(end.get(), Ordering::Release);
-        let (sum, len) = (self.newest_blocks.load(Ordering::Relaxed), end.since(before));
+        let sum = self.newest_blocks.load(Ordering::Relaxed);
+        let len = end.since(before);
         let sum = if sum == 0 { len * NEWEST } else { sum - sum / NEWEST + len };
         self.newest_blocks.store(sum, Ordering::Relaxed);
     }

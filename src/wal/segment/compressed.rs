@@ -211,7 +211,8 @@ impl Segment {
     /// The unwritten file ranges after the pieces of compressed blocks. In a recycled file they
     /// hold data of an earlier generation.
     pub(crate) fn gaps(&self, from: Lsn, end: Lsn) -> Result<Vec<Range<u64>>> {
-        let (mut gaps, mut at) = (Vec::new(), from);
+        let mut gaps = Vec::new();
+        let mut at = from;
         while at < end && self.generation.version >= WITH_COMPRESSION {
             let header = self.read_block_header(at, end)?;
             let next = header.end(self.generation.block_align);

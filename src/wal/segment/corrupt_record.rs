@@ -46,7 +46,8 @@ impl SegmentReader {
     /// it ends at or before `next`. If the following header or the end of the block is intact, the
     /// bound exceeds the length only by the record's padding.
     pub(crate) fn max_payload_len(&self, lsn: Lsn, next: Lsn) -> u64 {
-        let (segment, start) = (&self.segment, lsn.plus(LABELLED_HEADER as u64));
+        let segment = &self.segment;
+        let start = lsn.plus(LABELLED_HEADER as u64);
         let end = match segment.locate_block(lsn) {
             Ok(Located::Block(block)) => next.min(block.records_end()),
             Ok(Located::Unknown(_)) | Err(_) => next.min(self.limit),
@@ -69,7 +70,8 @@ impl SegmentReader {
     /// Whether reading the segment's blocks meets an I/O error. The failure of a single record does
     /// not tell, because a lookup that skips an unreadable page reports corruption.
     pub(crate) fn has_io_errors(&self) -> bool {
-        let (mut chunk, end) = (vec![0; CHUNK], self.used_bytes());
+        let mut chunk = vec![0; CHUNK];
+        let end = self.used_bytes();
         (0..end).step_by(CHUNK).any(|offset| {
             chunk.truncate(in_memory(end - offset));
             read_full_at(&*self.segment.file, &mut chunk, offset).is_err()

@@ -53,7 +53,8 @@ fn write_footer(
     mmap: bool,
     caller: &CallTracker,
 ) -> Result<()> {
-    let (file, path) = (&*segment.file, &*segment.path);
+    let file = &*segment.file;
+    let path = &*segment.path;
     let too_large = |_| Error::io("seal", &segment.path, std::io::ErrorKind::FileTooLarge.into());
     let footer = Footer {
         id: segment.id(),

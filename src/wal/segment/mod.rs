@@ -408,7 +408,8 @@ impl Segment {
         let start = in_memory(self.offset(lsn));
         let bytes = map.get(start, start.saturating_add(in_memory(limit.distance_from(lsn)?)))?;
         let header = RecordHeader::decode(bytes, &self.identity, lsn).ok()?;
-        let (from, len) = (header.header_len(), header.payload_len as usize);
+        let from = header.header_len();
+        let len = header.payload_len as usize;
         let payload = bytes.get(from..from + len)?;
         if header.codec.is_some() || header.dated || !is_intact(payload, &header) {
             return None;
@@ -485,14 +486,16 @@ impl Segment {
             return Ok(block);
         }
         let start = block.lsn.plus(BLOCK_HEADER as u64);
-        let (mut at, mut records) = (start, 0);
+        let mut at = start;
+        let mut records = 0;
         while let Ok(record) = self.record_header(at, limit)?
             && at.plus(record.padded_len()) <= limit
         {
             at = at.plus(record.padded_len());
             records += 1;
         }
-        (block.body_len, block.records) = (in_header(in_memory(at.since(start))), records);
+        block.body_len = in_header(in_memory(at.since(start)));
+        block.records = records;
         Ok(block)
     }
 

@@ -68,7 +68,9 @@ pub(crate) fn prepare(
     let name = file_name(plan.id, plan.first_lsn);
     let path = disk.path().join(&name);
     if !has_room(plan.id, plan.first_lsn.plus(plan.capacity), LEFT_FOR_OPENS) {
-        let (dir, lsn, id) = (disk.path().to_owned(), plan.first_lsn, plan.id);
+        let dir = disk.path().to_owned();
+        let lsn = plan.first_lsn;
+        let id = plan.id;
         return Err(Unprepared { error: Error::Exhausted { dir, lsn, id }, left: Vec::new() });
     }
     let made = match recycled {

@@ -31,7 +31,8 @@ impl SegmentReader {
 
     /// Reads the segment's file from its start to this reader's end, and returns the first problem.
     pub(crate) fn verify(&self) -> Result<()> {
-        let (segment, lsns) = (&*self.segment, self.first_lsn()..self.end_lsn());
+        let segment = &*self.segment;
+        let lsns = self.first_lsn()..self.end_lsn();
         let corrupt =
             |offset, reason| Err(Corruption::new(&segment.path, offset, lsns.clone(), reason).into());
         let mut pages = [[0; PAGE]; 2];

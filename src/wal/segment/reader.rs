@@ -158,7 +158,8 @@ impl SegmentReader {
     /// Like [`SegmentReader::heads`], but only in `blocks`, one of the LSN ranges returned by
     /// [`pieces`](SegmentReader::pieces).
     pub(crate) fn heads_within(&self, blocks: &Range<Lsn>) -> impl Iterator<Item = Result<RecordHead>> {
-        let (start, end) = (blocks.start.max(self.first_lsn()), blocks.end.min(self.limit));
+        let start = blocks.start.max(self.first_lsn());
+        let end = blocks.end.min(self.limit);
         Heads { blocks: Blocks::new(&self.segment, start, end), in_block: None }
     }
 
@@ -168,11 +169,13 @@ impl SegmentReader {
     /// # Errors
     /// [`Error::Corruption`](crate::Error::Corruption) when a block header fails its checksum.
     pub(crate) fn pieces(&self, most: usize, least: u64) -> Result<Vec<Range<Lsn>>> {
-        let (first, end) = (self.first_lsn(), self.end);
+        let first = self.first_lsn();
+        let end = self.end;
         let span = end.since(first);
         let per = span.div_ceil(most.max(1) as u64).max(least);
         let mut pieces = Vec::new();
-        let (mut start, mut blocks) = (first, Blocks::new(&self.segment, first, self.limit));
+        let mut start = first;
+        let mut blocks = Blocks::new(&self.segment, first, self.limit);
         while per < span && blocks.position() < self.limit {
             let at = blocks.position();
             if at.distance_from(start).is_some_and(|len| len >= per) {

@@ -75,7 +75,8 @@ impl<'a> Window<'a> {
         loop {
             let behind = self.get(offset + at as u64, TRAILER.max(LABELLED_HEADER))?;
             if let Some(trailer) = Trailer::decode(behind, identity, header.lsn, at) {
-                (header.body_len, header.records) = (trailer.body_len, trailer.records);
+                header.body_len = trailer.body_len;
+                header.records = trailer.records;
                 return Ok(header);
             }
             // Each completed write to a partial block ends with a trailer. Records that no trailer
@@ -89,7 +90,8 @@ impl<'a> Window<'a> {
 
     /// The header of the block at `lsn`; `None` at the end of the window or the file.
     pub(crate) fn header(&mut self, lsn: Lsn, generation: &Generation) -> std::io::Result<Option<Header>> {
-        let (offset, identity) = (DATA_START + lsn.since(generation.first_lsn), &generation.identity());
+        let offset = DATA_START + lsn.since(generation.first_lsn);
+        let identity = &generation.identity();
         loop {
             let head = self.get(offset, BLOCK_HEADER)?;
             let Some(head) = head.first_chunk().copied() else {

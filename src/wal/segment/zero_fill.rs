@@ -102,7 +102,8 @@ pub(super) fn fill(
 ) -> Result<bool> {
     let full = generation.file_len();
     let zeros = vec![0u8; at_most(WRITE, full - blank.from)];
-    let (mut at, mut was_fast) = (blank.from, false);
+    let mut at = blank.from;
+    let mut was_fast = false;
     while at < full {
         if blank.is_optional && progress.is_awaited() {
             break;
@@ -263,7 +264,9 @@ mod tests {
             &mut timer,
         )
         .unwrap();
-        let (mut at, mut lens, mut syncs) = (DATA_START, vec![0], 0);
+        let mut at = DATA_START;
+        let mut lens = vec![0];
+        let mut syncs = 0;
         for line in disk.trace() {
             let words: Vec<&str> = line.split(' ').collect();
             match words[..] {
@@ -298,7 +301,8 @@ mod tests {
 
     #[test]
     fn pieces_are_small_once_the_file_is_far_enough_ahead_of_the_log() {
-        let (large, small) = (LARGE_PIECE as u64, SMALL_PIECE as u64);
+        let large = LARGE_PIECE as u64;
+        let small = SMALL_PIECE as u64;
         let rest = |lens: &[u64]| CAPACITY - lens.iter().sum::<u64>();
         // The active segment is empty: filling is ahead once a sixteenth is filled, which is after
         // the first chunk.
@@ -325,7 +329,8 @@ mod tests {
             let file = disk.create("next").unwrap();
             let progress = Progress::new(Lsn::ZERO, true);
             progress.set_urgent(is_awaited);
-            let (generation, path) = (generation(Lsn::new(10 * CAPACITY)), Path::new("next"));
+            let generation = generation(Lsn::new(10 * CAPACITY));
+            let path = Path::new("next");
             fill(
                 &*file,
                 path,
@@ -391,7 +396,8 @@ mod tests {
 
     #[test]
     fn the_unfilled_part_is_read_into_the_page_cache() {
-        let (file, generation) = (Noting::default(), generation(Lsn::new(10 * CAPACITY)));
+        let file = Noting::default();
+        let generation = generation(Lsn::new(10 * CAPACITY));
         let progress = Progress::new(Lsn::ZERO, true);
         // With blocks of this size, zero-filling pays off on no device.
         progress.publish(Lsn::new(1 << 50));

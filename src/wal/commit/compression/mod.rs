@@ -150,10 +150,12 @@ impl Session<'_> {
             return None;
         }
         let CompressionPolicy { compressor, builder, .. } = &mut **self.policy.as_mut()?;
-        let (worker, align) = (&self.owner.worker, segment.generation.block_align);
+        let worker = &self.owner.worker;
+        let align = segment.generation.block_align;
         let (_, records) = block.used().split_at(BLOCK_HEADER);
         let origin = |at: usize| (lsn.plus(at as u64), segment.identity);
-        let ((start, identity), mut half) = (origin(BLOCK_HEADER), None);
+        let (start, identity) = origin(BLOCK_HEADER);
+        let mut half = None;
         if records.len() < 2 * LARGE || !worker.ensure_started(|| Cores::available(threads)) {
             compressor.compress(records, start, &identity)?;
         } else {
@@ -181,7 +183,8 @@ impl Session<'_> {
             policy.record(bytes, at.duration_since(self.begun));
         }
         if policy.compressor.capacity() + policy.builder.capacity() > MAX_RETAINED {
-            (policy.compressor, policy.builder) = (Compressor::default(), CompressedBlockBuilder::default());
+            policy.compressor = Compressor::default();
+            policy.builder = CompressedBlockBuilder::default();
         }
         *self.owner.policy.lock() = Some(policy);
     }
@@ -240,15 +243,19 @@ impl CompressionPolicy {
                 (true, true) => (*plain, self.was_turned_off) = (PAUSE.0, true),
             }
             if is_better {
-                (self.compresses, self.current) = (!self.compresses, self.trial);
+                self.compresses = !self.compresses;
+                self.current = self.trial;
             } else {
                 self.settling = SETTLING;
             }
             let [plain, compressed] = self.pauses;
-            (self.in_trial, self.remaining) = (false, if self.compresses { compressed } else { plain });
+            self.in_trial = false;
+            self.remaining = if self.compresses { compressed } else { plain };
         } else if self.compresses || self.current.is_slow() {
-            (self.in_trial, self.remaining, self.settling, self.trial) =
-                (true, TRIAL, SETTLING, Throughput::default());
+            self.in_trial = true;
+            self.remaining = TRIAL;
+            self.settling = SETTLING;
+            self.trial = Throughput::default();
         } else {
             self.remaining = TRIAL;
         }
@@ -262,7 +269,8 @@ fn longer(pause: u64) -> u64 {
 impl Throughput {
     fn add(&mut self, bytes: u64, nanos: u64) {
         if self.nanos > 4 * TRIAL {
-            (self.nanos, self.bytes) = (self.nanos / 2, self.bytes / 2);
+            self.nanos = self.nanos / 2;
+            self.bytes = self.bytes / 2;
         }
         self.nanos = self.nanos.saturating_add(nanos);
         self.bytes = self.bytes.saturating_add(bytes);
@@ -292,7 +300,8 @@ mod tests {
         seconds: u64,
         mut nanos: impl FnMut(bool) -> u64,
     ) -> f64 {
-        let (mut all, mut compressed) = (0, 0);
+        let mut all = 0;
+        let mut compressed = 0;
         while all < seconds * 1_000_000_000 {
             let compresses = policy.compresses != policy.in_trial;
             let took = nanos(compresses);

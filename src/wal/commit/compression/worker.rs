@@ -54,7 +54,8 @@ impl Shared {
     /// Frees memory that only a very large block needed.
     pub(super) fn shrink(&mut self) {
         if self.compressor.capacity() > MAX_RETAINED {
-            (self.compressor, self.done) = (Compressor::default(), None);
+            self.compressor = Compressor::default();
+            self.done = None;
         }
     }
 
@@ -91,7 +92,8 @@ impl Worker {
     /// Hands a job to the thread without waiting for it.
     pub(super) fn submit(&self, job: Job) {
         let mut shared = self.shared.lock();
-        (shared.job, shared.done) = (Some(job), None);
+        shared.job = Some(job);
+        shared.done = None;
         drop(shared);
         self.submitted.notify_one();
     }

@@ -14,8 +14,9 @@ impl StubManager {
         let mut extents = self.device.extents.lock().unwrap();
         let old = extents.iter_mut().rfind(|e| e.first == left.first_lsn()).unwrap();
         // The failed segment now ends at `first_lsn`.
-        (old.written, old.synced, old.is_failed_over) =
-            (old.written.min(first_lsn), old.synced.min(first_lsn), true);
+        old.written = old.written.min(first_lsn);
+        old.synced = old.synced.min(first_lsn);
+        old.is_failed_over = true;
         drop(extents);
         self.calls.lock().take();
         thread::yield_now();

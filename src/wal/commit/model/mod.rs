@@ -248,7 +248,9 @@ impl Log {
 
     /// Registers a callback that checks the outcome, and counts it in `calls`.
     fn on_done(&self, ticket: Ticket, calls: &Arc<Calls>) {
-        let (log, calls, end) = (self.clone(), Arc::clone(calls), ticket.end());
+        let log = self.clone();
+        let calls = Arc::clone(calls);
+        let end = ticket.end();
         calls.registered.fetch_add(1, Ordering::SeqCst);
         ticket.on_done(move |outcome| {
             // This would deadlock if the callback ran under the state lock.

@@ -236,7 +236,8 @@ impl StagedBlock {
     /// Moves a staged block to another segment that covers its LSNs, and updates its checksums.
     pub(super) fn move_to(&mut self, segment: &Arc<Segment>) {
         let first = self.lsn.plus(BLOCK_HEADER as u64);
-        let (old, new) = (self.segment.identity, segment.identity);
+        let old = self.segment.identity;
+        let new = segment.identity;
         let records =
             remask(Arc::make_mut(&mut self.bytes).body(), first, |lsn| old.mask(lsn) ^ new.mask(lsn));
         assert!(records == self.records, "{records} of {} records were moved", self.records);

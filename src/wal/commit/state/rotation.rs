@@ -204,7 +204,8 @@ impl Rotation {
             && pool.may_use(next.pool)
             && !can_hold(next, len)
         {
-            let (first, next) = (next.first_lsn(), Arc::clone(next));
+            let first = next.first_lsn();
+            let next = Arc::clone(next);
             self.next = Next::Requested;
             segments.discard_later(vec![next]);
             segments.request(first, SpacePool::Ordinary);

@@ -163,7 +163,8 @@ impl Staging {
     /// violated: see [`StagedBlock::append`].
     #[inline]
     pub(crate) fn append(&mut self, batch: &Batch) -> Option<(BlockSeq, Placement)> {
-        let (open, len) = (self.open.as_mut()?, batch.size_in_log());
+        let open = self.open.as_mut()?;
+        let len = batch.size_in_log();
         let first = open.append(batch)?;
         self.bytes += len;
         self.submitted = first.plus(len);

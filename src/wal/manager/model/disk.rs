@@ -64,7 +64,8 @@ impl Environment {
     /// Ends the current outage, and plans the given one.
     pub(super) fn set_outage(&self, outage: Option<Outage>) {
         let mut state = self.state();
-        (state.planned, state.ongoing) = (outage, None);
+        state.planned = outage;
+        state.ongoing = None;
     }
 
     /// Whether two threads have been preparing segments at the same time.

@@ -57,7 +57,8 @@ struct Promises {
 
 impl Run {
     pub(super) fn open(failover: Option<Failover>, outage: Option<Outage>) -> Self {
-        let (machine, environment) = (SimDisk::new(), Arc::new(Environment::default()));
+        let machine = SimDisk::new();
+        let environment = Arc::new(Environment::default());
         let disk = directories(&machine, failover, |disk, side| Scheduled::new(disk, side, &environment));
         let wal = options().open_on(disk).unwrap();
         machine.keep_history();

@@ -23,9 +23,11 @@ impl SegmentManager {
             return true;
         };
         let Some(permit) = self.standby.prefetch_permit(pair.side_of(&segment.path)) else { return false };
-        let (file, (progress, pieces)) = (Arc::clone(&segment.file), channel());
+        let file = Arc::clone(&segment.file);
+        let (progress, pieces) = channel();
         let read = move || {
-            let (mut piece, mut at) = (vec![0; PIECE], 0);
+            let mut piece = vec![0; PIECE];
+            let mut at = 0;
             while let Ok(read @ 1..) = file.read_at(&mut piece, at)
                 && progress.send(()).is_ok()
             {

@@ -42,7 +42,8 @@ impl SegmentManager {
     /// records.
     pub(crate) fn report_unavailable_standby(&self) {
         let Some(recorded) = self.superblock().other.filter(|_| self.dirs.pair().is_none()) else { return };
-        let (dir, standby) = (self.dirs.disk().path().to_owned(), recorded.path.path().to_owned());
+        let dir = self.dirs.disk().path().to_owned();
+        let standby = recorded.path.path().to_owned();
         let error = Error::Standby { dir, standby, problem: StandbyProblem::Unavailable };
         self.standby.set_unavailable(error.clone());
         let outcome = Err::<(), _>(error);
@@ -89,7 +90,8 @@ impl SegmentManager {
         let _urgent = Urgent::begin();
         // Name the probe like a temporary segment file, which recovery deletes after a crash.
         let name = format!("{}{TEMPORARY}", file_name(SegmentId::new(1), Lsn::ZERO));
-        let (path, tracker) = (disk.path_of(&name), &self.monitor.background);
+        let path = disk.path_of(&name);
+        let tracker = &self.monitor.background;
         let remove = || match tracker.call("remove", &path, || disk.remove(&name)) {
             // A concurrent removal of the standby deletes the file too.
             Err(e) if e.io_kind() == Some(ErrorKind::NotFound) => Ok(()),

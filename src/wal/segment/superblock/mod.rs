@@ -92,7 +92,8 @@ impl SlotFile {
         while let [slot, rest @ ..] = self.pending {
             self.write_slot(*slot, &content, caller)?;
             caller.call("fdatasync", &self.path, || self.file.sync_data())?;
-            (self.content, self.pending) = (content, rest);
+            self.content = content;
+            self.pending = rest;
         }
         if self.pending.is_empty() {
             self.durable = self.content.sequence;
@@ -343,7 +344,8 @@ impl SuperblockFile {
     /// is absent.
     fn check_other_directory(&self) -> Result<()> {
         let Some(other) = self.content.other.filter(|_| self.peer.is_none()) else { return Ok(()) };
-        let (active, peer) = (self.active.directory().to_owned(), other.path.path().to_owned());
+        let active = self.active.directory().to_owned();
+        let peer = other.path.path().to_owned();
         match (other.is_standby, other.is_unused) {
             (false, _) => {
                 Err(Error::Standby { dir: peer, standby: active, problem: StandbyProblem::OpenedAlone })
@@ -560,12 +562,14 @@ impl SuperblockFile {
         file.pending = if slot == Slot::Second { ORDER } else { &[Slot::First] };
         file.write_slot(slot, &content, &self.caller)?;
         self.caller.call("fdatasync", &file.path, || file.file.sync_data())?;
-        (self.content, file.content) = (content, content);
+        self.content = content;
+        file.content = content;
         if slot == Slot::Second {
             file.pending = &[Slot::First];
             file.write_slot(Slot::First, &content, &self.caller)?;
         } else {
-            (file.pending, file.durable) = (ORDER, content.sequence);
+            file.pending = ORDER;
+            file.durable = content.sequence;
             self.attempted += 1;
             let newer = Superblock { sequence: self.attempted, ..content };
             file.write_slot(Slot::Second, &newer, &self.caller)?;

@@ -40,7 +40,8 @@ fn retrying_a_half_written_update_writes_both_slots() {
 
 #[test]
 fn a_half_written_update_is_completed_on_the_standby() {
-    let (first, second) = (SimDisk::new(), SimDisk::new());
+    let first = SimDisk::new();
+    let second = SimDisk::new();
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
     half_written(&mut superblock, &first);
@@ -94,7 +95,8 @@ fn a_failed_update_does_not_copy_the_first_slot_to_the_second() {
 /// failure could leave an older state than the peer has recorded.
 #[test]
 fn the_slot_that_the_peer_relies_on_is_not_overwritten() {
-    let (first, second) = (SimDisk::new(), SimDisk::new());
+    let first = SimDisk::new();
+    let second = SimDisk::new();
     let disks: [Arc<dyn Disk>; 2] = [Arc::new(first.clone()), Arc::new(second.clone())];
     let mut superblock = new_log(&first);
     superblock.join(&disks[0], &disks[1]).unwrap();
@@ -124,7 +126,8 @@ fn the_slot_that_the_peer_relies_on_is_not_overwritten() {
 /// primary fails too.
 #[test]
 fn a_failed_detach_does_not_mark_the_primary_as_a_standby() {
-    let (first, second) = (SimDisk::new(), SimDisk::new());
+    let first = SimDisk::new();
+    let second = SimDisk::new();
     let mut superblock = new_log(&first);
     superblock.join(&as_disk(&first), &as_disk(&second)).unwrap();
     superblock.switch_to(Side::Standby);
