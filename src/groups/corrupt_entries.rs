@@ -79,19 +79,22 @@ impl Group {
 
     /// Reads about `max_bytes` of the entries in `range`, and records the unreadable ones.
     pub(crate) fn scan(&self, range: Range<u64>, max_bytes: u64) -> Result<()> {
-        let (mut next, mut bytes) = (range.start, 0u64);
+        let mut next = range.start;
+        let mut bytes = 0u64;
         while next < range.end && bytes <= max_bytes {
             // A known bad sector is not read again.
             let end = self.known_corrupt(next..range.end, 1).first().map_or(range.end, |at| at.index);
             let read = self.read_each::<Error>(next..end, |entry| {
-                (next, bytes) = (entry.index + 1, bytes + 1 + entry.record.payload().len() as u64);
+                next = entry.index + 1;
+                bytes = bytes + 1 + entry.record.payload().len() as u64;
                 Ok(if bytes > max_bytes { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             });
             match read {
                 Ok(()) => next = next.saturating_add(1),
                 Err(Error::Log(e)) if is_unreadable(&e) => {
                     self.record_unreadable(next, e)?;
-                    (next, bytes) = (next + 1, bytes + 1024);
+                    next = next + 1;
+                    bytes = bytes + 1024;
                 }
                 Err(Error::BelowFirst { first, .. }) => next = first,
                 Err(Error::Gap { .. }) => break,

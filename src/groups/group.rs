@@ -192,7 +192,9 @@ impl Group {
     pub fn entries(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
         self.read_consistent(|| {
             let contents = self.read()?;
-            let (group, first, end) = (self.id(), contents.first_index(), contents.end_index());
+            let group = self.id();
+            let first = contents.first_index();
+            let end = contents.end_index();
             drop(contents);
             if range.start < first {
                 return Err(Error::BelowFirst { group, index: range.start, first });
@@ -200,7 +202,8 @@ impl Group {
             if range.end > end {
                 return Err(Error::Gap { group, index: range.end, expected: end });
             }
-            let (mut entries, mut bytes) = (Vec::new(), 0u64);
+            let mut entries = Vec::new();
+            let mut bytes = 0u64;
             self.read_each::<Error>(range.clone(), |entry| {
                 let payload = entry.record.into_bytes();
                 bytes = bytes.saturating_add(payload.len() as u64);
@@ -361,14 +364,16 @@ impl Contents {
 
     /// The end of the longest prefix of entries whose records are all below the LSN `durable`.
     pub(crate) fn durable_end(&self, durable: Lsn) -> u64 {
-        let (first, end) = (self.first_index(), self.end_index());
+        let first = self.first_index();
+        let end = self.end_index();
         if self.reset_lsn.is_some_and(|reset| reset >= durable) {
             return 0;
         }
         // A record lies entirely below or entirely above the durable LSN. Among entries that were
         // never relocated, LSNs increase with the index. Relocated entries were durable before they
         // moved.
-        let (mut lo, mut hi) = (first.max(self.durable_below).min(end), end);
+        let mut lo = first.max(self.durable_below).min(end);
+        let mut hi = end;
         while lo < hi {
             let middle = lo + (hi - lo) / 2;
             if self.positions.lsn(middle).is_some_and(|lsn| lsn < durable) {

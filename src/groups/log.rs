@@ -298,7 +298,9 @@ impl GroupLog {
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<GroupLog, E> {
         options.scrubbing().map_or(Ok(()), Schedule::check)?;
-        let (limits, below, mut after_purge) = (options.limits().check()?, options.below(), None);
+        let limits = options.limits().check()?;
+        let below = options.below();
+        let mut after_purge = None;
         let accept = |groups: &Groups, found: &FoundLog| {
             after_purge = accept(groups, found)?;
             Ok(())

@@ -52,7 +52,8 @@ impl<'a> Entries<'a> {
         range: Range<u64>,
         mut each: impl FnMut(ReadEntry) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
-        let (mut lsns, mut terms) = (Vec::new(), Vec::new());
+        let mut lsns = Vec::new();
+        let mut terms = Vec::new();
         let mut reader = self.store.wal.reader();
         let mut next = range.start;
         while next < range.end {
@@ -91,7 +92,9 @@ impl<'a> Entries<'a> {
     }
 
     fn check_range(&self, index: u64, contents: &Contents) -> Result<()> {
-        let (group, first, end) = (self.group.id, contents.first_index(), contents.end_index());
+        let group = self.group.id;
+        let first = contents.first_index();
+        let end = contents.end_index();
         match index {
             _ if contents.gone => Err(Error::NoSuchGroup { group }),
             _ if index < first => Err(Error::BelowFirst { group, index, first }),
@@ -155,8 +158,8 @@ impl<'a> Entries<'a> {
                 // The entry was relocated, and its old segment released, after the lookup.
                 Some(now) if now != lsn && contents.terms.get(index) == Some(term) => lsn = now,
                 Some(now) if now == lsn => {
-                    let (summary, tombstone) =
-                        (contents.positions.summarized_in(index), contents.tombstone(index));
+                    let summary = contents.positions.summarized_in(index);
+                    let tombstone = contents.tombstone(index);
                     drop(contents);
                     if let Some((segment, record)) =
                         tombstone.and_then(|t| read_original(self.store, &t).ok())

@@ -229,7 +229,8 @@ struct Reading<'a> {
 /// that contradict earlier ones. Only the first problem of each group is reported, and the group
 /// keeps the state it had before that problem.
 pub(super) fn salvage(segments: &[SegmentReader], states: States) -> Result<(Merged, Vec<Error>)> {
-    let (mut parts, mut wrong) = (Vec::new(), Vec::new());
+    let mut parts = Vec::new();
+    let mut wrong = Vec::new();
     for segment in segments.iter().filter(|s| s.first_lsn() < s.end_lsn()) {
         // A valid footer describes the segment's contents even if its records are corrupt.
         let part = match segment.summary() {
@@ -314,7 +315,8 @@ fn merge_with(
         queue.extend(reading.advance()?.map(|group| Reverse((group, part))));
         readings.push(reading);
     }
-    let (mut made, mut broken): (Option<(u64, Option<Contents>)>, _) = (None, false);
+    let mut made: Option<(u64, Option<Contents>)> = None;
+    let mut broken = false;
     while let Some(mut first) = queue.peek_mut() {
         let Reverse((id, part)) = *first;
         let Some(reading) = readings.get_mut(part) else {
@@ -431,7 +433,8 @@ mod tests {
     fn shapes(merged: Merged) -> Vec<Shape> {
         let shape = |(id, group): (u64, Contents)| {
             let mut lsns = Vec::new();
-            let (first, end) = (group.positions.first(), group.positions.end().unwrap_or(0));
+            let first = group.positions.first();
+            let end = group.positions.end().unwrap_or(0);
             group.positions.copy(first.unwrap_or(0), end, &mut lsns);
             (id, group.root, group.record, group.terms.runs().collect(), first, lsns)
         };
@@ -459,7 +462,8 @@ mod tests {
             log.create_group(id, after).unwrap();
             return;
         };
-        let (indexes, last) = (group.indexes().unwrap(), group.last().unwrap().unwrap_or_default());
+        let indexes = group.indexes().unwrap();
+        let last = group.last().unwrap().unwrap_or_default();
         match draw % 16 {
             0 if draw > 200 => batch.remove_group(id).unwrap(),
             1 => {
@@ -540,7 +544,8 @@ mod tests {
         let mut parts = in_pieces(log.wal(), 1);
         let whole = shapes(merge(&parts).unwrap());
         let broken = parts.len() / 2;
-        let (good, from) = (parts[broken].summary.clone(), parts[broken].segment.clone());
+        let good = parts[broken].summary.clone();
+        let from = parts[broken].segment.clone();
         let cut = good.head.slice(..good.head.len() - 3);
         parts[broken].summary.head = cut.clone();
         let failure = merge(&parts).unwrap_err();

@@ -119,7 +119,8 @@ enum Age {
 impl Cutoff {
     pub(crate) fn at(wal: &Wal, time: SystemTime) -> Result<Cutoff> {
         wal.opener().check()?;
-        let (now, durable) = (wal.now(), wal.durable_lsn());
+        let now = wal.now();
+        let durable = wal.durable_lsn();
         let last_time = |id| wal.segment_reader(id).map_or(0, |reader| reader.last_time());
         let ends: Vec<_> = wal.segments().iter().map(|s| (s.first_lsn..s.end_lsn, last_time(s.id))).collect();
         let since = match wal.find_time(time) {
@@ -145,7 +146,8 @@ impl Cutoff {
     /// least `end`. The caller knows that the entries below `old_below` are older, which is used
     /// for those whose own timestamp is in the future.
     pub(crate) fn first_kept(&self, group: &Group, end: u64, old_below: u64) -> Result<u64> {
-        let (mut lo, mut hi) = (group.indexes()?.start, end);
+        let mut lo = group.indexes()?.start;
+        let mut hi = end;
         // Start with the first entry: in most calls for retention it has not expired, which ends
         // the search.
         let mut probe = lo;

@@ -183,7 +183,8 @@ impl State {
 
     /// Sets a field whose encoding is `head` followed by `bytes`.
     fn put(&mut self, field: Field, head: &[u8], bytes: &[u8]) {
-        let (mut from, mut to) = (self.packed.len(), self.packed.len());
+        let mut from = self.packed.len();
+        let mut to = self.packed.len();
         for found in self.walk() {
             if found.field >= field {
                 from = found.range.start;
@@ -198,7 +199,8 @@ impl State {
             rest.split_at_mut(bytes.len()).0.copy_from_slice(bytes);
             return;
         }
-        let (before, after) = (self.packed.split_at(from).0, self.packed.split_at(to).1);
+        let before = self.packed.split_at(from).0;
+        let after = self.packed.split_at(to).1;
         let mut packed = ThinVec::with_capacity(before.len() + len + after.len());
         for part in [before, head, bytes, after] {
             packed.extend_from_slice(part);
@@ -224,7 +226,8 @@ impl State {
 
     /// Decodes a state. Field numbers must ascend, and varints must be in their shortest form.
     pub(super) fn decode(bytes: &[u8]) -> Result<State, ContentProblem> {
-        let (mut cursor, mut last) = (Cursor::new(bytes), None);
+        let mut cursor = Cursor::new(bytes);
+        let mut last = None;
         while !cursor.is_empty() {
             let field = take(&mut cursor)?.0;
             if last.is_some_and(|last| last >= field) {
@@ -239,7 +242,8 @@ impl State {
     }
 
     fn walk(&self) -> impl Iterator<Item = FoundField<'_>> {
-        let (mut cursor, len) = (Cursor::new(&self.packed), self.packed.len());
+        let mut cursor = Cursor::new(&self.packed);
+        let len = self.packed.len();
         std::iter::from_fn(move || {
             let start = len - cursor.left();
             if start == len {
@@ -363,9 +367,11 @@ mod tests {
             sets in proptest::collection::vec(
                 (0u8..FIELDS, any::<u64>(), 0u64..300, proptest::collection::vec(any::<u8>(), 0..200)), 0..40),
         ) {
-            let (mut state, mut model) = (State::new(), BTreeMap::new());
+            let mut state = State::new();
+            let mut model = BTreeMap::new();
             for (number, index, term, bytes) in sets {
-                let (field, at) = (Field::new(number).unwrap(), Position { index, term });
+                let field = Field::new(number).unwrap();
+                let at = Position { index, term };
                 state.set(field, at, &bytes);
                 model.insert(field, (at, bytes));
                 let shown: Vec<_> = state.fields().map(|(f, at, b)| (f, (at, b.to_vec()))).collect();

@@ -55,7 +55,8 @@ impl GroupView {
     /// As [`GroupView::of`], except for [`Error::Incomplete`].
     pub fn with_incomplete(log: &LogView) -> Result<(GroupView, Vec<Error>)> {
         let parts = log.segments().iter().map(Part::of_records).collect::<Result<Vec<_>>>()?;
-        let (mut groups, mut incomplete) = (BTreeMap::new(), Vec::new());
+        let mut groups = BTreeMap::new();
+        let mut incomplete = Vec::new();
         for (id, contents) in merge(&parts).map_err(MergeError::into_error)? {
             match contents.verify_complete(id) {
                 Ok(()) => drop(groups.insert(id, contents)),

@@ -85,7 +85,8 @@ impl Drop for WriteBatch {
 
 impl WriteBatch {
     pub(super) fn new(store: Arc<Store>) -> Self {
-        let (begun_after, removals) = (store.groups.applied(), store.memory.removals());
+        let begun_after = store.groups.applied();
+        let removals = store.memory.removals();
         let staged = store.memory.take().unwrap_or_else(|| Staged::of(store.wal.batch()));
         WriteBatch { store, staged, reserve: ReserveUse::IfFreeing, begun_after, removals }
     }
@@ -460,7 +461,8 @@ impl WriteBatch {
         wait: Wait<'_, '_>,
         lost: &mut dyn FnMut(u64, &State),
     ) -> Result<Option<Ticket>> {
-        let (records, wal) = (&self.staged.records, &self.store.wal);
+        let records = &self.staged.records;
+        let wal = &self.store.wal;
         let mut awaited = Vec::new();
         let place = |at: &Placement| self.place(at, lost, &mut awaited);
         let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place)?;

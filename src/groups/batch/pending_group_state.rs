@@ -152,7 +152,8 @@ impl Draft {
     /// Removes entries up to and including `to`, which may lie beyond the last one; returns whether
     /// anything changes.
     pub(in crate::groups) fn purge(&mut self, to: Position) -> Result<bool> {
-        let (group, Position { index, term }) = (self.id(), to);
+        let group = self.id();
+        let Position { index, term } = to;
         if index < self.start.first {
             return Ok(false);
         }

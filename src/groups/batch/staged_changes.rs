@@ -226,7 +226,8 @@ impl Staged {
     /// Appends the entry whose record, at `at`, was added last.
     #[inline]
     pub(in crate::groups) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
-        let (group, record) = (self.at(nth)?.id(), Stored::last_of(&self.records, at));
+        let group = self.at(nth)?.id();
+        let record = Stored::last_of(&self.records, at);
         if self.changes.append(group, entry, record) {
             let log = Touched::only(ConflictSet::Log);
             self.link(nth, log, log)?;
@@ -292,7 +293,8 @@ impl Staged {
 /// A group's current state and memory addresses.
 #[inline(always)]
 fn look_at(group: &Arc<SharedGroup>) -> (Seen, GroupAddresses) {
-    let (contents, address) = (group.contents.read(), Arc::as_ptr(group).addr());
+    let contents = group.contents.read();
+    let address = Arc::as_ptr(group).addr();
     let positions = contents.positions.address_of_next().unwrap_or(address);
     (contents.seen(), GroupAddresses { id: group.id, group: address, positions })
 }
@@ -300,7 +302,8 @@ fn look_at(group: &Arc<SharedGroup>) -> (Seen, GroupAddresses) {
 /// Adds the State record of a group to a batch.
 pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u64, root: &Root) -> Stored {
     let label = label(Kind::State(kind), group, root.start.as_position());
-    let (header, fields) = (encode_header(root), root.state.as_bytes());
+    let header = encode_header(root);
+    let fields = root.state.as_bytes();
     let at = match kind {
         StateKind::Created | StateKind::Reset => batch.push_labelled(label, &[&header, fields]),
         // A State that relocation rewrites combines the fields of several records, so it may exceed

@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn every_kind_has_one_number_and_unknown_ones_are_refused() {
-        let (mut known, mut foreign) = (0, 0);
+        let mut known = 0;
+        let mut foreign = 0;
         for raw in 0..=u8::MAX {
             match Kind::from_u8(raw) {
                 Ok(Some(kind)) => {

@@ -46,8 +46,8 @@ impl Tombstone {
         header: &RecordHeader,
         date: u32,
     ) -> Self {
-        let (flags, codec) =
-            (HAS_HEADER | if header.dated { DATED } else { 0 }, header.codec.map_or(0, NonZeroU16::get));
+        let flags = HAS_HEADER | if header.dated { DATED } else { 0 };
+        let codec = header.codec.map_or(0, NonZeroU16::get);
         Tombstone { flags, codec, len: header.payload_len, checksum: header.payload_crc, date, segment, lsn }
     }
 
@@ -78,7 +78,8 @@ impl Tombstone {
     /// Rebuilds the header of the unreadable record from `label`, and returns it with the append
     /// time. If the header was lost, returns `Err` with an upper bound of the payload's length.
     pub(in crate::groups) fn header(&self, label: Option<crate::Label>) -> Result<(RecordHeader, u32), u64> {
-        let (codec, dated) = (NonZeroU16::new(self.codec), self.flags & DATED != 0);
+        let codec = NonZeroU16::new(self.codec);
+        let dated = self.flags & DATED != 0;
         let header = RecordHeader { label, codec, dated, payload_len: self.len, payload_crc: self.checksum };
         if self.flags & HAS_HEADER == 0 { Err(self.len.into()) } else { Ok((header, self.date)) }
     }
@@ -98,12 +99,16 @@ impl Tombstone {
         if version != VERSION {
             return Err(ContentProblem::UnknownVersion(version.into()));
         }
-        let (flags, codec) = (cursor.u8()?, cursor.u16()?);
+        let flags = cursor.u8()?;
+        let codec = cursor.u16()?;
         if flags & !(HAS_HEADER | DATED | QUARANTINED) != 0 {
             return Err(ContentProblem::Field("flags"));
         }
-        let (len, checksum, date) = (cursor.u32()?, cursor.u32()?, cursor.u32()?);
-        let (segment, lsn) = (SegmentId::new(cursor.u64()?), Lsn::new(cursor.u64()?));
+        let len = cursor.u32()?;
+        let checksum = cursor.u32()?;
+        let date = cursor.u32()?;
+        let segment = SegmentId::new(cursor.u64()?);
+        let lsn = Lsn::new(cursor.u64()?);
         cursor.finish()?;
         Ok(Tombstone { flags, codec, len, checksum, date, segment, lsn })
     }

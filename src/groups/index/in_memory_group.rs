@@ -37,7 +37,8 @@ pub(in crate::groups) struct SharedGroup {
 
 impl SharedGroup {
     pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
-        let (contents, is_stream) = (RwLock::new(contents), AtomicBool::new(false));
+        let contents = RwLock::new(contents);
+        let is_stream = AtomicBool::new(false);
         Arc::new(SharedGroup { id, contents, waiters: EntryWaiters::default(), is_stream })
     }
 

@@ -83,7 +83,8 @@ impl KnownCorruption {
         range: Range<u64>,
         most: usize,
     ) -> Vec<Position> {
-        let (mut live, mut stale) = (Vec::new(), Vec::new());
+        let mut live = Vec::new();
+        let mut stale = Vec::new();
         if !self.has_found.load(Ordering::Acquire) || range.is_empty() {
             return live;
         }

@@ -168,7 +168,8 @@ impl Positions {
         accuracy: Accuracy,
     ) -> std::result::Result<Vec<(Lsn, u64)>, Vec<Uncounted>> {
         self.split_at(bounds);
-        let (mut pieces, mut uncounted) = (Vec::with_capacity(self.earlier.len() + 1), Vec::new());
+        let mut pieces = Vec::with_capacity(self.earlier.len() + 1);
+        let mut uncounted = Vec::new();
         for run in self.earlier.iter_mut().chain(&mut self.last) {
             let about = match accuracy {
                 Accuracy::Exact => None,
@@ -285,7 +286,8 @@ impl Positions {
     }
 
     fn place(&mut self, placed: Run) {
-        let (lo, hi) = (placed.first, placed.end());
+        let lo = placed.first;
+        let hi = placed.end();
         self.change(|runs| {
             let start = runs.partition_point(|run| run.end() <= lo);
             let stop = runs.partition_point(|run| run.first < hi).max(start);

@@ -163,7 +163,8 @@ impl Sum {
     /// Adds the sum of the following entries; `None` if the ranges are not adjacent.
     fn with(self, next: Sum) -> Option<Sum> {
         let follows = self.end() == next.first;
-        let (count, bytes) = (self.count.checked_add(next.count)?, self.bytes.checked_add(next.bytes)?);
+        let count = self.count.checked_add(next.count)?;
+        let bytes = self.bytes.checked_add(next.bytes)?;
         let is_exact = self.is_exact && next.is_exact;
         follows.then_some(Sum { is_exact, ..Sum::new(self.first, count, bytes) })
     }
@@ -256,12 +257,15 @@ impl Run {
         let Some(start) = lsn.distance_from(*base).filter(|start| follows && is_after_last(start)) else {
             return entries;
         };
-        let (mut next, mut count) = (start, 0);
+        let mut next = start;
+        let mut count = 0;
         while let (Some((size, rest)), Ok(distance)) = (sizes.split_first(), u32::try_from(next))
             && distances.len() < CHUNK
         {
             distances.push(distance);
-            (next, count, sizes) = (next + u64::from(*size), count + 1, rest);
+            next = next + u64::from(*size);
+            count = count + 1;
+            sizes = rest;
         }
         if count > 0 {
             self.sum = self.sum.and_then(|sum| sum.with(Sum::new(first, count, next - start)));
@@ -334,7 +338,8 @@ impl Run {
         if self.bytes().is_some() {
             return None;
         }
-        let (first, end) = (self.first, self.end());
+        let first = self.first;
+        let end = self.end();
         let Addresses::Mapped { at, from, .. } = &self.addresses else {
             let bytes = self.lsns().map(|lsn| counted.records.get(&lsn).copied()).sum::<Option<u64>>();
             self.sum = bytes.map(|bytes| Sum::new(first, in_header(in_memory(self.len())), bytes));
@@ -347,7 +352,8 @@ impl Run {
             let count = in_header(in_memory(part.len()));
             self.sum = match self.sum.filter(|sum| sum.end() == end) {
                 Some(sum) if sum.first == part.first => bytes.and_then(|lost| {
-                    let (count, bytes) = (sum.count.checked_sub(count)?, sum.bytes.checked_sub(lost)?);
+                    let count = sum.count.checked_sub(count)?;
+                    let bytes = sum.bytes.checked_sub(lost)?;
                     Some(Sum::new(part.end(), count, bytes))
                 }),
                 None if part.first <= first && part.end() == end => {
@@ -401,8 +407,10 @@ impl Run {
 
     /// Appends the positions of the run's entries in `[lo, hi)` to `out`; returns their number.
     pub(in crate::groups) fn copy(&self, lo: u64, hi: u64, out: &mut Vec<Lsn>) -> u64 {
-        let (lo, hi) = (lo.max(self.first), hi.min(self.end()));
-        let (from, to) = (in_memory(lo.saturating_sub(self.first)), in_memory(hi.saturating_sub(self.first)));
+        let lo = lo.max(self.first);
+        let hi = hi.min(self.end());
+        let from = in_memory(lo.saturating_sub(self.first));
+        let to = in_memory(hi.saturating_sub(self.first));
         let before = out.len();
         match &self.addresses {
             Addresses::Mapped { at, from: array, .. } => {

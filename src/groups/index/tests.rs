@@ -182,8 +182,11 @@ proptest! {
         ops in proptest::collection::vec((0u8..9, 0u64..40), 1..120),
         span in 100u64..700,
     ) {
-        let (mut p, mut list) = (Positions::default(), BTreeMap::new());
-        let (mut next, mut lsn, mut compacted) = (1u64, 1000u64, 0u64);
+        let mut p = Positions::default();
+        let mut list = BTreeMap::new();
+        let mut next = 1u64;
+        let mut lsn = 1000u64;
+        let mut compacted = 0u64;
         let mut segments: BTreeMap<u64, BTreeMap<u64, u64>> = BTreeMap::new();
         for (op, n) in ops {
             match op {
@@ -336,7 +339,8 @@ fn about(p: &mut Positions, bounds: &[Lsn]) -> u64 {
 fn trimmed_runs_are_estimated_without_reads() {
     let size = |p: &Positions| all(p).iter().map(|(_, lsn)| size_at(Lsn::new(*lsn))).sum::<u64>();
     let is_near = |p: &mut Positions, bounds: &[Lsn]| {
-        let (exact, about) = (size(p), about(p, bounds));
+        let exact = size(p);
+        let about = about(p, bounds);
         // The sizes in these tests rise within a run: the worst case.
         assert!(about.abs_diff(exact) <= exact / 4, "{about} of {exact}");
     };

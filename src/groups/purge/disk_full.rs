@@ -27,9 +27,11 @@ pub(super) fn fits_in_reserve(store: &Store, bytes: u64) -> bool {
 /// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a
 /// full disk that is worth relocating, whatever the size of the log.
 pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, &'a u64)>) -> bool {
-    let (mut live, mut all) = (0, 0);
+    let mut live = 0;
+    let mut all = 0;
     segments.take_while(|(segment, _)| segment.sealed).any(|(segment, bytes)| {
-        (live, all) = (live + bytes, all + span(segment));
+        live = live + bytes;
+        all = all + span(segment);
         live <= all / 2
     })
 }
@@ -51,7 +53,8 @@ pub(crate) struct Forecast {
 pub(in crate::groups) fn forecast(store: &Store, planned: &ById<u64>) -> Result<Forecast> {
     let mut sizes = Sizes::of(&store.wal);
     let end = store.wal.segments().first().map(|oldest| oldest.end_lsn).unwrap_or_default();
-    let (mut needed, mut rest) = (Vec::new(), 0);
+    let mut needed = Vec::new();
+    let mut rest = 0;
     for group in store.groups.all() {
         let mut contents = group.contents.read().clone();
         if contents.lowest_lsn().is_none_or(|lsn| lsn >= end) {

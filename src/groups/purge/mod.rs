@@ -169,7 +169,8 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let mut budget = None;
     // On a full disk, each segment that is freed provides the space to relocate the next one.
     loop {
-        let (oldest, was_full) = (wal.first_lsn(), is_full(store));
+        let oldest = wal.first_lsn();
+        let was_full = is_full(store);
         let account = account(wal, store.groups.all(), Accuracy::ExactIfStable)?;
         let budget = budget.get_or_insert_with(|| Budget::new(store, account.live_bytes()));
         report.no_room = match relocate_and_release(store, &account, budget, &mut relocation, &mut report) {
@@ -188,7 +189,8 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     report.states_rewritten = outcome.states;
     report.entries_relocated = outcome.entries;
     report.bytes_relocated = outcome.bytes;
-    (report.unreadable, report.tombstones) = (outcome.stopped_at, outcome.tombstones);
+    report.unreadable = outcome.stopped_at;
+    report.tombstones = outcome.tombstones;
     let unreadable = outcome.unreadable;
     if let Some(e) = &unreadable {
         let replaced = !report.tombstones.is_empty();
@@ -287,7 +289,8 @@ fn relocate_and_release(
     // Releases are batched, because each waits for a sync. `waiting` is the size of the files that
     // are relocated but not yet released, and `released_at` is the relocated byte count at the last
     // release.
-    let (mut waiting, mut released_at) = (0, relocation.bytes());
+    let mut waiting = 0;
+    let mut released_at = relocation.bytes();
     let segments = account.segments.iter().zip(&live_by_segment);
     for (n, (segment, live)) in segments.clone().enumerate().filter(|(_, (s, _))| s.sealed) {
         let now = store.wal.segments();
@@ -310,7 +313,8 @@ fn relocate_and_release(
             // relocation.
             relocation.flush()?;
             report.released_to = release(store)?;
-            (waiting, released_at) = (0, relocation.bytes());
+            waiting = 0;
+            released_at = relocation.bytes();
         }
         let groups: Vec<&Arc<SharedGroup>> = account.holders(n).into_iter().map(|(group, _)| group).collect();
         let limit = if is_cheap { budget.all } else { budget.expensive };
@@ -321,7 +325,8 @@ fn relocate_and_release(
         if relocation.bytes().saturating_sub(released_at) >= size / 2 {
             relocation.flush()?;
             report.released_to = release(store)?;
-            (waiting, released_at) = (0, relocation.bytes());
+            waiting = 0;
+            released_at = relocation.bytes();
         }
     }
     relocation.flush()?;

@@ -138,7 +138,8 @@ enum Content {
 /// entries' times, even if the clock was set back. It must be applied at relocation, because the
 /// earlier segments may be freed afterwards. Timestamps in the future are ignored.
 pub(in crate::groups) fn earlier_times(wal: &Wal, segments: &[SegmentInfo]) -> BTreeMap<SegmentId, u32> {
-    let (now, mut latest) = (wal.present().unwrap_or(0), 0);
+    let now = wal.present().unwrap_or(0);
+    let mut latest = 0;
     let mut earlier = BTreeMap::new();
     for segment in segments {
         earlier.insert(segment.id, latest);
@@ -222,7 +223,8 @@ impl<'a> Relocation<'a> {
         let lsns = segment.first_lsn..segment.end_lsn;
         let reader = self.store.wal.segment_reader(segment.id)?;
         let earlier = self.earlier.get(&segment.id).copied().unwrap_or(0);
-        let (present, mut last) = (self.store.wal.present(), LastBlock::after(earlier));
+        let present = self.store.wal.present();
+        let mut last = LastBlock::after(earlier);
         // An upper bound on the time of an entry that was appended in this segment.
         let last_time = Some(reader.last_time()).filter(|time| *time > 0).map_or(0, |time| time.max(earlier));
         let mut entries = EntryReader::new(self.store, &reader);
@@ -321,7 +323,8 @@ impl<'a> Relocation<'a> {
         (kind, record): (EntryKind, StoredRecord),
         date: Option<u32>,
     ) -> Result<bool> {
-        let (group, content) = (Arc::clone(group), Content::of(segment, record));
+        let group = Arc::clone(group);
+        let content = Content::of(segment, record);
         self.write(vec![Piece { group, index, term, kind, from, date, content }], &[])?;
         Ok(self.moved.entries > 0)
     }
@@ -393,7 +396,8 @@ impl<'a> Relocation<'a> {
         }
         loop {
             pieces.retain(is_current);
-            let (mut batch, mut changes) = (self.store.wal.batch(), Changes::default());
+            let mut batch = self.store.wal.batch();
+            let mut changes = Changes::default();
             let records: Vec<Stored> =
                 pieces.iter().map(|piece| frame(&mut batch, &mut changes, piece)).collect();
             let restated: Vec<Restated<'_>> =
@@ -538,7 +542,8 @@ fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<(u64, u64, Lsn)> 
 }
 
 fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> Stored {
-    let (group, entry) = (piece.group.id, Position { index: piece.index, term: piece.term });
+    let group = piece.group.id;
+    let entry = Position { index: piece.index, term: piece.term };
     let label = label(Kind::Relocated(piece.kind), group, entry);
     let at = match (&piece.content, piece.date) {
         (Content::Decoded(record), Some(date)) => batch.push_dated(label, record.payload(), date),
@@ -562,7 +567,8 @@ fn is_current(piece: &Piece) -> bool {
 fn note(pieces: &[Piece], records: &[Stored], at: &Placement) {
     let mut rest = pieces.iter().zip(records).peekable();
     while let Some((first, _)) = rest.peek().copied() {
-        let (mut written, mut contents) = (Vec::new(), first.group.contents.write());
+        let mut written = Vec::new();
+        let mut contents = first.group.contents.write();
         while let Some((piece, record)) = rest.next_if(|(piece, _)| Arc::ptr_eq(&piece.group, &first.group)) {
             let Stored { lsn, bytes } = record.placed(at.lsn());
             written.push(Written { index: piece.index, lsn, size: bytes });
@@ -607,7 +613,8 @@ mod tests {
                 (self.log.get(), std::mem::replace(&mut *self.last.lock(), group))
             {
                 let mut batch = log.batch();
-                let (state, field) = (log.group(last.into()).unwrap().state().unwrap(), Field::ALL[8]);
+                let state = log.group(last.into()).unwrap().state().unwrap();
+                let field = Field::ALL[8];
                 let index = state.get(field).map_or(1, |(at, _)| at.index + 1);
                 batch.set(last.into(), field, Position { index, term: 0 }, &[]).unwrap();
                 drop(log.submit(batch).unwrap());
@@ -622,7 +629,8 @@ mod tests {
 
     #[test]
     fn constantly_changing_states_are_still_relocated() {
-        let (dir, codec) = (tempfile::tempdir().unwrap(), Arc::new(Mutating::default()));
+        let dir = tempfile::tempdir().unwrap();
+        let codec = Arc::new(Mutating::default());
         let options = Options::new().segment_size(64 << 10).codec(codec.clone());
         let log = GroupOptions::new().wal(options).open(dir.path()).unwrap();
         for group in 0..20u8 {

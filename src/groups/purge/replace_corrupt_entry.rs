@@ -117,7 +117,8 @@ impl Original {
                 has_length(payload) || codecs.iter().filter_map(encode).any(|encoded| has_length(&encoded));
             return if may_be_it { Ok(()) } else { Err("its length differs from the original's") };
         }
-        let (mut encoded, mut is_randomized) = (None, false);
+        let mut encoded = None;
+        let mut is_randomized = false;
         if let Some(id) = header.codec {
             let codec = codecs.iter().find(|codec| codec.id() == id);
             let codec = codec.ok_or("the log was opened without the original's codec")?;
@@ -171,11 +172,14 @@ pub(in crate::groups) fn rewrite(
     at: Position,
     copy: Option<(EntryKind, &[u8])>,
 ) -> Result<Rewrite> {
-    let (wal, known, index) = (&store.wal, &store.groups.corrupt, at.index);
+    let wal = &store.wal;
+    let known = &store.groups.corrupt;
+    let index = at.index;
     loop {
         let contents = group.contents.read();
         let (entry, lsn) = look_up(group.id, &contents, at)?;
-        let (tombstone, summary) = (contents.tombstone(index), contents.positions.summarized_in(index));
+        let tombstone = contents.tombstone(index);
+        let summary = contents.positions.summarized_in(index);
         drop(contents);
         let segments = wal.segments();
         let holder = segments.iter().rfind(|s| s.first_lsn <= summary.unwrap_or(lsn));
@@ -252,7 +256,8 @@ pub(in crate::groups) fn seal(store: &Store, segment: SegmentId) -> Result<()> {
 
 /// The position and LSN of the group's entry at `at.index`, which must have the term `at.term`.
 fn look_up(group: u64, contents: &Contents, at: Position) -> Result<(Position, Lsn)> {
-    let (Position { index, term }, first) = (at, contents.first_index());
+    let Position { index, term } = at;
+    let first = contents.first_index();
     match contents.term(index).zip(contents.lsn(index)) {
         _ if contents.gone => Err(Error::NoSuchGroup { group }),
         None if index < first => Err(Error::BelowFirst { group, index, first }),

@@ -61,7 +61,8 @@ impl<'a> EntryReader<'a> {
     /// Reads an entry that the index has at `lsn`.
     pub(super) fn read(&self, group: u64, entry: Position, lsn: Lsn) -> Result<Read> {
         let kind_of = |label| entry_kind(label, group, entry.index, entry.term);
-        let (id, lsns) = (self.segment.id(), self.segment.first_lsn()..self.segment.end_lsn());
+        let id = self.segment.id();
+        let lsns = self.segment.first_lsn()..self.segment.end_lsn();
         let wrong_lsn = || misplaced(self.store, group, entry.index, lsn, Some(lsns.start));
         let error = match lsns.contains(&lsn).then(|| self.segment.read_stored(lsn)) {
             Some(Ok(record)) => match kind_of(record.label()) {

@@ -261,7 +261,8 @@ impl Account {
             })
             .collect();
         let groups = self.groups_above(0);
-        let (disk_bytes, live_bytes) = (disk_bytes(&self.segments), self.live_bytes());
+        let disk_bytes = disk_bytes(&self.segments);
+        let live_bytes = self.live_bytes();
         let pending =
             |group: &GroupLive| group.by_segment.range(segments.len()..).map(|(_, bytes)| bytes).sum::<u64>();
         let pending_bytes = self.groups.iter().map(pending).sum();

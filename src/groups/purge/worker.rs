@@ -70,7 +70,8 @@ impl Purger {
             state: Mutex::new(State { stop: false, appended: false, freed: None, last_error: None }),
             wake: Condvar::new(),
         });
-        let (opener, dir) = (wal.opener().clone(), wal.disk().path().to_owned());
+        let opener = wal.opener().clone();
+        let dir = wal.disk().path().to_owned();
         let wal = wal.clone();
         let of_thread = Arc::clone(&schedule);
         let spawned = std::thread::Builder::new().name("seawall-purge".into());
@@ -152,7 +153,8 @@ impl Schedule {
         while !state.stop {
             let now = Instant::now();
             if state.appended || state.freed.is_some_and(|at| at <= now) {
-                (state.appended, state.freed) = (false, None);
+                state.appended = false;
+                state.freed = None;
                 return true;
             }
             match state.freed {

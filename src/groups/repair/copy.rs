@@ -66,7 +66,8 @@ impl CopyPlan {
         // with `Wal::hold` only while it runs. So purge only if the log has no such records.
         let heads = || damage.view.segments().iter().flat_map(SegmentReader::salvage).flatten();
         let frees_segments = heads().all(|head| head.label.is_some_and(|l| LABEL_KINDS.contains(&l.kind)));
-        let (entries, copies) = (Vec::new(), Vec::new());
+        let entries = Vec::new();
+        let copies = Vec::new();
         let mut plan = CopyPlan { damage, source: (view, groups), entries, copies, frees_segments };
         for (group, lost) in plan.damage.lost.clone() {
             for at in

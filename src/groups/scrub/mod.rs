@@ -45,10 +45,12 @@ pub(super) fn pass(
 ) -> Result<ScrubReport> {
     let store = shared.store();
     store.check_opener()?;
-    let (bytes, is_stopped) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let (scrubbed, errors) =
-        (Counter::named("seawall_scrubbed_bytes_total"), Counter::named("seawall_scrub_errors_total"));
-    let (read, stop) = (Arc::clone(&bytes), Arc::clone(&is_stopped));
+    let bytes = Arc::new(AtomicU64::new(0));
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    let scrubbed = Counter::named("seawall_scrubbed_bytes_total");
+    let errors = Counter::named("seawall_scrub_errors_total");
+    let read = Arc::clone(&bytes);
+    let stop = Arc::clone(&is_stopped);
     let pace: Pace = Arc::new(move |len| {
         if !wait(len) {
             stop.store(true, Ordering::Relaxed);
@@ -86,7 +88,8 @@ fn segment(
     pace: &Pace,
     runs: &dyn Fn() -> bool,
 ) -> Option<LogError> {
-    let (wal, groups) = (&shared.store().wal, &shared.store().groups);
+    let wal = &shared.store().wal;
+    let groups = &shared.store().groups;
     // A file that cannot be opened now is tried again in the next pass.
     let file = wal.disk().open(cached.file_name(), Access::Read).and_then(|file| Uncached::open(file, pace));
     let segment = cached.through(file.ok()?).ok()?;

@@ -69,16 +69,19 @@ impl Scrubber {
         schedule: Schedule,
         files: Option<ScrubFiles>,
     ) -> Result<()> {
-        let (mut thread, stop) = (self.thread.lock(), Arc::clone(&self.stop));
+        let mut thread = self.thread.lock();
+        let stop = Arc::clone(&self.stop);
         if thread.is_some() {
             return Ok(());
         }
-        let (interval, rate) = (schedule.interval.min(MAX_INTERVAL), schedule.bytes_per_second.max(1));
+        let interval = schedule.interval.min(MAX_INTERVAL);
+        let rate = schedule.bytes_per_second.max(1);
         let dir = shared.store().wal.disk().path().to_owned();
         let run = move || {
             let mut pause = interval.min(FIRST_PASS_AFTER);
             while stop.sleep(pause) {
-                let (begun, stop) = (Instant::now(), Arc::clone(&stop));
+                let begun = Instant::now();
+                let stop = Arc::clone(&stop);
                 let wait = move |bytes: u64| stop.sleep(Duration::from_nanos(bytes * 1_000_000_000 / rate));
                 // The result is not needed: `pass` has already logged each problem and told the
                 // observer.

@@ -108,7 +108,8 @@ pub(in crate::groups) fn summarize_readable(
     states: States,
 ) -> Result<(SegmentSummary, Vec<Error>)> {
     let mut groups: ById<EffectBuilder> = ById::default();
-    let (mut wrong, mut hit) = (Vec::new(), HashSet::new());
+    let mut wrong = Vec::new();
+    let mut hit = HashSet::new();
     for head in segment.salvage() {
         let group = head.as_ref().ok().and_then(|head| head.label).map(|label| label.stream);
         match head.map_err(Error::from).and_then(|head| add(&mut groups, segment, &head, states)) {
@@ -166,7 +167,8 @@ fn has_payload(kind: Kind) -> bool {
 fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<SegmentSummary> {
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_unstable_by_key(|(group, _)| *group);
-    let (first_lsn, end_lsn) = (segment.first_lsn(), segment.end_lsn());
+    let first_lsn = segment.first_lsn();
+    let end_lsn = segment.end_lsn();
     let within = |lsn: Lsn| {
         lsn.distance_from(first_lsn).ok_or_else(|| Error::internal("an address lies below its segment"))
     };
@@ -362,7 +364,8 @@ impl EffectBuilder {
         if self.appended.is_empty() {
             return Suffix::Cut(first);
         }
-        let (count, at) = (in_header(self.appended.len()), in_header(at));
+        let count = in_header(self.appended.len());
+        let at = in_header(at);
         let bytes = self.appended.iter().try_fold(0u64, |sum, place| sum.checked_add(u64::from(place.bytes)));
         let slice = Slice { first, count, at, bytes };
         Suffix::Replaced(EntryRange { slice, terms: self.terms.runs().collect() })

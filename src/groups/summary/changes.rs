@@ -54,7 +54,8 @@ impl<S, B> ChangeWith<S, B> {
     ) -> ChangeWith<T, C> {
         match self {
             ChangeWith::Append { first, term, lsn, sizes } => {
-                let (lsn, sizes) = (start.plus(lsn.get()), to_sizes(sizes));
+                let lsn = start.plus(lsn.get());
+                let sizes = to_sizes(sizes);
                 ChangeWith::Append { first: *first, term: *term, lsn, sizes }
             }
             ChangeWith::Relocate(at, record, tombstone) => {
@@ -133,7 +134,8 @@ impl Changes {
     pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, record: Stored) -> bool {
         let is_new = !self.lengthen(group, entry, 1);
         if is_new {
-            let (Position { index: first, term }, at) = (entry, self.sizes.len());
+            let Position { index: first, term } = entry;
+            let at = self.sizes.len();
             let change = ChangeWith::Append { first, term, lsn: record.lsn, sizes: at..at + 1 };
             prefetch_spare(&self.steps, 1);
             self.steps.push(Step { group, change });
@@ -147,7 +149,8 @@ impl Changes {
     /// lock, so it copies whole arrays.
     pub(in crate::groups) fn add(&mut self, batch: &Changes, at: &Placement) {
         let behind = |len: usize| move |part: &Range<usize>| part.start + len..part.end + len;
-        let (sizes, bytes) = (behind(self.sizes.len()), behind(self.bytes.len()));
+        let sizes = behind(self.sizes.len());
+        let bytes = behind(self.bytes.len());
         // Merge consecutive appends: a group's entries may arrive one per batch, and a change for
         // each would waste memory.
         let continues = match batch.steps.first() {
@@ -211,7 +214,8 @@ impl Changes {
         else {
             return None;
         };
-        let (lsn, sizes) = (start.plus(lsn.get()), part(&self.sizes, sizes));
+        let lsn = start.plus(lsn.get());
+        let sizes = part(&self.sizes, sizes);
         Some((*group, *term, Adjacent { first: *first, lsn, sizes }))
     }
 

@@ -84,7 +84,9 @@ impl<'a> Effects<'a> {
                 return Ok(Some(group));
             }
             pass_effect(&mut ahead)?;
-            (self.cursor, self.last, self.left) = (ahead, Some(group), self.left - 1);
+            self.cursor = ahead;
+            self.last = Some(group);
+            self.left = self.left - 1;
         }
         Ok(None)
     }
@@ -136,7 +138,8 @@ fn take_group(cursor: &mut Cursor<'_>, last: Option<u64>) -> Result<u64, Content
 
 /// Skips the bytes that [`take_effect`] would decode.
 fn pass_effect(cursor: &mut Cursor<'_>) -> Result<(), ContentProblem> {
-    let (flags, ranges) = (cursor.u16()?, cursor.u32()?);
+    let flags = cursor.u16()?;
+    let ranges = cursor.u32()?;
     if flags & ROOT != 0 {
         cursor.bytes(12)?;
         sized(cursor)?;
@@ -163,7 +166,8 @@ fn pass_effect(cursor: &mut Cursor<'_>) -> Result<(), ContentProblem> {
 }
 
 fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, ContentProblem> {
-    let (flags, ranges) = (cursor.u16()?, cursor.u32()?);
+    let flags = cursor.u16()?;
+    let ranges = cursor.u32()?;
     let before = match flags & (FRESH | RESET) {
         0 => Before::Unchanged,
         RESET => Before::EntriesGone,
@@ -255,7 +259,9 @@ fn take_range(
     is_sized: bool,
     positions: usize,
 ) -> Result<EntryRange, ContentProblem> {
-    let (first, count, at) = (cursor.u64()?, cursor.u32()?, cursor.u32()?);
+    let first = cursor.u64()?;
+    let count = cursor.u32()?;
+    let at = cursor.u32()?;
     let bytes = if is_sized { Some(cursor.u64()?) } else { None };
     let runs = cursor.count(16)?;
     let mut terms = Vec::with_capacity(runs);

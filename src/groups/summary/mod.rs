@@ -343,7 +343,8 @@ mod tests {
             |effect| (effect.relocated[1].slice.count, effect.relocated[1].slice.at) = (3, 4),
             |effect| {
                 let slice = &mut appended(effect).slice;
-                (slice.first, slice.count) = (4, 4);
+                slice.first = 4;
+                slice.count = 4;
             },
         ];
         for spoil in spoil {
