@@ -307,7 +307,8 @@ mod tests {
 
     fn entry(index: u64, term: u64) -> Entry {
         let mut e = Entry::default();
-        (e.index, e.term) = (index, term);
+        e.index = index;
+        e.term = term;
         e
     }
 

@@ -137,7 +137,8 @@ impl WriteBatch {
         // Fast path: skip decoding the group's state, which would take a third of the time in a
         // batch that appends one entry to each of many groups. An append after the last entry
         // overwrites nothing, so the commit index is irrelevant.
-        let (mut extent, mut commit) = (self.extent(group, nth)?, 0);
+        let mut extent = self.extent(group, nth)?;
+        let mut commit = 0;
         if nth < known || !extent.ends_before(entries) {
             commit = self.groups.look(nth, |group| state_fields::commit_of(group.state()))?;
             extent = self.extent(group, nth)?;
@@ -231,7 +232,8 @@ impl WriteBatch {
     /// As [`WriteBatch::set_applied`]; [`Error::SnapshotsAreKept`].
     pub fn set_durably_applied(&mut self, group: u64, index: u64, term: u64) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
-        let (before, to) = (view.fixed().applied, Position { index, term });
+        let before = view.fixed().applied;
+        let to = Position { index, term };
         view.set_durably_applied(&|index| self.groups.term(nth, index), to)?;
         if view.fixed().applied != before {
             self.groups.set(group, state_fields::APPLIED, to, &[])?;
@@ -327,7 +329,8 @@ impl WriteBatch {
     /// group has an intact one that is at least as new.
     pub(crate) fn refer_to_snapshot(&mut self, group: u64, received: &ReceivedSnapshot) -> Result<()> {
         let (nth, mut view) = self.view(group)?;
-        let (old, file) = (view.fixed().snapshot(), received.file());
+        let old = view.fixed().snapshot();
+        let file = received.file();
         let is_corrupt = self.shared.log().group(group).is_some_and(|group| group.corrupt_file().is_some());
         if is_corrupt || old.is_none_or(|old| old.at.index < file.at.index) {
             let value = state_fields::snapshot(file);
@@ -483,7 +486,8 @@ impl WriteBatch {
         if let Some(None) = referring {
             return Ok(None);
         }
-        let (log, mut lost) = (self.shared.log(), Vec::new());
+        let log = self.shared.log();
+        let mut lost = Vec::new();
         let submitted = log.submit_noting(&self.groups, flush, wait, &mut note_snapshots(&mut lost))?;
         let Some(ticket) = submitted else { return Ok(None) };
         // The groups now refer to the batch's snapshot files, so `drop` must not discard them.

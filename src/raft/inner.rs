@@ -76,8 +76,10 @@ impl RaftShared {
         options: &RaftOptions,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, Error>) -> Result<Wal>,
     ) -> Result<RaftShared> {
-        let (groups, chunk) = (options.groups()?, options.checked_chunk()?);
-        let (mut found, mut referred) = (None, Vec::new());
+        let groups = options.groups()?;
+        let chunk = options.checked_chunk()?;
+        let mut found = None;
+        let mut referred = Vec::new();
         let accept = |all: &Groups, log: &FoundLog| {
             if let Some(e) =
                 all.find(|id, group| validate_batch::verify_complete(id, group).err()).into_iter().next()
@@ -103,7 +105,8 @@ impl RaftShared {
         snapshots.remove_orphans(&referred)?;
         let has_threads = groups.below().has_threads();
         let fetcher = has_threads.then(|| Arc::new(Fetcher::new(log.wal().opener().clone())));
-        let (references, driven) = (References::default(), Mutex::default());
+        let references = References::default();
+        let driven = Mutex::default();
         let files = Files { snapshots, references, driven, providers: options.providers() };
         Ok(RaftShared { fetcher, log, files: Arc::new(files) })
     }
@@ -200,7 +203,8 @@ impl RaftShared {
         replaces: Replaces<'_>,
         file: SnapshotRef,
     ) -> Result<Ticket> {
-        let (id, value) = (group.id(), state_fields::snapshot(file));
+        let id = group.id();
+        let value = state_fields::snapshot(file);
         let _referring = self.files.references.change();
         loop {
             let mut batch = self.log.batch();

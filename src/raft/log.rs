@@ -106,7 +106,8 @@ impl RaftLog {
     /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0,
     /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].
     pub fn create_group_behind(&self, id: u64, metadata: &SnapshotMetadata) -> Result<GroupStorage> {
-        let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
+        let at = Position { index: metadata.index, term: metadata.term };
+        let conf = metadata.get_conf_state();
         validate_batch::check_start_after(id, at, conf)?;
         self.create(id, at, &Fixed::starting_after(at, self.shared.providers().policy()), conf)
     }

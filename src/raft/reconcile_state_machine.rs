@@ -100,7 +100,8 @@ impl GroupStorage {
     /// The configuration changes among the entries from `first` to `last`, both ends included.
     fn conf_changes(&self, first: u64, last: u64) -> Result<Vec<Entry>> {
         let mut changes = Vec::new();
-        let (mut next, end) = (first, last.saturating_add(1));
+        let mut next = first;
+        let end = last.saturating_add(1);
         while next < end {
             let entries = self.collect(next..end, Some(CHUNK))?;
             let Some(newest) = entries.last() else { break };
@@ -125,8 +126,10 @@ pub(crate) fn check_members(group: u64, index: u64, members: &ConfState) -> Resu
 /// raft 0.7.0 (`confchange::restore`, `Raft::restore`) panics if it cannot rebuild a ConfState
 /// exactly.
 pub(crate) fn check_conf_state(state: &ConfState) -> Result<(), &'static str> {
-    let (voters, outgoing) = (state.get_voters(), state.get_voters_outgoing());
-    let (learners, next) = (state.get_learners(), state.get_learners_next());
+    let voters = state.get_voters();
+    let outgoing = state.get_voters_outgoing();
+    let learners = state.get_learners();
+    let next = state.get_learners_next();
     if voters.is_empty() {
         return Err("its configuration has no voters");
     }

@@ -35,9 +35,11 @@ impl CopyPlan {
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &RaftOptions) -> Result<CopyPlan> {
         let entries = below::CopyPlan::of(disk, source, &options.below()?)?;
         let files = SnapshotFiles::of(source, entries.source.0.uuid())?.with_keys(entries.source.0.keys());
-        let (mut snapshots, mut copies) = (Vec::new(), Vec::new());
+        let mut snapshots = Vec::new();
+        let mut copies = Vec::new();
         for (group, (lost, _)) in lost_snapshots(disk, &entries.damage)? {
-            let (at, copy) = (Position { index: lost.index, term: lost.term }, find(&entries, &files, group));
+            let at = Position { index: lost.index, term: lost.term };
+            let copy = find(&entries, &files, group);
             copy.iter().try_for_each(SnapshotSource::check_key)?;
             snapshots.push(Wanted { group, at, problem: copy.as_ref().err().copied() });
             copies.extend(copy);
@@ -76,7 +78,8 @@ impl CopyPlan {
         let log = RaftLog::open_offline(log, &self.options, &self.entries.damage.view)?;
         for copy in &self.copies {
             let mut metadata = SnapshotMetadata::default();
-            (metadata.index, metadata.term) = (copy.index(), copy.term());
+            metadata.index = copy.index();
+            metadata.term = copy.term();
             metadata.set_conf_state(copy.conf_state().clone());
             let group = log.group(copy.group()).ok_or(Error::NoSuchGroup { group: copy.group() })?;
             group.replace_snapshot(&metadata, copy.clone())?;
@@ -89,7 +92,8 @@ impl CopyPlan {
 /// The source log's snapshot of `group`, if it is intact, and if the log being repaired has applied
 /// the snapshot's last entry and has the same term for it.
 fn find(plan: &below::CopyPlan, files: &SnapshotFiles, group: u64) -> Result<SnapshotSource, &'static str> {
-    let (ours, theirs) = (plan.damage.groups.get(&group), plan.source.1.get(&group));
+    let ours = plan.damage.groups.get(&group);
+    let theirs = plan.source.1.get(&group);
     let (ours, theirs) = ours.zip(theirs).ok_or("the other log does not have the group")?;
     let file = state_fields::decode(theirs.state()).ok().and_then(|fixed| fixed.snapshot());
     let file = file.ok_or("the other log has no snapshot")?;

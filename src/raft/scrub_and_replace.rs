@@ -78,7 +78,9 @@ impl GroupStorage {
         if self.corrupt_snapshot().is_none() && self.find_corrupt_snapshot()?.is_none() {
             return Ok(false);
         }
-        let (group, index, term) = (self.id(), metadata.index, metadata.term);
+        let group = self.id();
+        let index = metadata.index;
+        let term = metadata.term;
         let mut sink = self.snapshot_sink(index, metadata.get_conf_state())?;
         if let Some(expected) = self.read()?.term(index).filter(|expected| *expected != term) {
             return Err(Error::TermMismatch { group, index, term, expected });

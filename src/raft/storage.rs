@@ -351,7 +351,9 @@ impl GroupStorage {
         context: GetEntriesContext,
     ) -> Result<Option<Vec<Entry>>> {
         let group = self.read()?;
-        let (id, first, end) = (self.id(), group.first_index(), group.end_index());
+        let id = self.id();
+        let first = group.first_index();
+        let end = group.end_index();
         if range.start < first {
             return Err(Error::BelowFirst { group: id, index: range.start, first });
         }
@@ -422,9 +424,11 @@ fn collect_concurrently(group: &Group, wanted: FetchRange) -> Result<Vec<Entry>>
 fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Vec<Entry>> {
     let most = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(CAPACITY).min(CAPACITY);
     group.read_consistent(|| {
-        let (mut limit, mut entries) = (SizeLimit::new(max_size), Vec::with_capacity(most));
+        let mut limit = SizeLimit::new(max_size);
+        let mut entries = Vec::with_capacity(most);
         group.read_each(range.clone(), |read| {
-            let (index, lsn) = (read.index, read.record.lsn());
+            let index = read.index;
+            let lsn = read.record.lsn();
             let content = |problem| Error::Content { group: group.id(), index, lsn, problem };
             let shape = entry::Shape::of_kind(read.kind).map_err(content)?;
             let entry = entry::decode(shape, index, read.term, read.record.into_bytes()).map_err(content)?;
@@ -515,7 +519,8 @@ mod tests {
 
     fn entry(index: u64, term: u64) -> Entry {
         let mut e = Entry::default();
-        (e.index, e.term) = (index, term);
+        e.index = index;
+        e.term = term;
         e.data = vec![7; 100].into();
         e
     }

@@ -142,7 +142,8 @@ impl View {
     /// return an entry and the HardState of its term in one Ready, and they arrive here one after
     /// the other.
     pub(crate) fn set_hard(&mut self, hard: Hard) -> Result<()> {
-        let (group, now) = (self.log.group, self.fixed.hard);
+        let group = self.log.group;
+        let now = self.fixed.hard;
         if hard.term < now.term {
             return Err(Error::HardStateTermFalls { group, term: hard.term, current: now.term });
         }
@@ -163,7 +164,8 @@ impl View {
     /// The applied index must not decrease or exceed the commit index, and its term must match the
     /// log.
     pub(crate) fn set_applied(&mut self, terms: TermAt<'_>, applied: Position) -> Result<()> {
-        let (group, Position { index, term }) = (self.log.group, applied);
+        let group = self.log.group;
+        let Position { index, term } = applied;
         if index < self.fixed.applied.index {
             return Err(Error::AppliedFalls { group, index, current: self.fixed.applied.index });
         }
@@ -188,7 +190,8 @@ impl View {
     /// Like [`View::set_applied`], for the durably applied index. Raises the applied index too if
     /// necessary.
     pub(crate) fn set_durably_applied(&mut self, terms: TermAt<'_>, to: Position) -> Result<()> {
-        let (group, now) = (self.log.group, self.durable()?);
+        let group = self.log.group;
+        let now = self.durable()?;
         if to.index < now.applied.index {
             return Err(Error::AppliedFalls { group, index: to.index, current: now.applied.index });
         }
@@ -203,7 +206,8 @@ impl View {
 
     /// Checks that `at` matches an entry in the log or the compaction point.
     fn check_known(&self, terms: TermAt<'_>, at: Position) -> Result<()> {
-        let (group, Position { index, term }) = (self.log.group, at);
+        let group = self.log.group;
+        let Position { index, term } = at;
         if index < self.log.compacted.index {
             let first = self.log.compacted.index.saturating_add(1);
             return Err(Error::BelowFirst { group, index, first });
@@ -286,7 +290,9 @@ impl View {
     /// Raft restores a snapshot at its commit index after `request_snapshot` (`restore` in the raft
     /// crate: only a lower one is dropped), and its Ready must be stored.
     pub(crate) fn install(&mut self, terms: TermAt<'_>, at: Position, conf: &ConfState) -> Result<()> {
-        let (group, Position { index, term }, commit) = (self.log.group, at, self.fixed.hard.commit);
+        let group = self.log.group;
+        let Position { index, term } = at;
+        let commit = self.fixed.hard.commit;
         if conf.voters.is_empty() {
             return Err(Error::EmptyConfState { group, index });
         }

@@ -64,7 +64,8 @@ fn put_bytes(out: &mut Vec<u8>, field: u32, value: &[u8]) {
 #[allow(clippy::useless_conversion)]
 pub(crate) fn decode_change(entry: &Entry) -> Result<ConfChangeV2, ContentProblem> {
     let mut fields = Fields(Cursor::new(&entry.data));
-    let (mut change, mut singles) = (ConfChangeV2::default(), Vec::new());
+    let mut change = ConfChangeV2::default();
+    let mut singles = Vec::new();
     if entry.get_entry_type() == EntryType::EntryConfChange {
         let mut single = ConfChangeSingle::default();
         while let Some(field) = fields.next()? {
@@ -92,7 +93,8 @@ pub(crate) fn decode_change(entry: &Entry) -> Result<ConfChangeV2, ContentProble
 }
 
 fn decode_single(bytes: &[u8]) -> Result<ConfChangeSingle, ContentProblem> {
-    let (mut fields, mut single) = (Fields(Cursor::new(bytes)), ConfChangeSingle::default());
+    let mut fields = Fields(Cursor::new(bytes));
+    let mut single = ConfChangeSingle::default();
     while let Some(field) = fields.next()? {
         match field {
             (1, value) => single.set_change_type(value.one_of(&TYPES)?),
@@ -235,7 +237,8 @@ mod tests {
             prop_assert_eq!(encode_change(&change), change.write_to_bytes().unwrap());
             for single in change.get_changes() {
                 let mut older = ::raft::eraftpb::ConfChange::default();
-                (older.id, older.node_id) = (id, single.node_id);
+                older.id = id;
+                older.node_id = single.node_id;
                 older.set_change_type(single.get_change_type());
                 older.context = change.context.clone();
                 prop_assert_eq!(old(&older.write_to_bytes().unwrap()).unwrap(), newer(older));

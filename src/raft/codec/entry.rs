@@ -67,8 +67,8 @@ pub(crate) fn push(appender: &mut Appender<'_>, entry: &Entry) -> GroupsResult<u
 
 /// The kind and payload that [`push`] stores.
 pub(crate) fn encode(entry: &Entry) -> (EntryKind, Vec<u8>) {
-    let (shape, len) =
-        (Shape::of(entry), u32::try_from(entry.context.len()).unwrap_or(u32::MAX).to_le_bytes());
+    let shape = Shape::of(entry);
+    let len = u32::try_from(entry.context.len()).unwrap_or(u32::MAX).to_le_bytes();
     let len = if shape.has_context { &len[..] } else { &[] };
     (shape.to_kind(), [len, &entry.context, &entry.data].concat())
 }

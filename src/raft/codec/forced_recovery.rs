@@ -33,7 +33,8 @@ pub(crate) fn decode_forced(at: Position, bytes: &[u8]) -> Result<ForcedConf, Co
         let len = usize::try_from(cursor.varint()?).map_err(|_| ContentProblem::Short)?;
         decode_conf(cursor.bytes(len)?)
     };
-    let (before, after) = (conf()?, conf()?);
+    let before = conf()?;
+    let after = conf()?;
     cursor.finish()?;
     Ok(ForcedConf { index: at.index, term: at.term, unix_time, before, after })
 }
@@ -48,7 +49,8 @@ mod tests {
 
     fn sample() -> ForcedConf {
         let conf = |voters| ConfState::from((voters, vec![]));
-        let (before, after) = (conf(vec![1, 2, 3]), conf(vec![3]));
+        let before = conf(vec![1, 2, 3]);
+        let after = conf(vec![3]);
         ForcedConf { index: 9, term: 1 << 32, unix_time: 0x0102_0304_0506_0708, before, after }
     }
 
@@ -60,7 +62,8 @@ mod tests {
 
     #[test]
     fn truncated_or_extended_bytes_are_rejected() {
-        let (bytes, at) = (encode_forced(&sample()), Position::default());
+        let bytes = encode_forced(&sample());
+        let at = Position::default();
         for cut in 0..bytes.len() {
             decode_forced(at, &bytes[..cut]).unwrap_err();
         }

@@ -85,7 +85,9 @@ pub(crate) fn encode(fixed: &Fixed, conf: &ConfState) -> State {
 /// Decodes the fields, except the ConfStates. `Err` for anything this layer never wrote.
 pub(crate) fn decode(state: &State) -> Result<Fixed, ContentProblem> {
     let mut fixed = Fixed::default();
-    let (mut file, mut announced, mut durable) = (None, None, None);
+    let mut file = None;
+    let mut announced = None;
+    let mut durable = None;
     for (field, at, bytes) in state.fields() {
         let is_set = at != Position::default();
         match field {

@@ -163,9 +163,12 @@ impl Survey {
 
 /// Writes one recovery as an ordinary, fully validated batch.
 fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
-    let (group, forced) = (recovery.group(), recovery.forced());
+    let group = recovery.group();
+    let forced = recovery.forced();
     let mut hard = HardState::default();
-    (hard.term, hard.vote, hard.commit) = (recovery.term(), recovery.node(), forced.index);
+    hard.term = recovery.term();
+    hard.vote = recovery.node();
+    hard.commit = forced.index;
     let mut batch = log.batch();
     batch.append(group, recovery.entries())?;
     batch.set_hard_state(group, &hard)?;

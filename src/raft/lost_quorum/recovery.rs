@@ -32,7 +32,8 @@ impl Replica {
     /// All of [`RecoverError`].
     pub fn recovery(&self, members: &NewMembers) -> RecoverResult<Recovery> {
         let node = self.check(members)?;
-        let (group, term) = (self.group, self.next_term(node, members)?);
+        let group = self.group;
+        let term = self.next_term(node, members)?;
         let exhausted = |index| RecoverError::Storage(Error::IndexExhausted { group, index });
         let unusable = |_| Error::UnusableConfState {
             group,
@@ -40,7 +41,8 @@ impl Replica {
             why: "raft does not accept its configuration",
         };
         let mut after = Members::of(&self.members).map_err(unusable)?;
-        let (mut entries, mut index) = (Vec::new(), self.state.last_index);
+        let mut entries = Vec::new();
+        let mut index = self.state.last_index;
         for change in steps(&self.members, members) {
             index = index.checked_add(1).ok_or_else(|| exhausted(index))?;
             let entry = self.entry(index, term, change, members);
@@ -48,7 +50,8 @@ impl Replica {
             entries.push(entry);
         }
         let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-        let (before, after) = (self.members.clone(), after.state());
+        let before = self.members.clone();
+        let after = after.state();
         if sorted(after.get_voters().to_vec()) != members.voters || !after.get_voters_outgoing().is_empty() {
             let wrong = groups::Error::internal("the configuration changes do not lead to the new members");
             return Err(Error::from(wrong).into());
@@ -59,7 +62,8 @@ impl Replica {
 
     /// Validates the new members. Returns this replica's node id.
     fn check(&self, members: &NewMembers) -> RecoverResult<u64> {
-        let (group, voters) = (self.group, &members.voters);
+        let group = self.group;
+        let voters = &members.voters;
         let non_members: Vec<u64> = voters.iter().copied().filter(|id| !self.can_vote(*id)).collect();
         if voters.is_empty() {
             return Err(RecoverError::NoVoters { group });
@@ -92,7 +96,9 @@ impl Replica {
         let upper = (self.state.term.max(self.state.last_term) >> 32).checked_add(1);
         let upper = upper.filter(|upper| *upper < u64::from(u32::MAX)).ok_or(exhausted)?;
         let NewMembers { voters, dropped_learners } = members;
-        let (log, group, last) = (self.uuid, self.group, self.progress());
+        let log = self.uuid;
+        let group = self.group;
+        let last = self.progress();
         let identity = format!("{log} {group} {last:?} {node} {voters:?} {dropped_learners:?}");
         Ok((upper << 32) | u64::from(crc32(identity.as_bytes())))
     }
@@ -110,7 +116,8 @@ impl Replica {
         change.context = context.into_bytes().into();
         let mut entry = Entry::default();
         entry.set_entry_type(EntryType::EntryConfChangeV2);
-        (entry.index, entry.term) = (index, term);
+        entry.index = index;
+        entry.term = term;
         entry.data = encode_change(&change).into();
         entry
     }

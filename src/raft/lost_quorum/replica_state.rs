@@ -56,7 +56,8 @@ impl Replica {
             index: state.conf_state_index,
             why: "raft does not accept its configuration",
         })?;
-        let (mut committed, mut changes) = (members.state(), Vec::new());
+        let mut committed = members.state();
+        let mut changes = Vec::new();
         let mut segments = Segments { of: view.segments(), newest: None };
         for index in first..=state.last_index {
             let Some(lsn) = contents.lsn(index) else { continue };

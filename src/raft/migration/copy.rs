@@ -32,7 +32,8 @@ impl<S: Storage> OldGroup<'_, S> {
 
     pub(super) fn progress(&self) -> Result<Progress> {
         let hard = self.read(S::initial_state)?.hard_state;
-        let (first, last) = (self.read(S::first_index)?, self.read(S::last_index)?);
+        let first = self.read(S::first_index)?;
+        let last = self.read(S::last_index)?;
         // Report 0 for an empty log. Its last index may be that of the state machine's snapshot,
         // which can advance although the old store has not changed.
         Ok(Progress { term: hard.term, vote: hard.vote, last: if first <= last { last } else { 0 } })
@@ -40,8 +41,11 @@ impl<S: Storage> OldGroup<'_, S> {
 
     /// Copies the group into `log`. The copy is durable when this returns.
     pub(super) fn copy_to(&self, log: &RaftLog) -> Result<()> {
-        let (group, applied, mut state) = (self.id, self.applied, self.read(S::initial_state)?);
-        let (compacted, last) = (self.read(S::first_index)?.saturating_sub(1), self.read(S::last_index)?);
+        let group = self.id;
+        let applied = self.applied;
+        let mut state = self.read(S::initial_state)?;
+        let compacted = self.read(S::first_index)?.saturating_sub(1);
+        let last = self.read(S::last_index)?;
         if !(compacted..=last).contains(&applied) {
             return Err(
                 Error::AppliedOutOfRange { group, index: applied, lowest: compacted, highest: last }.into()
@@ -51,7 +55,8 @@ impl<S: Storage> OldGroup<'_, S> {
             log.create_group(group, state.conf_state.clone())?
         } else {
             let mut before = SnapshotMetadata::default();
-            (before.index, before.term) = (compacted, self.read(|old| old.term(compacted))?);
+            before.index = compacted;
+            before.term = self.read(|old| old.term(compacted))?;
             before.set_conf_state(state.conf_state.clone());
             log.create_group_behind(group, &before)?
         };
@@ -73,7 +78,8 @@ impl<S: Storage> OldGroup<'_, S> {
 
     /// Copies and compares some of the entries from `first` to `last`, and returns their number.
     fn copy_chunk(&self, new: &GroupStorage, first: u64, last: u64) -> Result<u64> {
-        let (log, blocking) = (new.log(), || GetEntriesContext::empty(false));
+        let log = new.log();
+        let blocking = || GetEntriesContext::empty(false);
         let bytes = CHUNK.min(log.wal().max_batch_size() / 4);
         let end = last.min(first.saturating_add(bytes / OVERHEAD)).saturating_add(1);
         let entries = self.read(|old| old.entries(first, end, bytes, blocking()))?;

@@ -54,7 +54,8 @@ impl RaftOptions {
         old_dir: impl AsRef<Path>,
         groups: &[OldGroup<'_, S>],
     ) -> Result<RaftLog> {
-        let (dir, old) = (dir.as_ref(), open_directory(old_dir.as_ref())?);
+        let dir = dir.as_ref();
+        let old = open_directory(old_dir.as_ref())?;
         self.migrate_with(dir, |options| options.below()?.disk(dir).map_err(Error::from), &*old, groups)
     }
 

@@ -135,7 +135,8 @@ impl NodeConfig {
     /// after the transfer's last progress, or once `bytes` bytes of entries were written. Default:
     /// 1000 ticks and 1 GiB.
     pub fn hold_for_snapshots(mut self, ticks: u64, bytes: u64) -> Self {
-        (self.snapshots.hold_ticks, self.snapshots.hold_bytes) = (ticks, bytes);
+        self.snapshots.hold_ticks = ticks;
+        self.snapshots.hold_bytes = bytes;
         self
     }
 

@@ -134,7 +134,8 @@ impl DataLoss {
 
 /// Durably records that this replica was restored from a backup. Called before the node starts.
 pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
-    let (group, recovered) = (storage.id(), storage.recovered());
+    let group = storage.id();
+    let recovered = storage.recovered();
     if recovered.forgotten.is_some() {
         return Ok(());
     }
@@ -168,7 +169,9 @@ impl Node {
 
     /// Checks a validated message for proof of data loss. The returned error describes the proof.
     pub(super) fn detect_data_loss(&mut self, m: &Message) -> NodeResult<()> {
-        let (group, from, term) = (self.group, m.from, self.raft.term);
+        let group = self.group;
+        let from = m.from;
+        let term = self.raft.term;
         let last = self.raft.raft_log.last_index();
         let unknown_term = |told: u64| NodeError::LostTerm { group, from, told, term };
         let (error, index, proved) = match m.get_msg_type() {
@@ -246,7 +249,8 @@ impl Node {
                 let entries = m.take_entries().into_iter();
                 let (known, new): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.index <= committed);
                 if let Some(last) = known.last() {
-                    (m.index, m.log_term) = (last.index, last.term);
+                    m.index = last.index;
+                    m.log_term = last.term;
                 }
                 #[allow(clippy::useless_conversion)]
                 // `RepeatedField` under one codec, `Vec` under the other

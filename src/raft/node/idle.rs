@@ -18,7 +18,8 @@ impl Node {
     /// whose deadlines expire only at ticks.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let (raft, log) = (&self.raft, &self.raft.raft_log);
+        let raft = &self.raft;
+        let log = &self.raft.raft_log;
         let has_settled_role = match raft.state {
             StateRole::Leader => {
                 raft.lead_transferee.is_none()

@@ -342,7 +342,8 @@ impl Node {
             return Ok(());
         }
         self.notify_removed_member(&message);
-        let (from, term) = (message.from, message.term);
+        let from = message.from;
+        let term = message.term;
         let began = message.entries.first().map(|_| message.index);
         self.note_delivery(&message)?;
         let done = self.with_raft(|raft| raft.step(message))?.map_err(|e| self.raft_error(&e));

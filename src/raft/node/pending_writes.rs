@@ -330,7 +330,8 @@ mod tests {
         let message = |kind, to, context: &'static [u8]| {
             let mut message = Message::default();
             message.set_msg_type(kind);
-            (message.to, message.context) = (to, context.into());
+            message.to = to;
+            message.context = context.into();
             message
         };
         let beat = |to, context| message(MessageType::MsgHeartbeatResponse, to, context);

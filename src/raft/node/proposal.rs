@@ -448,7 +448,9 @@ impl Node {
         size: usize,
         propose: impl FnOnce(&mut Raw) -> NodeResult<::raft::Result<()>>,
     ) -> NodeResult<u64> {
-        let (group, max, size) = (self.group, self.config.max_entry_size, size as u64);
+        let group = self.group;
+        let max = self.config.max_entry_size;
+        let size = size as u64;
         if size > max {
             return Err(NodeError::EntryTooLarge { group, size, max });
         }

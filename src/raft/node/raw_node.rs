@@ -95,7 +95,8 @@ struct ReadyState {
 
 impl ReadyState {
     fn of(raft: &Raft<NodeLog>) -> Self {
-        let (role, vote) = ((raft.state, raft.leader_id), (raft.term, raft.vote));
+        let role = (raft.state, raft.leader_id);
+        let vote = (raft.term, raft.vote);
         ReadyState { role, vote, commit: raft.raft_log.committed }
     }
 }
@@ -164,7 +165,8 @@ impl Raw {
     #[allow(clippy::field_reassign_with_default, clippy::useless_conversion)]
     pub(super) fn propose(&mut self, context: Vec<u8>, data: Vec<u8>) -> NodeResult<::raft::Result<()>> {
         let mut entry = Entry::default();
-        (entry.context, entry.data) = (context.into(), data.into());
+        entry.context = context.into();
+        entry.data = data.into();
         let is_appended = self.enter(|RawNode { raft, .. }| {
             raft.state == StateRole::Leader
                 && raft.prs().get(raft.id).is_some()
@@ -217,7 +219,8 @@ impl Raw {
 
     /// Whether raft has entries, a snapshot or a HardState to write.
     pub(super) fn has_unwritten_state(&self) -> bool {
-        let (log, now) = (&self.raft_log, ReadyState::of(self));
+        let log = &self.raft_log;
+        let now = ReadyState::of(self);
         !log.unstable_entries().is_empty()
             || log.unstable_snapshot().is_some()
             || (now.vote, now.commit) != (self.last.vote, self.last.commit)
@@ -370,13 +373,16 @@ impl Raw {
             // The rejection that the leader acts on depends on its state: `last` while it is
             // probing, `counted + 1` while it believes that this node is up to date, and `counted`
             // after a snapshot.
-            let (first, last) = (raft.raft_log.first_index(), raft.raft_log.last_index());
+            let first = raft.raft_log.first_index();
+            let last = raft.raft_log.last_index();
             let rejected = counted.into_iter().flat_map(|counted| [last, counted + 1, counted]);
             for index in rejected.filter(|index| *index >= first) {
                 let mut beyond =
                     Message { to: raft.leader_id, from: raft.id, term: raft.term, ..Message::default() };
                 beyond.set_msg_type(MessageType::MsgAppendResponse);
-                (beyond.index, beyond.reject, beyond.reject_hint) = (index, true, last);
+                beyond.index = index;
+                beyond.reject = true;
+                beyond.reject_hint = last;
                 raft.msgs.push(beyond);
             }
         })
@@ -385,7 +391,8 @@ impl Raw {
 
 /// Sends each peer the entries that it has not been sent, as far as its in-flight window allows.
 fn send_new_entries(raft: &mut Raft<NodeLog>) {
-    let (own, last) = (raft.id, raft.raft_log.last_index());
+    let own = raft.id;
+    let last = raft.raft_log.last_index();
     let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
     for peer in peers {
         let mut sent_from = 0;
@@ -419,9 +426,11 @@ pub(super) struct NodeLog {
 impl NodeLog {
     fn new(storage: &GroupStorage, applied: u64) -> NodeResult<NodeLog> {
         let group = storage.read()?;
-        let (before, last) = (compacted(&group), last(&group));
+        let before = compacted(&group);
+        let last = last(&group);
         let start = initial_state_of(&group);
-        let (lowest, highest) = (before.index, start.hard_state.commit);
+        let lowest = before.index;
+        let highest = start.hard_state.commit;
         if !(lowest..=highest).contains(&applied) {
             return Err(
                 Error::AppliedOutOfRange { group: storage.id(), index: applied, lowest, highest }.into()
@@ -449,7 +458,9 @@ impl NodeLog {
         if group.versions() == self.versions {
             return Ok(());
         }
-        let (id, before, last) = (self.group.group().id(), compacted(&group), last(&group));
+        let id = self.group.group().id();
+        let before = compacted(&group);
+        let last = last(&group);
         if last != self.last {
             return Err(NodeError::WrittenByOthers { group: id, last: self.last.index, found: last.index });
         }
@@ -460,7 +471,8 @@ impl NodeLog {
         if &self.terms != group.terms() {
             self.terms.clone_from(group.terms());
         }
-        (self.before, self.versions) = (before, group.versions());
+        self.before = before;
+        self.versions = group.versions();
         Ok(())
     }
 }

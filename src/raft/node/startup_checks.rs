@@ -58,7 +58,8 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
         return Err(NodeError::InvalidConfig { group, what });
     };
     let mut metadata = SnapshotMetadata::default();
-    (metadata.index, metadata.term) = (index, term);
+    metadata.index = index;
+    metadata.term = term;
     metadata.set_conf_state(conf_state.clone());
     storage.finish_snapshot(&metadata)?;
     Ok(())

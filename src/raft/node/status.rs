@@ -232,8 +232,8 @@ impl fmt::Display for NodeStatus {
             f.write_str(" | its snapshot is corrupt: waits for a peer's")?;
         }
         for (n, CorruptEntry { index, term, is_lost }) in self.corrupt.iter().enumerate() {
-            let (lead, lost) =
-                (if n == 0 { " | corrupt entries:" } else { "," }, if *is_lost { ", LOST" } else { "" });
+            let lead = if n == 0 { " | corrupt entries:" } else { "," };
+            let lost = if *is_lost { ", LOST" } else { "" };
             write!(f, "{lead} {index} (term {term}{lost})")?;
         }
         for peer in &self.peers {
@@ -263,7 +263,8 @@ impl Node {
     /// the log, values read from the log are 0.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        let (raft, here) = (&self.raft, self.storage.shared().is_here());
+        let raft = &self.raft;
+        let here = self.storage.shared().is_here();
         let visible = self.storage.last_index().unwrap_or_default();
         let mut peers = Vec::new();
         if raft.state == StateRole::Leader {

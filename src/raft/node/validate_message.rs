@@ -120,7 +120,8 @@ impl Node {
         if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
             return self.refuse(m, "its previous index and term are inconsistent");
         }
-        let (mut index, mut term) = (m.index, m.log_term);
+        let mut index = m.index;
+        let mut term = m.log_term;
         for entry in m.entries.iter() {
             if entry.index != index + 1 {
                 return self.refuse(m, "its entries have a gap");
@@ -128,7 +129,8 @@ impl Node {
             if entry.term < term || entry.term == 0 || entry.term > m.term {
                 return self.refuse(m, "the terms of its entries are out of order");
             }
-            (index, term) = (entry.index, entry.term);
+            index = entry.index;
+            term = entry.term;
         }
         self.check_committed_prefix(m)
     }

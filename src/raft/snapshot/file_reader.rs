@@ -306,7 +306,9 @@ impl SnapshotSource {
         if whole {
             self.read_trailer(&progress)?;
         }
-        (self.chunk, self.progress, self.whole) = (chunk, progress, whole);
+        self.chunk = chunk;
+        self.progress = progress;
+        self.whole = whole;
         Ok(())
     }
 

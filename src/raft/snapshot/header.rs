@@ -188,7 +188,8 @@ impl Header {
         if cursor.bytes(expected.len())? != expected {
             return Err(ContentProblem::Field("identity"));
         }
-        let (data_len, chunk) = (cursor.u64()?, cursor.u32()?);
+        let data_len = cursor.u64()?;
+        let chunk = cursor.u32()?;
         if chunk == 0 {
             return Err(ContentProblem::Field("chunk length"));
         }

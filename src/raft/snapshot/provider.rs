@@ -361,7 +361,9 @@ impl GroupStorage {
                 #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
                 Ok(bytes) => snapshot.data = bytes.into(),
                 Err(e) => {
-                    let (group, index, error) = (self.id(), at.index, e.to_string());
+                    let group = self.id();
+                    let index = at.index;
+                    let error = e.to_string();
                     trace::event!(
                         warn,
                         target: "seawall::node",
@@ -376,7 +378,8 @@ impl GroupStorage {
             }
         }
         let meta = snapshot.mut_metadata();
-        (meta.index, meta.term) = (at.index, at.term);
+        meta.index = at.index;
+        meta.term = at.term;
         meta.set_conf_state(conf_state);
         Some(snapshot)
     }

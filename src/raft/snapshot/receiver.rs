@@ -44,7 +44,8 @@ impl fmt::Debug for SnapshotReceiver {
 
 impl SnapshotReceiver {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, metadata: &SnapshotMetadata) -> Result<Self> {
-        let (at, conf) = (Position { index: metadata.index, term: metadata.term }, metadata.get_conf_state());
+        let at = Position { index: metadata.index, term: metadata.term };
+        let conf = metadata.get_conf_state();
         let contents = group.read()?;
         check_kept(group.id(), &contents)?;
         View::of(group.id(), &contents).install(&|index| contents.term(index), at, conf)?;

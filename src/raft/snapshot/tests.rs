@@ -171,7 +171,8 @@ fn pieces(lengths: &[usize]) -> Vec<Vec<u8>> {
 
 /// Reads in pieces of these lengths, repeatedly.
 fn read_in(source: &mut SnapshotSource, lengths: &[usize]) -> std::io::Result<Vec<u8>> {
-    let (mut data, mut lengths) = (Vec::new(), lengths.iter().cycle());
+    let mut data = Vec::new();
+    let mut lengths = lengths.iter().cycle();
     loop {
         assert_eq!(
             (source.position(), source.remaining()),
@@ -192,7 +193,8 @@ proptest! {
         reads in vec(1usize..350, 1..8),
     ) {
         let data = pieces(&writes);
-        let (whole, conf) = (data.concat(), conf());
+        let whole = data.concat();
+        let conf = conf();
         let (disk, store) = simulated();
         let file = write(&store, 5, &whole);
 
@@ -258,7 +260,8 @@ fn a_read_that_fails_can_be_tried_again() {
     for n in 0..9 {
         let mut source = store.open(7, file).unwrap();
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Read, n), Fault::Os(5)));
-        let (mut seen, mut errors) = (Vec::new(), 0);
+        let mut seen = Vec::new();
+        let mut errors = 0;
         while source.read_to_end(&mut seen).is_err() {
             errors += 1;
         }

@@ -133,7 +133,8 @@ impl FileWriter {
         }
         self.write(&header::trailer(&self.identity, self.chunks, &self.sums), self.at)?;
         self.write(&Header::encode(&self.identity, key, &self.conf, self.written, self.store.chunk), 0)?;
-        let (temporary, name) = (self.identity.temporary_name(), self.identity.name());
+        let temporary = self.identity.temporary_name();
+        let name = self.identity.name();
         let path = self.store.path(&temporary);
         self.file.sync_all().map_err(Error::at("fsync", &path))?;
         self.store.disk.rename(&temporary, &name).map_err(Error::at("rename", path))?;

@@ -51,7 +51,8 @@ impl Node {
 
     /// Checks that this node needs a peer's snapshot, and can install it now.
     pub(in crate::raft::node) fn check_adoptable(&self, meta: &SnapshotMetadata) -> NodeResult<()> {
-        let (log, handed_out) = (&self.raft.raft_log, self.applying.handed_out);
+        let log = &self.raft.raft_log;
+        let handed_out = self.applying.handed_out;
         let first_corrupt = self.healing.wanted.range(handed_out + 1..).next().map(|(index, _)| *index);
         let needed = if self.raft.lacks_state() { Some(handed_out) } else { first_corrupt };
         let why = if self.is_adopting()
@@ -94,7 +95,8 @@ impl Node {
         if !self.can_write(0) {
             return Err(NodeError::NotNow { group: self.group, why: "the log is busy; the node asks again" });
         }
-        let (snapshot, meta) = (message.get_snapshot(), message.get_snapshot().get_metadata());
+        let snapshot = message.get_snapshot();
+        let meta = message.get_snapshot().get_metadata();
         let (file, content) = match streamed {
             Some((file, content)) => (file, Some(content)),
             None => (self.store_inline(snapshot)?, None),
@@ -141,10 +143,14 @@ impl Node {
         meta: &SnapshotMetadata,
         file: Option<&ReceivedSnapshot>,
     ) -> Result<Ticket, Error> {
-        let (log, group, index) = (self.storage.log(), self.group, meta.index);
+        let log = self.storage.log();
+        let group = self.group;
+        let index = meta.index;
         for _ in 0..CONFLICT_ATTEMPTS {
-            let (mut batch, mut hard) = (log.batch(), HardState::default());
-            (hard.term, hard.vote) = (self.raft.term, self.raft.vote);
+            let mut batch = log.batch();
+            let mut hard = HardState::default();
+            hard.term = self.raft.term;
+            hard.vote = self.raft.vote;
             hard.commit = self.storage.hard_state().commit.max(index);
             batch.set_hard_state(group, &hard)?;
             if index > self.configurations.newest_index() {
@@ -170,7 +176,8 @@ impl Node {
         if meta.index <= self.configurations.newest_index() {
             return Ok(());
         }
-        let (was_member, config) = (self.membership() != Membership::None, self.config.to_raft(0));
+        let was_member = self.membership() != Membership::None;
+        let config = self.config.to_raft(0);
         self.configurations.restart(meta.index, meta.get_conf_state().clone());
         self.with_raft(|raft| raft.set_configuration(&config, meta.get_conf_state()))?;
         self.note_removal(was_member);

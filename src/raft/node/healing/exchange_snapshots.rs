@@ -76,7 +76,8 @@ impl Node {
     /// Asks the next peer for a snapshot if one is needed, once per election timeout.
     pub(super) fn seek_snapshot(&mut self) -> NodeResult<()> {
         let Some((at, holders)) = self.needed_snapshot() else { return Ok(()) };
-        let (now, period) = (self.healing.ticks, self.config.election_ticks());
+        let now = self.healing.ticks;
+        let period = self.config.election_ticks();
         // A leader serves no client until the snapshot is installed, which may take long.
         if self.is_leader() && now.is_multiple_of(2 * period) {
             let voters = self.raft.prs().conf().voters();
@@ -95,7 +96,8 @@ impl Node {
             }
         }
         if let Some(to) = in_turn(holders, requests.sent).filter(|_| now >= requests.next_at) {
-            (requests.sent, requests.next_at) = (requests.sent + 1, now + period);
+            requests.sent = requests.sent + 1;
+            requests.next_at = now + period;
             let committed_in = if at.index <= self.raft.raft_log.committed { self.raft.term } else { 0 };
             let items = vec![(at, Item::SnapshotWanted { committed_in })];
             self.out.repairs.push(RepairMessage { from: self.config.id, to, items });
@@ -157,7 +159,8 @@ impl Node {
         let Some(data) = self.storage.take_snapshot(to, snapshot.get_metadata()) else { return false };
         let mut message = Message { from: self.config.id, to, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
-        (message.log_term, message.request_snapshot) = (self.raft.term, at_least.max(1));
+        message.log_term = self.raft.term;
+        message.request_snapshot = at_least.max(1);
         message.set_snapshot(snapshot);
         self.out.snapshots.push(self.outgoing.untracked(message, data));
         true

@@ -109,7 +109,9 @@ impl RepairMessage {
             VERSION => return Err(ContentProblem::Field("checksum")),
             other => return Err(ContentProblem::UnknownVersion(other.into())),
         }
-        let (from, to, mut items) = (cursor.u64()?, cursor.u64()?, Vec::new());
+        let from = cursor.u64()?;
+        let to = cursor.u64()?;
+        let mut items = Vec::new();
         while cursor.left() > 0 && items.len() < MAX_ITEMS {
             let at = Position { index: cursor.u64()?, term: cursor.u64()? };
             let item = match cursor.u8()? {

@@ -129,7 +129,8 @@ impl Node {
         if to != self.config.id {
             return Err(NodeError::WrongNode { group: self.group, to, id: self.config.id });
         }
-        let (mut reply, mut result) = (RepairMessage { from: to, to: from, items: Vec::new() }, Ok(()));
+        let mut reply = RepairMessage { from: to, to: from, items: Vec::new() };
+        let mut result = Ok(());
         let mut bytes = 0;
         for (at, item) in items {
             let wanted = self.healing.wanted.get_mut(&at.index).filter(|wanted| wanted.term == at.term);
@@ -161,7 +162,8 @@ impl Node {
     }
 
     fn answer_request(&self, Position { index, term }: Position) -> Item {
-        let (group, range) = (self.storage.as_group(), index..index + 1);
+        let group = self.storage.as_group();
+        let range = index..index + 1;
         if group.indexes().is_ok_and(|indexes| index < indexes.start) {
             return if self.raft.lacks_state() { Item::Lacking } else { Item::Compacted };
         }
@@ -238,15 +240,16 @@ impl Node {
 
     /// Adopts the store's list of corrupt entries.
     fn update_wanted(&mut self) {
-        let (group, healing) = (self.storage.as_group(), &mut self.healing);
+        let group = self.storage.as_group();
+        let healing = &mut self.healing;
         let mut corrupt = group.corrupt_entries().unwrap_or_default();
         if let Some(new) = corrupt.iter().find(|at| !healing.wanted.contains_key(&at.index)) {
             // An entry that cannot be repaired fails the node when raft reads it.
             drop(group.scan(new.index..self.raft.raft_log.last_index() + 1, LOOK_AHEAD));
             corrupt = group.corrupt_entries().unwrap_or_default();
         }
-        let (mut before, overdue_at) =
-            (std::mem::take(&mut healing.wanted), healing.ticks + self.config.election_ticks());
+        let mut before = std::mem::take(&mut healing.wanted);
+        let overdue_at = healing.ticks + self.config.election_ticks();
         for Position { index, term } in corrupt {
             let known = before.remove(&index).filter(|wanted| wanted.term == term);
             healing.wanted.insert(index, known.unwrap_or(Wanted { term, overdue_at, ..Wanted::default() }));
@@ -256,7 +259,8 @@ impl Node {
     /// Asks all members for the next corrupt entries, round-robin, so that entries which no member
     /// has do not starve the others.
     fn request_copies(&mut self) {
-        let (now, (_, from)) = (self.healing.ticks, self.healing.next_request);
+        let now = self.healing.ticks;
+        let (_, from) = self.healing.next_request;
         let all = self.healing.wanted.range(from..).chain(self.healing.wanted.range(..from));
         let mut asked: Vec<_> =
             all.take(MAX_ITEMS).map(|(index, w)| Position { index: *index, term: w.term }).collect();
@@ -314,15 +318,16 @@ impl Node {
     /// corrupt entries that the state machine has applied and that no peer supplied within an
     /// election timeout.
     fn cover_with_own_snapshot(&mut self) {
-        let (applied, corrupt) =
-            (self.applying.applied, self.storage.corrupt_snapshot().map(|(index, _)| index));
+        let applied = self.applying.applied;
+        let corrupt = self.storage.corrupt_snapshot().map(|(index, _)| index);
         let highest = |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|index| *index <= most);
         if self.raft.lacks_state() || (corrupt.is_none() && highest(applied).is_none()) {
             return;
         }
         let intact = self.storage.recovered().snapshot.filter(|_| corrupt.is_none()).map(|(index, _)| index);
         let covered = self.applying.durable.or(intact).unwrap_or(0).min(applied);
-        let (compact, needed) = (highest(covered), highest(applied).filter(|index| *index > covered));
+        let compact = highest(covered);
+        let needed = highest(applied).filter(|index| *index > covered);
         if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             let wanted = needed.max(corrupt.filter(|index| *index <= applied));
             self.out.wanted_snapshot = self.out.wanted_snapshot.max(wanted);

@@ -23,7 +23,8 @@ impl Node {
     /// Answers a validated message on raft's behalf if the node has no configuration yet. Returns
     /// whether the message was consumed.
     pub(in crate::raft::node) fn answer_without_members(&mut self, message: &Message) -> bool {
-        let (id, knows_members) = (self.raft.id, self.raft.prs().iter().next().is_some());
+        let id = self.raft.id;
+        let knows_members = self.raft.prs().iter().next().is_some();
         // Raft itself answers a leader of an earlier term.
         if knows_members || message.term < self.raft.term {
             return false;
@@ -32,8 +33,10 @@ impl Node {
             MessageType::MsgAppend => {
                 let mut answer = Message::default();
                 answer.set_msg_type(MessageType::MsgAppendResponse);
-                (answer.from, answer.to) = (id, message.from);
-                (answer.term, answer.index) = (message.term, message.index);
+                answer.from = id;
+                answer.to = message.from;
+                answer.term = message.term;
+                answer.index = message.index;
                 answer.reject = true;
                 answer.request_snapshot = self.incoming.discarded + 1;
                 self.out.messages.push(answer);

@@ -23,8 +23,10 @@ impl Node {
     /// Replies to a pre-vote request from a non-member with the entries committed after its commit
     /// index. Sends nothing if those entries were compacted.
     pub(in crate::raft::node) fn notify_removed_member(&mut self, asks: &Message) {
-        let (raft, log) = (&self.raft, &self.raft.raft_log);
-        let (after, end) = (asks.commit, log.committed + 1);
+        let raft = &self.raft;
+        let log = &self.raft.raft_log;
+        let after = asks.commit;
+        let end = log.committed + 1;
         // A pre-vote carries the sender's term plus one. A sender with a higher term would ignore
         // this leader.
         let is_removed_member = asks.get_msg_type() == MessageType::MsgRequestPreVote
@@ -34,12 +36,17 @@ impl Node {
         if !is_removed_member || after + 1 >= end || !log.match_term(after, asks.commit_term) {
             return;
         }
-        let (most, now) = (self.config.max_message_size, GetEntriesContext::empty(false));
+        let most = self.config.max_message_size;
+        let now = GetEntriesContext::empty(false);
         let Ok(Some(entries)) = self.storage.entries_for(after + 1..end, Some(most), now) else { return };
         let mut append = Message::default();
         append.set_msg_type(MessageType::MsgAppend);
-        (append.from, append.to, append.term) = (raft.id, asks.from, raft.term);
-        (append.index, append.log_term, append.commit) = (after, asks.commit_term, log.committed);
+        append.from = raft.id;
+        append.to = asks.from;
+        append.term = raft.term;
+        append.index = after;
+        append.log_term = asks.commit_term;
+        append.commit = log.committed;
         #[allow(clippy::useless_conversion)] // `RepeatedField` under one codec, `Vec` under the other
         append.set_entries(entries.into());
         self.out.messages.push(append);

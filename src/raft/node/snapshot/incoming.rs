@@ -145,7 +145,8 @@ struct Restoring {
 impl Incoming {
     fn receiving(&self, message: Message, to: Destination) -> SnapshotReceiving {
         self.progress.fetch_add(1, Ordering::Relaxed);
-        let (inbox, progress) = (Arc::clone(&self.inbox), Arc::clone(&self.progress));
+        let inbox = Arc::clone(&self.inbox);
+        let progress = Arc::clone(&self.progress);
         SnapshotReceiving { message, to, written: 0, inbox, progress }
     }
 
@@ -325,7 +326,8 @@ impl Node {
     pub(in crate::raft::node) fn step_received(&mut self) -> NodeResult<()> {
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
         for Complete { message, received, content } in complete {
-            let (from, at) = (message.from, position(message.get_snapshot()));
+            let from = message.from;
+            let at = position(message.get_snapshot());
             if is_peer_snapshot(&message) {
                 let checked = self.check_message(&message);
                 if let Err(e) =

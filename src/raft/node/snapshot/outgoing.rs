@@ -221,7 +221,8 @@ impl Outgoing {
     /// entries after that index.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.transfers.values().filter(|sent| {
-            let (ticks, bytes) = (self.ticks - sent.seen.1, self.bytes - sent.bytes_before);
+            let ticks = self.ticks - sent.seen.1;
+            let bytes = self.bytes - sent.bytes_before;
             ticks <= limits.hold_ticks && bytes <= limits.hold_bytes
         });
         within.map(|sent| sent.index).min()
@@ -254,7 +255,8 @@ impl Outgoing {
         limits: &SnapshotLimits,
     ) -> Vec<FailedTransfer> {
         self.ticks += 1;
-        let (now, mut failed) = (self.ticks, Vec::new());
+        let now = self.ticks;
+        let mut failed = Vec::new();
         // Under steady writes even a healthy member lacks the newest entries.
         let wanted = std::mem::replace(&mut self.committed, committed);
         self.transfers.retain(|to, sent| {
