@@ -25,7 +25,8 @@ pub enum StandbyProblem {
 
 impl StandbyProblem {
     pub(super) fn describe(self, dir: &Path, standby: &Path) -> String {
-        let (dir, standby) = (dir.display(), standby.display());
+        let dir = dir.display();
+        let standby = standby.display();
         match self {
             StandbyProblem::Missing => format!(
                 "the log in {dir} has a standby in {standby}, which is missing or empty and may have held acknowledged records. \

@@ -95,7 +95,8 @@ impl Identity {
     pub fn new(uuid: LogUuid, salt: u64) -> Self {
         let raw = u128::from_le_bytes(uuid.0);
         #[allow(clippy::cast_possible_truncation)] // the two halves of the identity
-        let (low, high) = (raw as u64, (raw >> 64) as u64);
+        let low = raw as u64;
+        let high = (raw >> 64) as u64;
         Identity { seed: mix(low ^ mix(high ^ mix(salt))) }
     }
 
@@ -204,7 +205,8 @@ mod tests {
 
     #[test]
     fn masks_differ_by_log_generation_and_lsn() {
-        let (a, b) = (LogUuid([1; 16]), LogUuid([2; 16]));
+        let a = LogUuid([1; 16]);
+        let b = LogUuid([2; 16]);
         let base = Identity::new(a, 7).mask(Lsn::new(64));
         assert_ne!(base, Identity::new(b, 7).mask(Lsn::new(64)));
         assert_ne!(base, Identity::new(a, 8).mask(Lsn::new(64)));

@@ -94,7 +94,8 @@ impl RecordHeader {
         if label.is_none() && plain[13] != 0 {
             return Err(Invalid::Field);
         }
-        let (dated, payload_len) = (plain[12] == DATED, LE::read_u32(&plain[4..8]));
+        let dated = plain[12] == DATED;
+        let payload_len = LE::read_u32(&plain[4..8]);
         if dated && (payload_len as usize) < DATE {
             return Err(Invalid::Field);
         }
@@ -135,7 +136,8 @@ pub(super) const fn is_labelled(form: u8) -> bool {
 /// payload, and what follows it.
 pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let plain = records.first_chunk::<PLAIN_HEADER>()?;
-    let (payload, labelled) = (LE::read_u32(&plain[4..8]), is_labelled(plain[12]));
+    let payload = LE::read_u32(&plain[4..8]);
+    let labelled = is_labelled(plain[12]);
     let (record, rest) = records
         .split_at_checked(crate::util::size_conversions::in_memory(record_len(payload.into(), labelled)))?;
     let (header, after) = record.split_at_checked(header_len(labelled))?;
@@ -300,7 +302,8 @@ mod tests {
 
     #[test]
     fn parts_are_joined_and_a_moved_record_verifies_in_its_new_generation() {
-        let (a, b) = (identity(), Identity::new(LogUuid([5; 16]), 78));
+        let a = identity();
+        let b = Identity::new(LogUuid([5; 16]), 78);
         let mut out = Vec::new();
         encode_unmasked(&mut out, None, None, &[b"ab", b"", b"cde"], 5);
         encode_unmasked(&mut out, Some(Label::default()), None, &[], 0);

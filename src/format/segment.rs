@@ -295,7 +295,8 @@ mod tests {
             durable: Lsn::new(8000),
         };
         let uuid = generation().uuid;
-        let (generation_page, header_page) = (generation().encode(), header.encode(uuid));
+        let generation_page = generation().encode();
+        let header_page = header.encode(uuid);
         assert_eq!(Generation::decode(&generation_page), Ok(generation()));
         assert_eq!(SegmentHeader::decode(&header_page, uuid), Ok(header));
         assert!(SegmentHeader::decode(&header_page, LogUuid([9; 16])).is_err());

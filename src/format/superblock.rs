@@ -155,7 +155,8 @@ impl OtherDirectory {
         if LE::read_u32(&page[96..100]) != checksum("standby", &page[100..LEN_WITH_STANDBY]) {
             return Err(Invalid::Checksum);
         }
-        let (which, unused) = (LE::read_u32(&page[100..104]), LE::read_u32(&page[104..108]));
+        let which = LE::read_u32(&page[100..104]);
+        let unused = LE::read_u32(&page[104..108]);
         let len = LE::read_u32(&page[108..112]) as usize;
         let text = page[120..LEN_WITH_STANDBY].get(..len).and_then(|text| std::str::from_utf8(text).ok());
         match text.map(Path::new).and_then(PathText::of) {
@@ -236,9 +237,11 @@ impl Superblock {
             None => (None, rest),
         };
         let codec = u16::try_from(codec).map_err(|_| Invalid::Field)?;
-        let (flag, owner) = (LE::read_u32(&page[12..16]), LE::read_u64(&page[64..72]));
+        let flag = LE::read_u32(&page[12..16]);
+        let owner = LE::read_u64(&page[64..72]);
         let newest = LE::read_u64(&page[48..56]);
-        let (ready, ready_first) = (LE::read_u64(&page[72..80]), LE::read_u64(&page[80..88]));
+        let ready = LE::read_u64(&page[72..80]);
+        let ready_first = LE::read_u64(&page[80..88]);
         let oldest = LE::read_u64(&page[40..48]);
         let without = (flag == 0 && owner != 0) || (ready == 0 && ready_first != 0);
         // The newest segment is never released, so a valid superblock never has `newest < oldest`.

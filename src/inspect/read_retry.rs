@@ -108,7 +108,9 @@ fn repeat<T, F: Fault>(
     mut pass: impl FnMut() -> T,
     faults: impl Fn(&T) -> Vec<F>,
 ) -> Outcome<T, F> {
-    let (start, mut passes, mut before) = (Instant::now(), 0, Vec::new());
+    let start = Instant::now();
+    let mut passes = 0;
+    let mut before = Vec::new();
     loop {
         let seen = pass();
         let mut found = faults(&seen);

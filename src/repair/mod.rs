@@ -140,7 +140,8 @@ impl Plan {
             _ => None,
         };
         let accepted = LogView::open_on(disk).is_ok();
-        let (dirs, directories) = (Dirs::of(disk), Vec::new());
+        let dirs = Dirs::of(disk);
+        let directories = Vec::new();
         Ok(Plan {
             dirs,
             choice,
@@ -252,11 +253,13 @@ impl Plan {
             // if they were in their segments.
             crate::wal::recovery::restore_blocks(self.dirs.disk(), &self.superblock)?;
         }
-        let (removed, footers) = (again.files_to_remove(), again.footers_to_rebuild());
+        let removed = again.files_to_remove();
+        let footers = again.footers_to_rebuild();
         let mut done = Repaired { removed, footers, ..Repaired::nothing() };
         if !again.is_empty() {
             let (at, copied) = again.save(undo_dir)?;
-            (done.undo_dir, done.copied) = (Some(at), copied);
+            done.undo_dir = Some(at);
+            done.copied = copied;
             done.written = again.change()?;
         }
         drop(lock);

@@ -128,7 +128,8 @@ const MOST_REMOVED: u32 = 100;
 /// directories were removed.
 fn fresh_undo_dir(disk: &Arc<dyn Disk>, directories: &[Layer]) -> Result<Arc<dyn Disk>> {
     let name = |number: u32| format!("{UNDO_DIR_PREFIX}{number}");
-    let (mut last, mut number) = (1, 1);
+    let mut last = 1;
+    let mut number = 1;
     while number < last + MOST_REMOVED {
         if existing(disk, Some(&name(number)))?.is_some() {
             last = number;
@@ -287,7 +288,8 @@ fn read_through(
     file: &dyn File,
     mut piece: impl FnMut(&[u8], u64) -> std::io::Result<()>,
 ) -> std::io::Result<Fingerprint> {
-    let (mut hasher, mut len) = (Hasher::new(), 0);
+    let mut hasher = Hasher::new();
+    let mut len = 0;
     let mut buffer = vec![0; PIECE];
     loop {
         let got = read_full_at(file, &mut buffer, len)?;
@@ -342,7 +344,8 @@ impl Manifest {
             let (what, rest) = line.split_once(' ')?;
             if what == "directory" {
                 let (directory, ending) = rest.split_once(' ')?;
-                let (directory, ending) = (directory.to_owned(), ending.to_owned());
+                let directory = directory.to_owned();
+                let ending = ending.to_owned();
                 manifest.directories.push(Layer { directory, ending });
                 continue;
             }

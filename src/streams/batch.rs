@@ -198,7 +198,8 @@ pub(super) fn submit_retrying<T>(
     stage: impl Fn(&mut WriteBatch) -> Result<T>,
 ) -> Result<(T, Ticket)> {
     log.wal().opener().check()?;
-    let (turnstile, mut conflicts) = (log.turnstile(), 0);
+    let turnstile = log.turnstile();
+    let mut conflicts = 0;
     loop {
         let is_starving = conflicts >= MAX_CONFLICTS;
         let _exclusive = is_starving.then(|| turnstile.try_write_for(MAX_PAUSE));

@@ -78,7 +78,8 @@ impl Streams {
                 untagged::store_tags(&self.log, std::slice::from_ref(&found));
                 return Ok(found);
             }
-            let (group_id, id) = (self.log.all_groups().unused_id(), random_id());
+            let group_id = self.log.all_groups().unused_id();
+            let id = random_id();
             let state = State::new().with(stream_tag::FIELD, Tag::position(id), name.as_bytes());
             let mut batch = self.log.batch();
             let created = batch.create_group(group_id, None, state).and_then(|()| {

@@ -103,7 +103,8 @@ impl From<crate::Error> for Error {
 }
 
 pub(super) fn check_name(name: &str) -> Result<()> {
-    let (len, max) = (name.len(), groups::stream_tag::MAX_NAME);
+    let len = name.len();
+    let max = groups::stream_tag::MAX_NAME;
     if (1..=max).contains(&len) { Ok(()) } else { Err(Error::Name { len, max }) }
 }
 

@@ -122,7 +122,8 @@ impl<'a> Planner<'a> {
         let Some(time) = self.now.checked_sub(mutant!(period, TrimsEarly => period / 2)) else {
             return Ok((at_least, None));
         };
-        let (group, stored) = (stream.group(), self.marks_of(stream));
+        let group = stream.group();
+        let stored = self.marks_of(stream);
         let cutoff = match self.cutoffs.entry(period) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(Cutoff::at(self.log.wal(), time)?),

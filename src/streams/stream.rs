@@ -175,7 +175,8 @@ impl Stream {
         let from = index_of(&contents, offset);
         let mut first = contents.offset_of(from);
         drop(contents);
-        let (mut messages, mut bytes) = (Vec::new(), 0u64);
+        let mut messages = Vec::new();
+        let mut bytes = 0u64;
         let read = self.group.read_each(from..end, |entry| {
             let payload = entry.record.into_bytes();
             bytes = bytes.saturating_add(payload.len() as u64);
@@ -286,7 +287,8 @@ impl Stream {
 
 /// The first entry that holds `offset` or a later one; the end index if there is none.
 fn index_of(contents: &Contents, offset: u64) -> u64 {
-    let (mut lo, mut hi) = (contents.first_index(), contents.end_index());
+    let mut lo = contents.first_index();
+    let mut hi = contents.end_index();
     while lo < hi {
         let index = lo + (hi - lo) / 2;
         if contents.offset_of(index + 1) > offset {

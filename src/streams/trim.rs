@@ -68,7 +68,9 @@ impl Streams {
     pub fn trim(&self, keep: impl Fn(&str) -> Keep) -> Result<Trimmed> {
         let log = self.log();
         log.wal().opener().check()?;
-        let (mut planner, mut expiries, mut marks) = (Planner::new(log), Vec::new(), Vec::new());
+        let mut planner = Planner::new(log);
+        let mut expiries = Vec::new();
+        let mut marks = Vec::new();
         let streams = self.all();
         for stream in &streams {
             let keep = keep(stream.name());

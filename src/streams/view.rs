@@ -34,7 +34,8 @@ impl StreamInfo {
             let Some((name, id)) = contents.state().tag().and_then(|tag| Some((tag.name()?, tag.id))) else {
                 continue;
             };
-            let (name, offsets) = (name.to_owned(), contents.offsets());
+            let name = name.to_owned();
+            let offsets = contents.offsets();
             let (positions, auxiliary_groups) = Default::default();
             streams.insert(group, StreamInfo { name, id, offsets, positions, auxiliary_groups });
         }

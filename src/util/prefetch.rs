@@ -21,7 +21,8 @@ pub(crate) fn prefetch(address: usize) {
 #[inline(always)]
 pub(crate) fn prefetch_spare<T>(array: &Vec<T>, count: usize) {
     if (array.capacity() - array.len()) * size_of::<T>() > AHEAD {
-        let (from, len) = (array.as_ptr_range().end.addr() + AHEAD, count.saturating_mul(size_of::<T>()));
+        let from = array.as_ptr_range().end.addr() + AHEAD;
+        let len = count.saturating_mul(size_of::<T>());
         (0..len.min(AHEAD).div_ceil(LINE)).for_each(|line| prefetch(from.wrapping_add(line * LINE)));
     }
 }

@@ -45,7 +45,8 @@ impl Compressor {
     pub fn compress(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
         // Decompression recomputes header checksums, which would hide an already corrupt header.
         // Leave such a block uncompressed, so that the corruption is detected.
-        let (mut rest, mut here) = (records, lsn);
+        let mut rest = records;
+        let mut here = lsn;
         while let Some((_, _, next)) = split_record(rest) {
             RecordHeader::decode(rest, identity, here).ok()?;
             here = here.plus((rest.len() - next.len()) as u64);
@@ -63,7 +64,8 @@ impl Compressor {
             let mut method = LZ4;
             let mut stored = compress_into_with_table(&self.columns, place, &mut self.table).ok()?;
             if stored >= self.columns.len() {
-                (method, stored) = (PLAIN, self.columns.len());
+                method = PLAIN;
+                stored = self.columns.len();
                 place.get_mut(..stored)?.copy_from_slice(&self.columns);
             }
             for field in [in_header(piece.len()) | method, in_header(stored), crc32(place.split_at(stored).0)]
@@ -150,14 +152,18 @@ pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
 /// Splits off the first piece, within the limits of [`PIECE`]. An oversized record is a piece by
 /// itself.
 fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (mut len, mut rest, mut last) = (0, records, None);
+    let mut len = 0;
+    let mut rest = records;
+    let mut last = None;
     while let Some((header, _, after)) = split_record(rest) {
         let with = records.len() - after.len();
         let stream = header.get(16..24);
         if len > 0 && (with > PIECE.1 || len >= PIECE.0 && stream != last) {
             break;
         }
-        (len, rest, last) = (with, after, stream);
+        len = with;
+        rest = after;
+        last = stream;
     }
     records.split_at_checked(len).filter(|(piece, _)| !piece.is_empty())
 }
@@ -165,11 +171,13 @@ fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Rearranges records into columns (headers, checksums, payloads), which compress better.
 fn to_columns(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
-    let (mut rest, mut expected) = (records, Head::default());
+    let mut rest = records;
+    let mut expected = Head::default();
     while let Some((header, _, after)) = split_record(rest) {
         let head = Head::of(header, &expected)?;
         head.encode(&expected, out);
-        (rest, expected) = (after, head.next());
+        rest = after;
+        expected = head.next();
     }
     let is_whole = rest.is_empty();
     rest = records;

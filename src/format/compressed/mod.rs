@@ -96,14 +96,17 @@ impl TableHead {
     #[must_use]
     pub fn pieces(&self, entries: &[u8], block: Lsn, body_len: Option<u32>) -> Option<Vec<Piece>> {
         let entries = entries.get(..self.entries).filter(|entries| crc32(entries) == self.crc)?;
-        let (mut lsn, mut at) = (after_header(block), BLOCK_HEADER + TABLE + self.entries);
+        let mut lsn = after_header(block);
+        let mut at = BLOCK_HEADER + TABLE + self.entries;
         let pieces: Vec<Piece> = entries
             .as_chunks::<ENTRY>()
             .0
             .iter()
             .map(|b| {
-                let (len, stored) = (LE::read_u32(&b[..4]), LE::read_u32(&b[4..8]) as usize);
-                let (len, method) = (len & !METHODS, len & METHODS);
+                let len = LE::read_u32(&b[..4]);
+                let stored = LE::read_u32(&b[4..8]) as usize;
+                let method = len & METHODS;
+                let len = len & !METHODS;
                 let piece = Piece { lsn, len, at, stored, method, crc: LE::read_u32(&b[8..12]) };
                 lsn = lsn.plus(len.into());
                 at = at.saturating_add(stored);
@@ -134,7 +137,8 @@ pub fn decompressed_in<'a>(
     lsn: Lsn,
 ) -> impl Iterator<Item = (Lsn, Vec<u8>)> + 'a {
     let tables = (BLOCK_HEADER..bytes.len()).step_by(RECORD_ALIGN).filter_map(move |at| {
-        let (block, here) = (bytes.get(at - BLOCK_HEADER..)?, lsn.plus((at - BLOCK_HEADER) as u64));
+        let block = bytes.get(at - BLOCK_HEADER..)?;
+        let here = lsn.plus((at - BLOCK_HEADER) as u64);
         let head = TableHead::decode(block.get(BLOCK_HEADER..)?, identity, here)?;
         Some((block, head.pieces(block.get(BLOCK_HEADER + TABLE..)?, here, None)?))
     });
@@ -154,7 +158,8 @@ pub fn decompressed_in<'a>(
 pub fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let places = (0..bytes.len()).step_by(RECORD_ALIGN).rev();
     let mut ends = places.filter_map(|at| {
-        let (here, (_, rest)) = (lsn.plus(at as u64), bytes.split_at(at));
+        let here = lsn.plus(at as u64);
+        let (_, rest) = bytes.split_at(at);
         TableHead::decode_at(rest, identity, here).map(|_| here.plus(TABLE as u64))
     });
     ends.next()
@@ -327,7 +332,9 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
 
 /// The inverse of `to_columns`: restores records with a total size of `len`, the first at `lsn`.
 fn from_columns(columns: &[u8], len: usize, lsn: Lsn, identity: &Identity) -> Option<Vec<u8>> {
-    let (mut rest, mut expected, mut at) = (columns, Head::default(), 0);
+    let mut rest = columns;
+    let mut expected = Head::default();
+    let mut at = 0;
     let mut heads = Vec::with_capacity(len / 256);
     while at < len {
         let head = Head::decode(&mut rest, &expected)?;
@@ -401,7 +408,8 @@ mod tests {
     ) -> Option<&'a [u8]> {
         let records = &block[BLOCK_HEADER..BLOCK_HEADER + len];
         let (first, second) = if parts == 1 { (records, &[][..]) } else { halves(records) };
-        let (mut here, mut parts_done) = (after_header(lsn), Vec::new());
+        let mut here = after_header(lsn);
+        let mut parts_done = Vec::new();
         for part in [first, second] {
             let mut compress = Compressor::default();
             // The second call reuses the buffers.

@@ -175,7 +175,8 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
             report.torn = tail_scan.into_cuts();
         }
         Err(Error::Corruption(first)) => {
-            let (file, proven) = (first.file.clone(), first.lsns.end);
+            let file = first.file.clone();
+            let proven = first.lsns.end;
             let witness = first.witness;
             report.add(*first);
             let Some(newest) = newest else { return Ok(()) };
@@ -216,7 +217,8 @@ fn file_by_file(
 }
 
 fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
-    let (segment, previous) = (&unchained.segment, unchained.previous());
+    let segment = &unchained.segment;
+    let previous = unchained.previous();
     let footer = load_footer(segment, unchained.end, false)?;
     let counted = match unchained.ended {
         Some(end) => all_damage(segment, previous, unchained.end, witness(end), report)?,

@@ -200,7 +200,9 @@ impl NotInherited {
     fn record_lock(&self, command: i32, kind: impl Into<i32>, at: i32) -> io::Result<i16> {
         // SAFETY: the structure has only integer fields, for which zero is valid.
         let mut lock: libc::flock = unsafe { std::mem::zeroed() };
-        (lock.l_type, lock.l_start, lock.l_len) = (kind_of(kind), at.into(), 1);
+        lock.l_type = kind_of(kind);
+        lock.l_start = at.into();
+        lock.l_len = 1;
         // SAFETY: these commands read and write one `libc::flock`, and `lock` is ours.
         match unsafe { libc::fcntl(self.file.as_raw_fd(), command, &raw mut lock) } {
             -1 => Err(io::Error::last_os_error()),

@@ -193,7 +193,8 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (self.place.join(from), self.place.join(to));
+        let from = self.place.join(from);
+        let to = self.place.join(to);
         with_retries(|| fs::rename(&from, &to))?;
         // Sync the renamed file. Windows promises that this makes the file's metadata durable, and
         // the name is part of it.

@@ -63,7 +63,8 @@ impl Pages {
 
     pub(super) fn resize(&mut self, len: usize) {
         self.sectors.resize(len.div_ceil(SECTOR), None);
-        let (last, tail) = (len / SECTOR, len % SECTOR);
+        let last = len / SECTOR;
+        let tail = len % SECTOR;
         if len < self.len && tail > 0 {
             let kept = bytes_of(&self.sector(last)).get(..tail).map(sector_of);
             self.set(last, kept.flatten());
@@ -88,7 +89,8 @@ impl Pages {
         let wanted = buf.len().min(self.len.saturating_sub(start));
         let (mut rest, _) = buf.split_at_mut(wanted);
         while !rest.is_empty() {
-            let (at, within) = (start / SECTOR, start % SECTOR);
+            let at = start / SECTOR;
+            let within = start % SECTOR;
             let n = rest.len().min(SECTOR - within);
             let (now, later) = rest.split_at_mut(n);
             match self.sectors.get(at).and_then(Option::as_ref).and_then(|s| s.bytes.get(within..within + n))
@@ -96,7 +98,8 @@ impl Pages {
                 Some(bytes) => now.copy_from_slice(bytes),
                 None => now.fill(0),
             }
-            (rest, start) = (later, start + n);
+            rest = later;
+            start = start + n;
         }
         wanted
     }
@@ -106,12 +109,14 @@ impl Pages {
         let fits = bytes.len().min(self.len.saturating_sub(start));
         let (mut rest, _) = bytes.split_at(fits);
         while !rest.is_empty() {
-            let (at, within) = (start / SECTOR, start % SECTOR);
+            let at = start / SECTOR;
+            let within = start % SECTOR;
             let (now, later) = rest.split_at(rest.len().min(SECTOR - within));
             if let Some(place) = self.sectors.get_mut(at) {
                 write_into(place, within, now);
             }
-            (rest, start) = (later, start + now.len());
+            rest = later;
+            start = start + now.len();
         }
     }
 
@@ -164,7 +169,8 @@ mod tests {
     #[test]
     fn clones_are_unaffected_by_later_writes() {
         let mut rng = crate::io::sim::Rng::new(1);
-        let (mut pages, mut plain) = (Pages::default(), Vec::<u8>::new());
+        let mut pages = Pages::default();
+        let mut plain = Vec::<u8>::new();
         let mut copies = Vec::new();
         for _ in 0..400 {
             let below = |rng: &mut crate::io::sim::Rng, n: u64| usize::try_from(rng.below(n)).unwrap();

@@ -213,7 +213,8 @@ impl State {
                 change.apply(&mut names);
             }
         }
-        let (copies_on_write, copied) = (self.copies_on_write, self.copied);
+        let copies_on_write = self.copies_on_write;
+        let copied = self.copied;
         State { copies_on_write, copied, ..State::synced(&names, &devices) }
     }
 

@@ -19,7 +19,8 @@ impl SimDisk {
     pub fn move_directory(&self, from: &str, to: &str) -> io::Result<()> {
         let mut world = self.world.lock();
         let here = world.state.prefix(self.directory)?;
-        let (from, to) = (format!("{here}{from}/"), format!("{here}{to}/"));
+        let from = format!("{here}{from}/");
+        let to = format!("{here}{to}/");
         if world.state.directory(&from).is_none() {
             return Err(io::ErrorKind::NotFound.into());
         }

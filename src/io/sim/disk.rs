@@ -117,7 +117,8 @@ impl Disk for SimDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (self.key(from)?, self.key(to)?);
+        let from = self.key(from)?;
+        let to = self.key(to)?;
         let mut world = self.world.lock();
         world.call(Call::Rename, &from, With::To(Arc::clone(&to)))?;
         let names = Arc::make_mut(&mut world.state.names);

@@ -101,7 +101,8 @@ impl Inode {
         self.device.resize(self.cache.len());
         self.extents.sync();
         self.sizes.clear();
-        let (cache, device) = (&self.cache, &mut self.device);
+        let cache = &self.cache;
+        let device = &mut self.device;
         self.pending.retain(|sector, p| {
             if !p.dropped {
                 device.set(*sector, cache.sector(*sector));
@@ -118,7 +119,8 @@ impl Inode {
     /// Evicts clean pages, so that pages dropped by a failed sync are read from the device from now
     /// on.
     pub(super) fn evict(&mut self) {
-        let (cache, device) = (&mut self.cache, &self.device);
+        let cache = &mut self.cache;
+        let device = &self.device;
         self.pending.retain(|sector, p| {
             if p.dropped {
                 cache.set(*sector, device.sector(*sector));

@@ -255,7 +255,8 @@ impl SimDisk {
     /// Adds a file whose content and directory entry are already durable.
     pub fn put(&self, name: &str, bytes: impl AsRef<[u8]>) {
         let mut world = self.world.lock();
-        let (state, name) = (&mut world.state, Arc::<str>::from(name));
+        let state = &mut world.state;
+        let name = Arc::<str>::from(name);
         let at = state.inodes.len();
         let pages = Pages::from_bytes(bytes.as_ref());
         state.inodes.push(Arc::new(Inode::synced(Arc::clone(&name), pages, BTreeSet::new())));

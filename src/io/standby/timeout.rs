@@ -117,7 +117,8 @@ impl TimedDisk {
         let can_disable = state.abandoned == 0;
         if can_disable {
             self.calls.are_enabled.store(false, Ordering::Relaxed);
-            (state.is_awaited, state.idle) = (None, Vec::new());
+            state.is_awaited = None;
+            state.idle = Vec::new();
         }
         can_disable
     }
@@ -236,8 +237,10 @@ impl TimedCalls {
     ) -> io::Result<T> {
         let Some(is_awaited) = self.state.lock().is_awaited.clone() else { return call() };
         let slot = Arc::new(Slot { outcome: Mutex::new(Outcome::Pending), done: Condvar::new() });
-        let (to, calls) = (Arc::clone(&slot), Arc::clone(self));
-        let (begun, writing) = (Instant::now(), time_to_write(bytes));
+        let to = Arc::clone(&slot);
+        let calls = Arc::clone(self);
+        let begun = Instant::now();
+        let writing = time_to_write(bytes);
         self.dispatch(Box::new(move |thread| {
             let result = call();
             // Become idle before publishing the result, because the caller may issue its next call
@@ -277,7 +280,8 @@ impl TimedCalls {
                 *outcome = Outcome::Abandoned;
                 return Err(stalled());
             }
-            let (left, poll) = (deadline.saturating_duration_since(Instant::now()), self.timeout / 4);
+            let left = deadline.saturating_duration_since(Instant::now());
+            let poll = self.timeout / 4;
             let _timed_out =
                 slot.done.wait_for(&mut outcome, if left.is_zero() { poll } else { left.min(poll) });
         }
@@ -296,7 +300,8 @@ impl TimedCalls {
         }
         let slowdown = state.recent_slowdown();
         drop(state);
-        let (begun, writing) = (Instant::now(), time_to_write(bytes));
+        let begun = Instant::now();
+        let writing = time_to_write(bytes);
         let deadline = begun + self.timeout * EXTENSION.with(Cell::get).max(slowdown) + writing;
         let number =
             watchdog.begin_call(Arc::clone(self) as Arc<dyn Abandon>, deadline).ok_or_else(stalled)?;
@@ -403,7 +408,8 @@ impl Disk for TimedDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (from.to_owned(), to.to_owned());
+        let from = from.to_owned();
+        let to = to.to_owned();
         self.call(move |disk| disk.rename(&from, &to))
     }
 

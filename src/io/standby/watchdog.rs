@@ -151,7 +151,8 @@ impl Watchdog {
             call.deadline = Instant::now() + time;
             return false;
         }
-        (state.call, state.is_running) = (None, false);
+        state.call = None;
+        state.is_running = false;
         self.changed.notify_all();
         true
     }

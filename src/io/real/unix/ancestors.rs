@@ -59,7 +59,8 @@ pub(super) fn sync_above(directory: &OwnedFd, levels: Range<usize>) -> io::Resul
         if levels.contains(&level) {
             sync_directory(&above)?;
         }
-        (at, below) = (above, here);
+        at = above;
+        below = here;
     }
     Ok(())
 }

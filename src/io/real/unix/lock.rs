@@ -42,7 +42,8 @@ impl DirectoryLock {
         file: impl Fn() -> io::Result<File>,
         directory: impl Fn() -> io::Result<File>,
     ) -> io::Result<Box<dyn Lock>> {
-        let (file, directory) = (NotInherited::open(file)?, NotInherited::open(directory)?);
+        let file = NotInherited::open(file)?;
+        let directory = NotInherited::open(directory)?;
         // The offset must be positive, even on platforms where it has 32 bits.
         let byte = (crc32fast::hash(name.as_bytes()) >> 1).cast_signed();
         let lock = DirectoryLock { file, directory, byte };

@@ -65,7 +65,8 @@ impl RealDisk {
         let handle = Arc::new(handle);
         let owner = FilesOwner::of(Arc::clone(&handle));
         let probe = JournalProbe::of(&handle);
-        let (path, process) = (std::path::absolute(path)?, Process::current());
+        let path = std::path::absolute(path)?;
+        let process = Process::current();
         Ok(RealDisk { path, handle, process, owner, probe, synced_ancestors: 0 })
     }
 
@@ -165,7 +166,8 @@ fn not_a_file() -> io::Error {
 /// Whether two open files are the same file. Returns `true` if the OS cannot tell.
 pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
     let (Some(a), Some(b)) = (a.as_std(), b.as_std()) else { return Ok(true) };
-    let (a, b) = (a.metadata()?, b.metadata()?);
+    let a = a.metadata()?;
+    let b = b.metadata()?;
     Ok((a.dev(), a.ino()) == (b.dev(), b.ino()))
 }
 
