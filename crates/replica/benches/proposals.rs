@@ -30,12 +30,15 @@ const LONG: Duration = Duration::from_secs(60);
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> Result<(), Failure> {
-    let (seconds, rounds) = (argument("--seconds", 4), argument("--rounds", 5));
+    let seconds = argument("--seconds", 4);
+    let rounds = argument("--rounds", 5);
     let span = Duration::from_secs(seconds);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     println!("{:<28} {:>14} {:>14} {:>8} {:>16}", "", "Node", "replica", "ratio", "heap a group");
     for (groups, clients) in [(1, 64), (1, 1), (1000, 1)] {
-        let (mut bare, mut replica, mut heap) = (Vec::new(), Vec::new(), Vec::new());
+        let mut bare = Vec::new();
+        let mut replica = Vec::new();
+        let mut heap = Vec::new();
         for _ in 0..rounds {
             bare.push(runtime.block_on(with_node(groups, clients, span))?);
             let (rate, bytes) = runtime.block_on(with_replica(groups, clients, span))?;
@@ -108,7 +111,8 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
     let dir = tempfile::tempdir()?;
     let log = RaftOptions::new().node_id(1).open(dir.path())?;
     let host = Host::start(log, [(1, "127.0.0.1:0")]).await?;
-    let (before, mut replicas) = (counting_allocator::allocated(), Vec::new());
+    let before = counting_allocator::allocated();
+    let mut replicas = Vec::new();
     for group in 1..=groups {
         let count = |count: &mut u64, _: Vec<u8>| *count += 1;
         replicas.push(host.create(group, [1], InMemory::new(0, count)).await?);
@@ -192,7 +196,8 @@ async fn run(
     rung: Arc<Rung>,
     mut inbox: mpsc::Receiver<Request>,
 ) -> Result<(), Failure> {
-    let (mut clock, mut requests) = (tokio::time::interval(TICK), Vec::new());
+    let mut clock = tokio::time::interval(TICK);
+    let mut requests = Vec::new();
     loop {
         tokio::select! {
             () = rung.notify.notified() => {}

@@ -122,7 +122,8 @@ impl Durable for Accounts {
     }
 
     fn commit(&mut self, position: &[u8]) -> io::Result<()> {
-        let (open, failed) = (self.open.take(), self.failed.take());
+        let open = self.open.take();
+        let failed = self.failed.take();
         let commit = || -> Result<(), Failure> {
             failed.map_or(Ok(()), Err)?;
             let Some(open) = open else { return Ok(()) };

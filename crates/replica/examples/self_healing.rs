@@ -38,7 +38,9 @@ impl Observer for Printer {
 
 /// Starts members 1 to 3, each in its own directory and on its own port.
 async fn start(dir: &Path) -> Fallible<Vec<(Host, Replica<Ledger>)>> {
-    let (mut listeners, mut addresses, mut members) = (Vec::new(), Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut addresses = Vec::new();
+    let mut members = Vec::new();
     for id in 1..=3 {
         let listener = Tcp::listen("127.0.0.1:0").await?;
         addresses.push((id, listener.local_addr()?.to_string()));
@@ -90,7 +92,8 @@ async fn wait_for_repair(id: u64, replica: &Replica<Ledger>, dir: &Path) -> Fall
 #[tokio::main]
 async fn main() -> Fallible<()> {
     let dir = tempfile::tempdir()?;
-    let (members, dir_of) = (start(dir.path()).await?, |id: u64| dir.path().join(id.to_string()));
+    let members = start(dir.path()).await?;
+    let dir_of = |id: u64| dir.path().join(id.to_string());
     for number in 0..ORDERS {
         members[0].1.propose(order(number)).await?;
     }
@@ -108,7 +111,8 @@ async fn main() -> Fallible<()> {
     for (host, _) in members {
         host.shutdown().await;
     }
-    let (members, mut lost) = (start(dir.path()).await?, 0);
+    let members = start(dir.path()).await?;
+    let mut lost = 0;
     for (_, replica) in &members {
         let lines = replica.read(|ledger| ledger.state.clone()).await?;
         lost += (0..ORDERS).filter(|number| !lines.contains(&order(*number))).count();

@@ -17,12 +17,14 @@ pub(crate) async fn serve<F: Future<Output = Result<(), Failure>> + Send>(
     execute: impl Fn(Vec<u8>) -> F + Clone + Send + 'static,
 ) -> Result<(), Failure> {
     loop {
-        let ((stream, _), execute) = (listener.accept().await?, execute.clone());
+        let (stream, _) = listener.accept().await?;
+        let execute = execute.clone();
         stream.set_nodelay(true)?;
         tokio::spawn(async move {
             // The buffer is larger than a command, so that a short read shows that the socket is
             // empty, which saves a system call.
-            let (mut stream, mut command) = (BufReader::with_capacity(1024, stream), [0; COMMAND_BYTES]);
+            let mut stream = BufReader::with_capacity(1024, stream);
+            let mut command = [0; COMMAND_BYTES];
             while stream.read_exact(&mut command).await.is_ok() {
                 execute(command.to_vec()).await.inspect_err(|e| eprintln!("a command failed: {e}"))?;
                 stream.write_all(&[1]).await?;
@@ -38,11 +40,13 @@ pub(crate) async fn load(address: &str, clients: u64, span: Duration) -> Result<
     for _ in 0..clients {
         streams.push(TcpStream::connect(address).await?);
     }
-    let (begun, mut running) = (Instant::now(), JoinSet::new());
+    let begun = Instant::now();
+    let mut running = JoinSet::new();
     for (stream, mut random) in streams.into_iter().zip(1_u64..) {
         stream.set_nodelay(true)?;
         running.spawn(async move {
-            let (mut stream, mut command) = (BufReader::with_capacity(16, stream), [0; COMMAND_BYTES]);
+            let mut stream = BufReader::with_capacity(16, stream);
+            let mut command = [0; COMMAND_BYTES];
             let mut answers = 0.0;
             while begun.elapsed() < span {
                 // Random bytes, so that the log gains nothing from compression.

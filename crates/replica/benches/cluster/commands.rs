@@ -56,7 +56,8 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
 
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn measure() -> Result<(), Failure> {
-    let (program, rounds) = (std::env::current_exe()?, arguments::number("--rounds", 5)?.max(1));
+    let program = std::env::current_exe()?;
+    let rounds = arguments::number("--rounds", 5)?.max(1);
     let span = Duration::from_millis(arguments::number("--millis", 1000)?);
     let mut clusters = vec![
         Cluster::start("floor", &program, "floor")?,

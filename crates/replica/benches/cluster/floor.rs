@@ -51,7 +51,8 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     let ring = Ring::create(Path::new(&arguments::text("--dir").ok_or("--dir is missing")?))?;
     let clients = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     // Acknowledgements are datagrams, so that the first server waits for both peers in one call.
-    let (batches, acks) = (TcpListener::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
+    let batches = TcpListener::bind("127.0.0.1:0")?;
+    let acks = UdpSocket::bind("127.0.0.1:0")?;
     let is_first = arguments::number("--id", 1)? == 1;
     let own = if is_first { acks.local_addr()? } else { batches.local_addr()? };
     let addresses = exchange_addresses(&own.to_string(), &clients.local_addr()?.to_string())?;
@@ -79,7 +80,8 @@ fn lead(
     queue: &mpsc::Receiver<Request>,
 ) -> io::Result<()> {
     followers.iter().try_for_each(|follower| follower.set_nodelay(true))?;
-    let (mut sent, mut acknowledged) = (0, 0);
+    let mut sent = 0;
+    let mut acknowledged = 0;
     while let Ok(first) = queue.recv() {
         let (commands, replies): (Vec<_>, Vec<_>) = [first].into_iter().chain(queue.try_iter()).unzip();
         let batch = commands.concat();
@@ -98,7 +100,8 @@ fn lead(
 }
 
 fn follow(mut ring: Ring, mut batches: TcpStream, acks: &UdpSocket) -> io::Result<()> {
-    let (mut buffer, mut durable) = (vec![0; 1 << 20], 0);
+    let mut buffer = vec![0; 1 << 20];
+    let mut durable = 0;
     while let length @ 1.. = batches.read(&mut buffer)? {
         ring.append(&buffer[..length])?;
         durable += length as u64;

@@ -16,7 +16,8 @@ const SETTLING: Duration = Duration::from_secs(2);
 /// Waits until the servers, which are the members from 1 on, agree on a leader among them for each
 /// group. Returns the number of groups that each leads.
 pub(crate) fn await_leaders(servers: &mut [Server], groups: u64) -> Result<Vec<u64>, Failure> {
-    let (begun, members) = (Instant::now(), servers.len());
+    let begun = Instant::now();
+    let members = servers.len();
     loop {
         let mut views: Vec<Vec<u64>> = Vec::new();
         for server in servers.iter_mut() {
@@ -44,9 +45,11 @@ fn loopback_bytes() -> Option<u64> {
 /// Prints one row: the time from `event` until all groups have a leader, and the cost afterwards.
 fn observe(what: &str, event: Instant, servers: &mut [Server], groups: u64) -> Result<(), Failure> {
     let led = await_leaders(servers, groups)?;
-    let (elected, idle) = (event.elapsed(), arguments::number("--idle-seconds", 5.0)?);
+    let elected = event.elapsed();
+    let idle = arguments::number("--idle-seconds", 5.0)?;
     sleep(SETTLING);
-    let (used, sent): (Vec<_>, _) = (servers.iter().map(Server::usage).collect(), loopback_bytes());
+    let used: Vec<_> = servers.iter().map(Server::usage).collect();
+    let sent = loopback_bytes();
     sleep(Duration::try_from_secs_f64(idle)?);
     let cpu = servers.iter().zip(used).filter_map(|(server, used)| Some(server.usage_since(used)?.cpu)).max();
     let sent = loopback_bytes().zip(sent).map_or(f64::NAN, |(now, before)| (now - before) as f64);
@@ -60,12 +63,15 @@ fn observe(what: &str, event: Instant, servers: &mut [Server], groups: u64) -> R
 }
 
 pub(crate) fn measure() -> Result<(), Failure> {
-    let (groups, dir) = (arguments::number("--groups", 10_000_u64)?, tempfile::tempdir()?);
-    let (program, count) = (std::env::current_exe()?, groups.to_string());
+    let groups = arguments::number("--groups", 10_000_u64)?;
+    let dir = tempfile::tempdir()?;
+    let program = std::env::current_exe()?;
+    let count = groups.to_string();
     let arguments = ["member", "--groups", &count];
     let start = || Server::start_three(&program, &arguments, dir.path());
     println!("after        all have leaders   idle: CPU   sent by each member   groups led");
-    let (begun, mut servers) = (Instant::now(), start()?);
+    let begun = Instant::now();
+    let mut servers = start()?;
     observe("first start", begun, &mut servers, groups)?;
     let addresses = peer_addresses(&servers);
     servers.pop();
@@ -74,6 +80,7 @@ pub(crate) fn measure() -> Result<(), Failure> {
     servers.push(Server::restart_third(&program, &arguments, dir.path(), &addresses)?);
     observe("its return", begun, &mut servers, groups)?;
     servers.clear();
-    let (begun, mut servers) = (Instant::now(), start()?);
+    let begun = Instant::now();
+    let mut servers = start()?;
     observe("restart", begun, &mut servers, groups)
 }

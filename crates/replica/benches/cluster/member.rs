@@ -17,7 +17,8 @@ type Counter = Replica<InMemory<u64, Vec<u8>, ()>>;
 /// Answers every question with the number of groups that each member leads, as far as it knows.
 #[tokio::main]
 pub(crate) async fn serve() -> Result<(), Failure> {
-    let (id, groups) = (arguments::number("--id", 1)?, arguments::number("--groups", 1)?);
+    let id = arguments::number("--id", 1)?;
+    let groups = arguments::number("--groups", 1)?;
     let log = RaftOptions::new().node_id(id).open(arguments::text("--dir").ok_or("--dir is missing")?)?;
     let peers = Tcp::listen(arguments::text("--listen").as_deref().unwrap_or("127.0.0.1:0")).await?;
     let clients = TcpListener::bind("127.0.0.1:0").await?;

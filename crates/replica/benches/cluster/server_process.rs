@@ -59,10 +59,12 @@ impl Server {
         command.args(["--id", id, "--dir"]).arg(dir.join(id));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).ok_or("no pipes")?;
-        let (peer_address, client_address) = (String::new(), String::new());
+        let peer_address = String::new();
+        let client_address = String::new();
         let mut server =
             Server { child, input, output: BufReader::new(output), peer_address, client_address };
-        (server.peer_address, server.client_address) = (server.read_line()?, server.read_line()?);
+        server.peer_address = server.read_line()?;
+        server.client_address = server.read_line()?;
         Ok(server)
     }
 

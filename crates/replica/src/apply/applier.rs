@@ -522,7 +522,8 @@ mod tests {
     fn entry(index: u64, amount: u64) -> VecDeque<Entry> {
         let header = CommandHeader { session: 1, opened: 0, number: index, below: 0 };
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (index, 1);
+        entry.index = index;
+        entry.term = 1;
         entry.data = Payload::Command { header, required_version: 0, command: &amount.encode().unwrap() }
             .encode()
             .into();

@@ -243,7 +243,8 @@ impl Session {
     pub(crate) fn resend_all(&mut self) {
         self.pending.values_mut().for_each(|pending| pending.resend_at = None);
         self.queued.extend(self.pending.keys());
-        (self.sent_bytes, self.pause) = (0, None);
+        self.sent_bytes = 0;
+        self.pause = None;
     }
 
     pub(crate) fn complete(&mut self, number: u64, outcome: Outcome) {
@@ -257,7 +258,8 @@ impl Session {
     /// and ignores its commands. No pending command was applied, or this replica would have seen
     /// it, so all of them are resent in the new session.
     pub(crate) fn renew(&mut self, applied: u64) {
-        (self.id, self.opened) = (new_id(), applied);
+        self.id = new_id();
+        self.opened = applied;
         self.pending.values_mut().for_each(|pending| pending.copies = 0);
         self.resend_all();
     }

@@ -48,6 +48,7 @@ impl View {
     }
 
     pub(crate) fn set_members(&mut self, conf: &ConfState) {
-        (self.voters, self.learners) = (sorted(&conf.voters), sorted(&conf.learners));
+        self.voters = sorted(&conf.voters);
+        self.learners = sorted(&conf.learners);
     }
 }

@@ -165,7 +165,8 @@ impl Quiescence {
     /// Records that the member has work. A leader's promise holds all the same, so its followers
     /// stay quiescent until they have work too.
     pub(crate) fn set_busy(&mut self, is_leader: bool, outbox: &Outbox) {
-        (self.idle_ticks, self.is_quiescent) = (0, false);
+        self.idle_ticks = 0;
+        self.is_quiescent = false;
         if !is_leader {
             self.revoke(outbox);
         }

@@ -319,7 +319,8 @@ mod tests {
 
     fn frames(protocol: Protocol) -> Vec<Frame> {
         let mut message = Box::new(Message::default());
-        (message.to, message.term) = (2, 7);
+        message.to = 2;
+        message.term = 7;
         let mut bodies = vec![
             Body::Raft(message.clone()),
             Body::Command(b"add".to_vec()),

@@ -56,7 +56,10 @@ impl Heartbeat {
             HeartbeatKind::Response => MessageType::MsgHeartbeatResponse,
             HeartbeatKind::Quiesced | HeartbeatKind::Wake => return None,
         });
-        (message.from, message.to, message.term, message.commit) = (from, to, self.term, self.commit);
+        message.from = from;
+        message.to = to;
+        message.term = self.term;
+        message.commit = self.commit;
         Some(message)
     }
 

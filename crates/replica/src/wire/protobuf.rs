@@ -330,26 +330,41 @@ mod tests {
         let bytes = |n: u64| vec![7; usize::try_from(n % 200).unwrap()];
         let mut m = Message::default();
         m.set_msg_type(MESSAGE_TYPES[usize::try_from(seed % 19).unwrap()]);
-        (m.to, m.from, m.term, m.log_term, m.index) = (next(), next(), next(), next(), next());
-        (m.commit, m.commit_term, m.request_snapshot, m.reject_hint) = (next(), next(), next(), next());
-        (m.reject, m.deprecated_priority, m.priority) = (next() % 2 == 1, next(), next().cast_signed());
+        m.to = next();
+        m.from = next();
+        m.term = next();
+        m.log_term = next();
+        m.index = next();
+        m.commit = next();
+        m.commit_term = next();
+        m.request_snapshot = next();
+        m.reject_hint = next();
+        m.reject = next() % 2 == 1;
+        m.deprecated_priority = next();
+        m.priority = next().cast_signed();
         m.context = bytes(next()).into();
         for kind in ENTRY_TYPES.into_iter().take(usize::try_from(next() % 4).unwrap()) {
             let mut entry = Entry::default();
             entry.set_entry_type(kind);
-            (entry.term, entry.index, entry.sync_log) = (next(), next(), next() % 2 == 1);
+            entry.term = next();
+            entry.index = next();
+            entry.sync_log = next() % 2 == 1;
             let data =
                 if kind == EntryType::EntryNormal { bytes(next()) } else { vec![2 << 3 | 2, 2, 2 << 3, 4] };
-            (entry.data, entry.context) = (data.into(), bytes(next()).into());
+            entry.data = data.into();
+            entry.context = bytes(next()).into();
             m.entries.push(entry);
         }
         if next() % 2 == 1 {
             m.mut_snapshot().data = bytes(next()).into();
             let metadata = m.mut_snapshot().mut_metadata();
-            (metadata.index, metadata.term) = (next(), next());
+            metadata.index = next();
+            metadata.term = next();
             let conf = metadata.mut_conf_state();
-            (conf.voters, conf.learners) = (vec![next(), next()], vec![next()]);
-            (conf.voters_outgoing, conf.learners_next) = (vec![next()], vec![next()]);
+            conf.voters = vec![next(), next()];
+            conf.learners = vec![next()];
+            conf.voters_outgoing = vec![next()];
+            conf.learners_next = vec![next()];
             conf.auto_leave = next() % 2 == 1;
         }
         m

@@ -129,7 +129,8 @@ pub fn log(id: Option<u64>, disk: &SimDisk) -> (RaftLog, Syncing) {
 }
 
 pub fn start_syncing(log: &RaftLog) -> Syncing {
-    let (wal, mut clock) = (log.wal().clone(), tokio::time::interval(Duration::from_millis(2)));
+    let wal = log.wal().clone();
+    let mut clock = tokio::time::interval(Duration::from_millis(2));
     let syncing = tokio::spawn(async move {
         loop {
             clock.tick().await;

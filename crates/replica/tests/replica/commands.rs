@@ -184,7 +184,8 @@ async fn an_evicted_proposer_starts_a_new_session() {
 async fn a_proposer_evicted_during_a_partition_reads_the_state() {
     let mut cluster = Cluster::of_three(11).await;
     let leader = cluster.leader().await;
-    let (proposer, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
+    let proposer = 1 + leader % 3;
+    let other = 1 + (leader + 1) % 3;
     let replica = cluster.replica(proposer).clone();
     replica.propose(Note(0, 0)).await.unwrap();
     let arrived = submit_and_cut_off(&cluster, proposer).await;

@@ -101,7 +101,8 @@ impl Durable for Shared {
     }
 
     fn commit(&mut self, _: &[u8]) -> io::Result<()> {
-        (self.is_mine, *self.is_locked.lock()) = (false, false);
+        self.is_mine = false;
+        *self.is_locked.lock() = false;
         Ok(())
     }
 }
@@ -129,7 +130,8 @@ async fn a_failed_transaction_does_not_block_another_group() {
 
 #[tokio::test(start_paused = true)]
 async fn a_database_resumes_from_its_last_transaction() {
-    let (mut disk, tables) = (SimDisk::new(), Tables::default());
+    let mut disk = SimDisk::new();
+    let tables = Tables::default();
     for run in 0..30 {
         let (host, _syncing) = host(&Mesh::default(), 1, &disk).await;
         let database = Database { tables: Arc::clone(&tables), journal: Journal::default() };

@@ -62,10 +62,8 @@ async fn swapped_addresses_are_reported() {
     let mesh = Mesh::default();
     // Member 1 has the addresses of 2 and 3 the wrong way round.
     let (first, _syncing) = host_at(&mesh, 1, "a", [(1, "a"), (2, "c"), (3, "b")]).await;
-    let (_second, _third) = (
-        host_at(&mesh, 2, "b", [(1, "a"), (2, "b"), (3, "c")]).await,
-        host_at(&mesh, 3, "c", [(1, "a"), (2, "b"), (3, "c")]).await,
-    );
+    let _second = host_at(&mesh, 2, "b", [(1, "a"), (2, "b"), (3, "c")]).await;
+    let _third = host_at(&mesh, 3, "c", [(1, "a"), (2, "b"), (3, "c")]).await;
     let replica = first.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
     sleep(Duration::from_secs(3)).await;
     let status = replica.status().await.unwrap().to_string();
@@ -78,7 +76,8 @@ async fn swapped_addresses_are_reported() {
 
 #[tokio::test(start_paused = true)]
 async fn two_processes_with_one_id_are_noticed() {
-    let (mesh, addresses) = (Mesh::default(), [(1, "a"), (2, "b"), (3, "c")]);
+    let mesh = Mesh::default();
+    let addresses = [(1, "a"), (2, "b"), (3, "c")];
     let (first, _syncing) = host_at(&mesh, 1, "a", addresses).await;
     let replica = first.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
     let twins = [host_at(&mesh, 2, "b", addresses).await, host_at(&mesh, 2, "elsewhere", addresses).await];
@@ -116,7 +115,8 @@ async fn a_leader_with_an_address_in_another_cluster_is_refused() {
         production.settle().await;
         once(production.replica(1).clone(), 1).await.unwrap();
         let test = busy_neighbour(&production, protocol).await;
-        let (leader, term) = (test.leader().await, production.replica(1).status().await.unwrap().node.term);
+        let leader = test.leader().await;
+        let term = production.replica(1).status().await.unwrap().node.term;
         let (victim, _) = others(leader);
         test.servers[&leader].host.set_address(victim, address(victim));
         once(test.replica(leader).clone(), 2000).await.unwrap();
@@ -179,7 +179,8 @@ async fn a_second_process_on_a_copy_of_a_directory_is_noticed() {
     cluster.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
     cluster.settle().await;
     let mut copy = cluster.neighbour(|_| HostOptions::new());
-    (copy.addresses[0].1, copy.addresses[2].1) = (address(1), address(3));
+    copy.addresses[0].1 = address(1);
+    copy.addresses[2].1 = address(3);
     copy.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
     sleep(Duration::from_secs(2)).await;
     cluster.mesh.disconnect_all();
@@ -221,7 +222,8 @@ async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
         let leader = cluster.settle().await;
         let (stale, victim) = others(leader);
         once(cluster.replica(leader).clone(), 1).await.unwrap();
-        let (backup, disk) = (SimDisk::new(), cluster.kill(victim, CrashStyle::KeepAll));
+        let backup = SimDisk::new();
+        let disk = cluster.kill(victim, CrashStyle::KeepAll);
         cluster::log(Some(victim), &disk).0.backup_on(Arc::new(backup.clone())).unwrap();
         cluster.start(victim, disk.crash(CrashStyle::KeepAll), How::Open).await;
         let of_stale = cluster.kill(stale, CrashStyle::LoseAll);

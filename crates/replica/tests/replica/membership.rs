@@ -21,7 +21,8 @@ async fn a_member_is_added_promoted_and_removed() {
     let waiting = cluster.replica(4).status().await.unwrap();
     assert!(waiting.to_string().contains("waits to be added"), "{waiting}");
 
-    let (asked, mut view) = (cluster.replica(3).clone(), cluster.replica(4).watch());
+    let asked = cluster.replica(3).clone();
+    let mut view = cluster.replica(4).watch();
     asked.add_learner(4).await.unwrap();
     timeout(Duration::from_secs(60), view.wait_for(|view| view.learners == [4])).await.unwrap().unwrap();
     assert_eq!(cluster.replica(4).read(|journal| journal.0.len()).await.unwrap(), 10);
@@ -48,7 +49,8 @@ async fn a_removed_member_is_added_again() {
     let mut cluster = Cluster::of_three(9).await;
     once(cluster.replica(1).clone(), 0).await.unwrap();
     let leader = cluster.leader().await;
-    let (other, asked) = (1 + leader % 3, cluster.replica(leader).clone());
+    let other = 1 + leader % 3;
+    let asked = cluster.replica(leader).clone();
     for round in 1..4 {
         asked.remove(other).await.unwrap();
         let server = cluster.servers.get_mut(&other).unwrap();
@@ -106,7 +108,8 @@ async fn a_leader_hands_over_when_its_host_shuts_down() {
 #[tokio::test(start_paused = true)]
 async fn many_groups_share_a_host() {
     let mesh = crate::mesh::Mesh::default();
-    let (mut hosts, mut replicas) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
     for id in 1..=3 {
         hosts.push(host(&mesh, id, &SimDisk::new()).await);
     }
@@ -228,7 +231,8 @@ async fn a_member_whose_machine_vanished_returns_at_another_address() {
         let leader = cluster.settle().await;
         let (moved, other) = others(leader);
         cluster.mesh.cut(&address(moved));
-        let (disk, original) = (cluster.kill(moved, CrashStyle::KeepAll), cluster.addresses.clone());
+        let disk = cluster.kill(moved, CrashStyle::KeepAll);
+        let original = cluster.addresses.clone();
         cluster.addresses[moved as usize - 1].1 = "elsewhere".to_owned();
         cluster.start(moved, disk, How::Open).await;
         if is_told_to_hosts {
@@ -308,7 +312,8 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
 async fn a_snapshot_from_the_absence_of_a_member_is_replaced_for_it() {
     let mut cluster = Cluster::new(1, |_| HostOptions::new().snapshot_every(20)).with_three().await;
     let id = cluster.settle().await;
-    let (leader, absent) = (cluster.replica(id).clone(), 1 + id % 3);
+    let leader = cluster.replica(id).clone();
+    let absent = 1 + id % 3;
     let disk = cluster.kill(absent, CrashStyle::KeepAll);
     leader.remove(absent).await.unwrap();
     let mut commands = 0;

@@ -122,7 +122,8 @@ impl Mesh {
         links.frames += 1;
         links.random =
             links.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let (draw, Faults { lost, repeated, late }) = ((links.random >> 33) % 100, links.faults);
+        let draw = (links.random >> 33) % 100;
+        let Faults { lost, repeated, late } = links.faults;
         match draw {
             _ if ends.iter().any(|end| links.cut.contains(end)) => Fate::Lost,
             draw if draw < lost => Fate::Lost,
@@ -160,7 +161,8 @@ impl Mesh {
             }
             Ok::<_, io::Error>(())
         };
-        let (mut is_first, mut held) = (true, Vec::new());
+        let mut is_first = true;
+        let mut held = Vec::new();
         let take = async {
             // Dropped at the end of the stream; frames in flight are still delivered.
             let line = line;
@@ -201,13 +203,13 @@ impl Transport for Endpoint {
         let is_cut = ends.iter().any(|end| links.cut.contains(end));
         let listener = links.listeners.get(address).filter(|_| !is_cut);
         let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
-        let ((near, a), (b, far)) = (duplex(1 << 16), duplex(1 << 16));
+        let (near, a) = duplex(1 << 16);
+        let (b, far) = duplex(1 << 16);
         listener.send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        let ((from_near, to_near), (from_far, to_far)) = (split(a), split(b));
-        let (there, back) = (
-            self.mesh.clone().carry(ends.clone(), from_near, to_far),
-            self.mesh.clone().carry(ends, from_far, to_near),
-        );
+        let (from_near, to_near) = split(a);
+        let (from_far, to_far) = split(b);
+        let there = self.mesh.clone().carry(ends.clone(), from_near, to_far);
+        let back = self.mesh.clone().carry(ends, from_far, to_near);
         let disconnect_all = Arc::clone(&links.disconnect_all);
         tokio::spawn(async move {
             tokio::select! {

@@ -173,7 +173,8 @@ async fn a_clone_that_has_run_briefly_does_not_lock_the_member_out() {
     let mut cluster = Cluster::of_three(8).await;
     cluster.settle().await;
     let mut clone = cluster.neighbour(|_| HostOptions::new());
-    (clone.addresses[0].1, clone.addresses[2].1) = (address(1), address(3));
+    clone.addresses[0].1 = address(1);
+    clone.addresses[2].1 = address(3);
     clone.start(2, cluster.servers[&2].disk.crash(CrashStyle::KeepAll), How::Open).await;
     sleep(Duration::from_secs(3)).await;
     drop(clone);

@@ -25,7 +25,8 @@ async fn a_group_over_tcp_survives_a_restart() {
         let options = HostOptions::new().timeout(Duration::from_secs(60));
         options.start(log, addresses.clone()).await.unwrap()
     };
-    let (mut hosts, mut replicas) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
     for id in 1..=3 {
         let host = start(id).await;
         replicas.push(host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap());
@@ -42,7 +43,8 @@ async fn a_group_over_tcp_survives_a_restart() {
     for host in hosts {
         host.shutdown().await;
     }
-    let (mut hosts, mut replicas) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
     for id in 1..=3 {
         let host = start(id).await;
         replicas.push(host.open(GROUP, Journal::default()).await.unwrap());

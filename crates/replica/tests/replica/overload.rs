@@ -87,7 +87,9 @@ impl Drop for Unblock {
 const COST: Duration = Duration::from_millis(2);
 
 async fn start(machines: [Slow; 3], timeout: Duration) -> (Vec<(Host, Syncing)>, Vec<Replica<Slow>>) {
-    let (mesh, mut hosts, mut replicas) = (Mesh::default(), Vec::new(), Vec::new());
+    let mesh = Mesh::default();
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
     for (id, machine) in (1..).zip(machines) {
         let options = HostOptions::new().timeout(timeout).max_backlog(Duration::from_secs(1));
         let host = host_with(&mesh, id, &SimDisk::new(), options).await;
@@ -110,12 +112,14 @@ struct Counts {
 
 /// Offers 2,500 commands a second, five times the capacity, spread over these replicas.
 async fn flood(replicas: &[Replica<Slow>], seconds: usize) -> Vec<Counts> {
-    let (mut clients, mut clock) = (JoinSet::new(), interval(Duration::from_millis(10)));
+    let mut clients = JoinSet::new();
+    let mut clock = interval(Duration::from_millis(10));
     for n in 0..2500 * seconds {
         if n % 25 == 0 {
             clock.tick().await;
         }
-        let (at, replica) = (n % replicas.len(), replicas[n % replicas.len()].clone());
+        let at = n % replicas.len();
+        let replica = replicas[n % replicas.len()].clone();
         clients.spawn(async move { (at, replica.propose(Note(0, 0)).await) });
     }
     let mut counts = vec![Counts::default(); replicas.len()];
@@ -167,7 +171,8 @@ async fn clients_that_wait_for_their_answers_within_the_timeout_are_not_refused(
 async fn five_times_the_capacity_for_a_minute() {
     let (_hosts, replicas) = start(slow(), Duration::from_secs(5)).await;
     let before = replicas[0].status().await.unwrap();
-    let (leader, follower) = (before.leader.unwrap() as usize - 1, before.leader.unwrap() as usize % 3);
+    let leader = before.leader.unwrap() as usize - 1;
+    let follower = before.leader.unwrap() as usize % 3;
     for (place, loaded) in [
         ("leader", &replicas[leader..=leader]),
         ("follower", &replicas[follower..=follower]),
@@ -175,7 +180,8 @@ async fn five_times_the_capacity_for_a_minute() {
     ] {
         let work =
             async || loaded[0].read_within(Duration::MAX, |slow| (slow.count, slow.busy)).await.unwrap();
-        let (earlier, started) = (work().await, Instant::now());
+        let earlier = work().await;
+        let started = Instant::now();
         let counts = flood(loaded, 60).await;
         for replica in &replicas {
             while replica.propose(Note(0, 0)).await.is_err() {
@@ -222,7 +228,8 @@ async fn a_member_that_is_slow_to_apply_says_so_and_is_not_the_next_leader() {
 async fn pending_commands_are_limited_in_bytes_and_one_group_gets_half() {
     let cluster = Cluster::new(1, |_| HostOptions::new().max_pending_bytes(1 << 20)).with_three().await;
     let (follower, _) = others(cluster.settle().await);
-    let (replica, host) = (cluster.replica(follower), &cluster.servers[&follower].host);
+    let replica = cluster.replica(follower);
+    let host = &cluster.servers[&follower].host;
     cluster.mesh.cut(&address(follower));
     let (accepted, refused): (Vec<_>, Vec<_>) =
         (0..100).map(|n| replica.submit(Note(n, 50_000))).partition(Result::is_ok);
@@ -265,9 +272,10 @@ async fn the_leader_appends_a_resent_command_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "writes gigabytes, and measures the memory of the whole process"]
 async fn large_commands_stay_within_the_memory_bound() {
-    let (dir, addresses) =
-        (tempfile::tempdir().unwrap(), [1, 2, 3].map(|id| (id, crate::over_tcp::free_address())));
-    let (mut replicas, mut clients) = (Vec::new(), JoinSet::new());
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = [1, 2, 3].map(|id| (id, crate::over_tcp::free_address()));
+    let mut replicas = Vec::new();
+    let mut clients = JoinSet::new();
     for id in 1..=3 {
         let log =
             seawall::raft::RaftOptions::new().node_id(id).open(dir.path().join(id.to_string())).unwrap();
@@ -276,7 +284,8 @@ async fn large_commands_stay_within_the_memory_bound() {
             .push(host.create(GROUP, [1, 2, 3], Slow { cost: 10 * COST, ..Slow::default() }).await.unwrap());
     }
     status_when(&replicas[0], |status| status.cluster_id.is_some()).await;
-    let (mut clock, mut peak_kib) = (interval(2 * COST), 0);
+    let mut clock = interval(2 * COST);
+    let mut peak_kib = 0;
     for replica in replicas.iter().cycle().take(5000) {
         clock.tick().await;
         let replica = replica.clone();

@@ -50,7 +50,8 @@ async fn idle_groups_send_only_host_heartbeats_and_serve_at_once() {
     // The leaders are spread first.
     sleep(200 * TICK).await;
     let leader = quiescent(&cluster).await;
-    let (before, sent) = (cluster.replica(leader).status().await.unwrap(), cluster.mesh.frames());
+    let before = cluster.replica(leader).status().await.unwrap();
+    let sent = cluster.mesh.frames();
     sleep(100 * TICK).await;
     // Six directions, each with a heartbeat per tick a report in ten, and a few keepalives.
     assert!((650..780).contains(&(cluster.mesh.frames() - sent)), "{}", cluster.mesh.frames() - sent);
@@ -92,7 +93,8 @@ async fn the_heartbeats_of_active_groups_share_frames() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_host_is_replaced_without_delay_and_catches_up_when_it_returns() {
     let mut cluster = Cluster::of_three(2).await;
-    let (mut members, leader) = (add_groups(&cluster).await, quiescent(&cluster).await);
+    let mut members = add_groups(&cluster).await;
+    let leader = quiescent(&cluster).await;
     members.remove(leader as usize - 1);
     let disk = cluster.kill(leader, CrashStyle::LoseAll);
     sleep(21 * TICK).await;
@@ -157,7 +159,8 @@ impl StateMachine for FailsOnOne {
 
 /// The leader's replica fails while its host lives on. With `is_cut`, its `Wake` is lost too.
 async fn fail_the_leader_alone(is_cut: bool) {
-    let (cluster, mut replicas) = (Cluster::of_three(4).await, Vec::new());
+    let cluster = Cluster::of_three(4).await;
+    let mut replicas = Vec::new();
     for (id, server) in &cluster.servers {
         let machine = FailsOnOne { id: *id, cuts: is_cut.then(|| cluster.mesh.clone()) };
         replicas.push(server.host.create(GROUP + 1, [1, 2, 3], machine).await.unwrap());
@@ -211,8 +214,10 @@ async fn followers_learn_of_a_commit_without_waiting_for_a_tick() {
 /// Real time and threads, because the log measures a stalled call on the real clock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
-    let (mesh, addresses) = (Mesh::default(), [1, 2, 3].map(|id| (id, address(id))));
-    let (mut members, mut gates) = (Vec::new(), Vec::new());
+    let mesh = Mesh::default();
+    let addresses = [1, 2, 3].map(|id| (id, address(id)));
+    let mut members = Vec::new();
+    let mut gates = Vec::new();
     for id in 1..=3 {
         let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
         let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);

@@ -37,7 +37,8 @@ async fn the_size_limit_of_a_command_is_exact() {
 async fn snapshots_are_saved_at_the_configured_interval() {
     let mesh = Mesh::default();
     let often = || HostOptions::new().snapshot_every(20);
-    let (first, second) = (host(&mesh, 1, often()).await, host(&mesh, 2, often()).await);
+    let first = host(&mesh, 1, often()).await;
+    let second = host(&mesh, 2, often()).await;
     let replica = first.0.create(GROUP, [1], Journal::default()).await.unwrap();
     for round in 1..10 {
         propose(&replica, round * 30..round * 30 + 30).await;

@@ -75,7 +75,8 @@ impl StateMachine for Gated {
     }
 
     fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
-        let (journal, gate) = (self.journal.clone(), Arc::clone(&self.gate));
+        let journal = self.journal.clone();
+        let gate = Arc::clone(&self.gate);
         Ok(self.has_view.then(|| SnapshotView::new(move |to| gate.write(&journal, to))))
     }
 
@@ -101,7 +102,8 @@ fn options(snapshot_every: u64) -> HostOptions {
 impl Member {
     /// Member 1 is the voter. The others join.
     async fn start(mesh: &Mesh, id: u64, snapshot_every: u64, has_view: bool) -> Member {
-        let (disk, (orders, receiver)) = (SimDisk::new(), channel());
+        let disk = SimDisk::new();
+        let (orders, receiver) = channel();
         let gate = Arc::new(Gate { orders: Mutex::new(receiver), begun: 0.into(), refused: 0.into() });
         let machine = Gated { journal: Journal::default(), gate: Arc::clone(&gate), has_view };
         let (host, _syncing) = host_with(mesh, id, &disk, options(snapshot_every)).await;

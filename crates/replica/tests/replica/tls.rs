@@ -57,7 +57,8 @@ struct Member {
 }
 
 async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
-    let (mut listeners, mut members) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut members = Vec::new();
     for _ in 0..N {
         listeners.push(Tcp::listen("127.0.0.1:0").await.unwrap());
     }
@@ -100,7 +101,8 @@ async fn commands_and_snapshots_cross_tls_despite_silent_connections() {
 
 #[tokio::test]
 async fn a_peer_without_a_trusted_certificate_is_refused() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     for second in [None, Some(stranger.tls(2, &authority))] {
         let members = start([Some(authority.tls(1, &authority)), second]).await;
         let status = status_says(&members[0].replica, "refused a connection: TLS handshake failed").await;
@@ -114,7 +116,8 @@ async fn a_certificate_is_valid_for_one_member_id() {
     let members = start([1, 2, 3].map(|id| Some(authority.tls(id, &authority)))).await;
 
     // The holder of member 3's certificate claims to be member 2.
-    let (mut roots, (certificate, key)) = (RootCertStore::empty(), authority.issue(3));
+    let mut roots = RootCertStore::empty();
+    let (certificate, key) = authority.issue(3);
     roots.add(authority.0.der().clone()).unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     #[allow(deprecated)] // There is only one provider.
@@ -124,7 +127,8 @@ async fn a_certificate_is_valid_for_one_member_id() {
     let tcp = TcpStream::connect(&members[0].address).await.unwrap();
     let connecting =
         TlsConnector::from(std::sync::Arc::new(config.unwrap())).connect("member-1".try_into().unwrap(), tcp);
-    let (mut stream, mut answer) = (connecting.await.unwrap(), Vec::new());
+    let mut stream = connecting.await.unwrap();
+    let mut answer = Vec::new();
     let hello =
         [&33_u32.to_le_bytes()[..], b"seawall\x01\x01", &[2_u64, 1, 99].map(u64::to_le_bytes).concat()]
             .concat();
@@ -182,9 +186,12 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
 #[test]
 fn unusable_pem_data_is_refused() {
     let authority = Authority::new();
-    let (ca, (certificate, key), (_, other_key)) =
-        (authority.0.pem(), authority.issue(1), authority.issue(2));
-    let (certificate, key, other_key) = (certificate.pem(), key.serialize_pem(), other_key.serialize_pem());
+    let ca = authority.0.pem();
+    let (certificate, key) = authority.issue(1);
+    let (_, other_key) = authority.issue(2);
+    let certificate = certificate.pem();
+    let key = key.serialize_pem();
+    let other_key = other_key.serialize_pem();
     for (files, what) in [
         (["", &certificate, &key], "authority"),
         ([&ca, "", &key], "certificate"),

@@ -83,8 +83,10 @@ impl Cluster {
 #[test]
 #[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh"]
 fn a_running_cluster_is_upgraded_one_member_at_a_time() {
-    let (old, new) = ("OLD_MEMBER", "NEW_MEMBER");
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_address()));
+    let old = "OLD_MEMBER";
+    let new = "NEW_MEMBER";
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = [(); 3].map(|()| free_address());
     let mut cluster = Cluster { dir, addresses, members: [None, None, None], sum: 0 };
     (1..=3).for_each(|id| cluster.start(id, old));
     cluster.exercise();

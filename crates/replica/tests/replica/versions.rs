@@ -106,7 +106,9 @@ impl StateMachine for Sum {
 
 #[tokio::test(start_paused = true)]
 async fn every_member_names_the_one_whose_state_has_diverged() {
-    let (mesh, mut hosts, mut replicas) = (Mesh::default(), Vec::new(), Vec::new());
+    let mesh = Mesh::default();
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
     for id in 1..=3 {
         let host =
             host_with(&mesh, id, &SimDisk::new(), HostOptions::new().digest_interval(Duration::from_secs(1)))
