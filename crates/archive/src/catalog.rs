@@ -136,7 +136,8 @@ impl<'a> Catalog<'a> {
     /// Reads the newest readable manifest of each timeline into `heads`. Returns `false` if a
     /// listed manifest has disappeared.
     fn read_heads(&mut self) -> Result<bool> {
-        let (mut heads, mut all_exist) = (BTreeMap::new(), true);
+        let mut heads = BTreeMap::new();
+        let mut all_exist = true;
         for timeline in self.timelines() {
             for point in
                 self.timeline(timeline).iter().rev().filter(|p| !p.is_fork_record()).take(MAX_SKIPPED)

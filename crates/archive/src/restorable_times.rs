@@ -89,7 +89,9 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
         to.saturating_sub(from) > usual && next.is_some_and(|next| *next < to) && !Mutant::TrustClock.is_on()
     };
     // `stretch` holds the spans since the clock last stepped back.
-    let (mut all, mut stretch, mut previous) = (Vec::new(), Vec::new(), None::<&Point>);
+    let mut all = Vec::new();
+    let mut stretch = Vec::new();
+    let mut previous = None::<&Point>;
     for point in points.iter().copied() {
         let same_timeline = previous.filter(|previous| previous.id.timeline == point.id.timeline);
         let first_write = point.first_write.filter(|_| point.link != Link::Gap);

@@ -254,7 +254,8 @@ impl<'a> Plan<'a> {
     /// Describes the restored log as a restore point. The log's first archiver uses it as the
     /// predecessor of the new timeline's first restore point.
     fn origin(&self, log: Truncated, superblock: Superblock) -> Manifest {
-        let (source, end) = (&self.target.manifest, superblock.durable);
+        let source = &self.target.manifest;
+        let end = superblock.durable;
         let time = match self.target.cut {
             Some(Cut::Time { second, .. }) => second,
             Some(Cut::Lsn(_)) => source.point.first_write.unwrap_or_default(),
@@ -262,7 +263,8 @@ impl<'a> Plan<'a> {
         };
         let parent = Parent { point: source.point.id, fork: log.fork.unwrap_or(end), end };
         let id = PointId { timeline: 1, epoch: 1, run: 0 };
-        let (side_files, segments) = (self.side_files.clone(), log.segments);
+        let side_files = self.side_files.clone();
+        let segments = log.segments;
         Manifest {
             point: Point {
                 id,
@@ -374,7 +376,8 @@ struct Output {
 
 impl Output {
     fn create(directory: &dyn Disk, file: &FileRef) -> Result<Output> {
-        let (name, path) = (file.name(), directory.path_of(file.name()));
+        let name = file.name();
+        let path = directory.path_of(file.name());
         // An interrupted restore may have left a file of this name.
         match directory.remove(name) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(e)),

@@ -301,7 +301,8 @@ impl<'a> Survey<'a> {
         client: Client<'a>,
         mut survey: impl FnMut(Catalog<'a>, &Parts) -> Result<Survey<'a>>,
     ) -> Result<(Survey<'a>, Parts)> {
-        let (mut earlier, mut attempts) = (Vec::new(), 0);
+        let mut earlier = Vec::new();
+        let mut attempts = 0;
         loop {
             let catalog = Catalog::load(client)?;
             if catalog.points().is_empty() {
@@ -413,7 +414,8 @@ impl<'a> Survey<'a> {
     }
 
     fn timelines(&self) -> Vec<Timeline> {
-        let (mainline, rivals) = (self.succession.mainline(), self.succession.rivals());
+        let mainline = self.succession.mainline();
+        let rivals = self.succession.rivals();
         let describe = |number: u32| {
             let role = match mainline.last() == Some(&number) {
                 true if rivals.is_empty() => Role::Current,

@@ -34,7 +34,8 @@ pub(crate) struct Truncated {
 /// Truncates the downloaded log at `cut`, and gives the newest segment the full file length that
 /// opening the log expects.
 pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -> Result<Truncated> {
-    let (mut segments, mut split) = (Vec::new(), None);
+    let mut segments = Vec::new();
+    let mut split = None;
     let mut inside_block = None;
     for file in downloaded {
         let segment = Segment::open(disk, file)?;
@@ -111,7 +112,8 @@ impl<'a> Segment<'a> {
     /// The first block that is not wholly before `cut`, the time or LSN at which the restored log
     /// ends.
     fn first_excluded(&self, cut: Cut) -> Result<Option<BlockHeader>> {
-        let (identity, end) = (self.generation.identity(), self.archived.end_lsn());
+        let identity = self.generation.identity();
+        let end = self.archived.end_lsn();
         let mut at = match cut {
             Cut::Lsn(lsn) | Cut::Time { base: lsn, ceiling: Seconds::ZERO, .. } if end <= lsn => end,
             _ => self.generation.first_lsn,

@@ -74,7 +74,8 @@ fn open_restored(dir: &std::path::Path) -> GroupLog {
 
 #[test]
 fn every_second_is_restored_despite_failures_and_restarts() {
-    let (disk, clock) = (SimDisk::new(), Arc::new(AtomicU64::new(START)));
+    let disk = SimDisk::new();
+    let clock = Arc::new(AtomicU64::new(START));
     let open = || {
         let clock = Arc::clone(&clock);
         let options = Options::new().segment_size(64 << 10).threads(false);
@@ -87,7 +88,8 @@ fn every_second_is_restored_despite_failures_and_restarts() {
     // The log's contents at the end of each second.
     let mut history = BTreeMap::new();
     let mut archiver = None;
-    let (mut random, mut failures) = (7u64, 0);
+    let mut random = 7u64;
+    let mut failures = 0;
     let mut draw = |n: u64| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) % n
@@ -148,7 +150,8 @@ fn every_second_is_restored_despite_failures_and_restarts() {
 /// A log that was restored writes other records at the same LSNs, in files with the same names.
 #[test]
 fn a_restored_log_continues_its_archive() {
-    let (above, clock) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(START)));
+    let above = tempfile::tempdir().unwrap();
+    let clock = Arc::new(AtomicU64::new(START));
     let open = |dir: &str| {
         let now = Arc::clone(&clock);
         let options = Options::new().segment_size(64 << 10).threads(false);
@@ -167,7 +170,8 @@ fn a_restored_log_continues_its_archive() {
     write(&open("first"), 0, 0);
     // Some of these restores end at a segment boundary, so the next segment reuses a name.
     for end in 1..40 {
-        let (again, latest) = (format!("again-{end}"), format!("latest-{end}"));
+        let again = format!("again-{end}");
+        let latest = format!("latest-{end}");
         restore(&*store, above.path().join(&again), Moment::At(at(START + end - 1))).unwrap();
         write(&open(&again), end, 100 * end);
         restore(&*store, above.path().join(&latest), Moment::Latest).unwrap();
@@ -178,7 +182,8 @@ fn a_restored_log_continues_its_archive() {
 
 #[test]
 fn a_directory_keeps_an_archive_until_it_expires() {
-    let (log, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let log = tempfile::tempdir().unwrap();
+    let archive = tempfile::tempdir().unwrap();
     let clock = Arc::new(AtomicU64::new(START));
     let now = Arc::clone(&clock);
     let options = Options::new().segment_size(64 << 10).clock(move || at(now.load(Ordering::Relaxed)));

@@ -219,7 +219,8 @@ impl Manifest {
 
     pub(crate) fn parse(lines: &mut Lines<'_>) -> Option<Manifest> {
         let lsn = |raw: u64| (raw < MAX_NUMBER).then_some(Lsn::new(raw));
-        let (point, archive) = (Point::parse(lines.take("point")?)?, lines.hex("archive")?);
+        let point = Point::parse(lines.take("point")?)?;
+        let archive = lines.hex("archive")?;
         let is_raft = match lines.take("kind")? {
             "raft" => Some(true),
             "plain" => Some(false),
@@ -236,12 +237,14 @@ impl Manifest {
         };
         let tail = match lines.optional("tail")? {
             Some([start, end, fingerprint, digest]) => {
-                let (fingerprint, last_digest) = (fingerprint.try_into().ok()?, digest.try_into().ok()?);
+                let fingerprint = fingerprint.try_into().ok()?;
+                let last_digest = digest.try_into().ok()?;
                 Some(Tail { start: lsn(start)?, end: lsn(end)?, fingerprint, last_digest })
             }
             None => None,
         };
-        let (seen_while_alive, seen_on_return) = (alive.try_into().ok()?, returned.try_into().ok()?);
+        let seen_while_alive = alive.try_into().ok()?;
+        let seen_on_return = returned.try_into().ok()?;
         let started = Seconds::new(started);
         let lineage = Lineage { started, parent, is_split: is_split != 0, seen_while_alive, seen_on_return };
         Some(Manifest { point, archive, is_raft, lineage, tail, contents: Contents::parse(lines)? })
@@ -274,7 +277,8 @@ mod tests {
                 released: vec![segment(1)],
             },
         };
-        let (bytes, point) = (manifest.encode(), manifest.point);
+        let bytes = manifest.encode();
+        let point = manifest.point;
         assert_eq!(Manifest::decode(&point, &bytes).unwrap(), manifest);
         Manifest::decode(&Point { time: Seconds::new(7), ..point }, &bytes).unwrap_err();
         for at in 0..bytes.len() {

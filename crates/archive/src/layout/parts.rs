@@ -39,7 +39,8 @@ impl Part {
     /// Encodes the bytes at offset `from` of a file.
     pub(crate) fn encode(from: u64, raw: &[u8], encoding: Encoding) -> (Part, Vec<u8>) {
         let bytes = compress(raw);
-        let (to, stored) = (from + raw.len() as u64, bytes.len() as u64);
+        let to = from + raw.len() as u64;
+        let stored = bytes.len() as u64;
         (Part { from, to, stored, encoding, checksum: crc32(&bytes) }, bytes)
     }
 
@@ -77,7 +78,8 @@ impl Part {
         let (key, part) = name.rsplit_once('/')?;
         let fields: Vec<&str> = part.split('-').collect();
         let [from, to, checksum, rest @ ..] = fields.as_slice() else { return None };
-        let (from, to): (u64, u64) = (from.parse().ok()?, to.parse().ok()?);
+        let from: u64 = from.parse().ok()?;
+        let to: u64 = to.parse().ok()?;
         let len = to.checked_sub(from).filter(|len| *len > 0 && to < 1 << 48)?;
         let (stored, encoding) = match rest {
             [] => (len, Encoding::Raw),
@@ -209,7 +211,9 @@ pub(crate) fn incomplete(key: &str) -> Error {
 /// hold the same bytes.
 fn chain(mut parts: Vec<Part>) -> Vec<Part> {
     parts.sort_unstable();
-    let (mut chosen, mut end, mut longest) = (Vec::new(), 0, None::<Part>);
+    let mut chosen = Vec::new();
+    let mut end = 0;
+    let mut longest = None::<Part>;
     for part in parts {
         if part.from > end {
             let Some(next) = longest.take() else { break };

@@ -92,12 +92,14 @@ fn has_timed_out(e: &(dyn std::error::Error + 'static)) -> bool {
 
 impl Store for Bucket {
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let (path, bytes) = (self.path(name), bytes.to_vec());
+        let path = self.path(name);
+        let bytes = bytes.to_vec();
         self.run(|store| async move { store.put(&path, bytes.into()).await }).map(drop)
     }
 
     fn put_if_absent(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let (path, payload) = (self.path(name), bytes.to_vec().into());
+        let path = self.path(name);
+        let payload = bytes.to_vec().into();
         match self.run(|store| async move { store.put_opts(&path, payload, PutMode::Create.into()).await }) {
             // Servers without conditional puts answer 501, which `object_store` does not classify.
             Err(e) if e.kind() == io::ErrorKind::Unsupported || e.to_string().contains("Not Implemented") => {
@@ -113,7 +115,8 @@ impl Store for Bucket {
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {
-        let (below, root) = (self.path(prefix), self.path(""));
+        let below = self.path(prefix);
+        let root = self.path("");
         let paths: Vec<Path> = self.run(|store| async move {
             store.list(Some(&below)).map_ok(|object| object.location).try_collect().await
         })?;

@@ -49,7 +49,8 @@ impl Directory {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
             _ => {}
         }
-        let (staged, path) = (staging.join(format!("{:016x}{UNFINISHED}", random())), self.path.join(name));
+        let staged = staging.join(format!("{:016x}{UNFINISHED}", random()));
+        let path = self.path.join(name);
         let parent = path.parent().unwrap_or(&self.path);
         let place = || fs::create_dir_all(parent).and_then(|()| publish(&staged, &path));
         let written = write_synced(&staged, bytes).and_then(|()| match place() {

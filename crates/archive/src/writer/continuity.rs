@@ -65,7 +65,8 @@ impl Previous {
 }
 
 fn base_of(manifest: &Manifest, capture: &Capture) -> Result<Option<Lsn>> {
-    let (segments, end) = (segments_of(capture), manifest.point.end);
+    let segments = segments_of(capture);
+    let end = manifest.point.end;
     let Some(last) = manifest.contents.segments.last() else { return Ok(Some(end)) };
     if segments.iter().any(|segment| segment.key == last.key && segment.len >= last.len) {
         return Ok(Some(end));
@@ -117,7 +118,8 @@ pub(super) fn link(
     let earliest = before.map_or(Seconds::ZERO, |before| before.point.until());
     let mut times =
         Timestamps { last: earliest.saturating_sub(FSYNC_SLACK), first: None, are_plausible: true };
-    let (mut last_block, mut last_with_records) = (None, None);
+    let mut last_block = None;
+    let mut last_with_records = None;
     let mut has_shared_block = false;
     let mut visit = |block: CapturedBlock| {
         // Format version 1 has no timestamps. All blocks since the previous restore point get the
@@ -140,7 +142,8 @@ pub(super) fn link(
     }
     let mut tail = before.and_then(|before| before.tail);
     if let Some(block) = last_with_records {
-        let (start, end) = (block.lsn, block.end);
+        let start = block.lsn;
+        let end = block.end;
         let fingerprint = match capture.fingerprint(start) {
             Err(seawall::Error::Corruption(_)) => None,
             fingerprint => fingerprint?,

@@ -156,11 +156,13 @@ impl Shared {
     }
 
     fn enforce_limit(&self) {
-        let (mut held, wal) = (self.held(), self.log.wal());
+        let mut held = self.held();
+        let wal = self.log.wal();
         let snapshots = held.snapshots.as_ref().map_or(0, |(files, _)| files.kept_bytes());
         let backlog = held.backlog.as_ref().and_then(|(_, from)| wal.next_lsn().distance_from(*from));
         if backlog.unwrap_or(0) + snapshots > self.limit {
-            (held.backlog, held.snapshots) = (None, None);
+            held.backlog = None;
+            held.snapshots = None;
         }
         if let Some((hold, _)) = held.backlog.as_ref().filter(|_| !Mutant::RetainWholeLog.is_on()) {
             hold.advance(limit_behind(wal, self.limit));

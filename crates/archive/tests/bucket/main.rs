@@ -87,7 +87,8 @@ fn an_unreliable_bucket_restores_the_log_exactly() {
     let log = open(&dir.path().join("log"));
     (0..GROUPS).for_each(|id| drop(log.create_group(id, None).unwrap()));
     let archiver = || Archiver::new(log.wal(), store.clone()).keep_until_saved(1 << 30).unwrap();
-    let (begun, mut failed) = (Instant::now(), 0u32);
+    let begun = Instant::now();
+    let mut failed = 0u32;
     server.fault_one_in(10);
     let is_over = AtomicBool::new(false);
     let mut history = thread::scope(|scope| {
@@ -116,7 +117,8 @@ fn an_unreliable_bucket_restores_the_log_exactly() {
 
     // Every stored part matches the size and checksum in its name.
     let objects = dir.path().join("server/archives/logs/1");
-    let (names, mut ranges) = (files_below(&objects.join("segments")), BTreeSet::new());
+    let names = files_below(&objects.join("segments"));
+    let mut ranges = BTreeSet::new();
     for path in &names {
         let bytes = std::fs::read(path).unwrap();
         let name = path.file_name().unwrap().to_str().unwrap();

@@ -64,7 +64,8 @@ fn second(time: SystemTime) -> u64 {
 
 /// Runs archivers until `is_over`, a new one every few runs. Returns the successes and failures.
 fn archive(wal: &Wal, store: &Arc<Bucket>, is_over: &AtomicBool) -> (u32, u32) {
-    let (mut succeeded, mut failed) = (0, 0);
+    let mut succeeded = 0;
+    let mut failed = 0;
     while !is_over.load(Ordering::Relaxed) {
         let mut archiver = Archiver::new(wal, store.clone()).keep_for(Duration::from_secs(3600));
         for _ in 0..20 {
@@ -78,7 +79,8 @@ fn archive(wal: &Wal, store: &Arc<Bucket>, is_over: &AtomicBool) -> (u32, u32) {
 #[test]
 #[ignore = "needs the program `weed`"]
 fn every_reported_second_is_restored_after_restarts() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let server = tempfile::tempdir().unwrap();
     let ports =
         [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|l| l.local_addr().unwrap().port());
     let weed = Weed::start(server.path(), ports);
@@ -119,7 +121,8 @@ fn every_reported_second_is_restored_after_restarts() {
         Archiver::new(&wal, store.clone()).save().map(drop).map_err(|e| e.to_string())
     });
 
-    let (status, report) = (status(&*store).unwrap(), verify(&*store, |_| {}).unwrap());
+    let status = status(&*store).unwrap();
+    let report = verify(&*store, |_| {}).unwrap();
     assert!(status.is_ok() && report.is_ok() && status.timelines.len() == 1, "{status:?} {report:?}");
     let [range] = status.ranges.as_slice() else { panic!("{:?}", status.ranges) };
     let written: Vec<u64> = lsns.iter().map(|lsn| second(wal.time_of(*lsn).unwrap().unwrap())).collect();

@@ -84,8 +84,8 @@ pub fn archive_manifests(input: &[u8]) -> bool {
     let Some((layout, edits)) = input.split_first() else { return false };
     let mut objects = GOLDEN[usize::from(layout % 3)].clone();
     for step in edits.chunks_exact(5).take(64) {
-        let (which, at) =
-            (usize::from(step[0]) % objects.len(), usize::from(u16::from_le_bytes([step[2], step[3]])));
+        let which = usize::from(step[0]) % objects.len();
+        let at = usize::from(u16::from_le_bytes([step[2], step[3]]));
         let (name, bytes) = &mut objects[which];
         let old_name = name.clone();
         if step[1] < 128 {

@@ -113,8 +113,8 @@ impl History {
         }
         for (id, held) in (0..).zip(&self.groups) {
             let group = log.group(id).ok_or(format!("group {id} is missing"))?;
-            let (indexes, expected) =
-                (group.indexes().unwrap(), held.first..held.first + held.entries.len() as u64);
+            let indexes = group.indexes().unwrap();
+            let expected = held.first..held.first + held.entries.len() as u64;
             if indexes != expected {
                 return Err(format!("group {id} has the entries {indexes:?} instead of {expected:?}"));
             }

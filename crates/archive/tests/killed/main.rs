@@ -42,7 +42,8 @@ fn child() {
         report(panic);
         std::process::abort();
     }));
-    let (dir, clock) = (Path::new(&dir), Arc::new(AtomicU64::new(0)));
+    let dir = Path::new(&dir);
+    let clock = Arc::new(AtomicU64::new(0));
     // The clock is behind until the number of batches in the log is known.
     let log = open(&dir.join("log"), &clock);
     let mut history = History::up_to(history::batches(&log));
@@ -97,8 +98,11 @@ fn run_and_kill(dir: &Path, enough: u64, time: Duration) -> u64 {
 fn the_log_comes_back_as_it_was() {
     let dir = tempfile::tempdir().unwrap();
     let kills = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(25u64);
-    let (begun, store) = (Instant::now(), Directory::open(dir.path().join("archive")).unwrap());
-    let (mut saved, mut restored, mut in_between) = (0, 0u64, 0u64);
+    let begun = Instant::now();
+    let store = Directory::open(dir.path().join("archive")).unwrap();
+    let mut saved = 0;
+    let mut restored = 0u64;
+    let mut in_between = 0u64;
     let check = |n: u64, moment: Moment| {
         let copy = dir.path().join("copy");
         match restore(&store, &copy, moment) {

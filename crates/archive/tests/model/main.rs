@@ -53,8 +53,10 @@ fn nothing_recent_is_lost_among_many_timelines() {
 
 /// Runs `history` for each seed. At least this many `kinds` of events must occur in the tally.
 fn search(kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome + Sync) {
-    let (first, histories) = (setting("SEAWALL_SEED", 0), setting("SEAWALL_HISTORIES", 300));
-    let (next, totals) = (AtomicU64::new(0), Mutex::new((Tally::new(), Vec::new())));
+    let first = setting("SEAWALL_SEED", 0);
+    let histories = setting("SEAWALL_HISTORIES", 300);
+    let next = AtomicU64::new(0);
+    let totals = Mutex::new((Tally::new(), Vec::new()));
     let work = || {
         while let Some(n) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|n| *n < histories) {
             let mut own = Tally::new();

@@ -41,8 +41,10 @@ impl Node {
     }
 
     pub fn observe(&mut self, clock: u64, skew: i64, captured: Option<u32>) {
-        let (records, start) = (&self.truth.records, self.wal.first_lsn());
-        let (first, count) = (records.partition_point(|(lsn, _)| *lsn < start), records.len());
+        let records = &self.truth.records;
+        let start = self.wal.first_lsn();
+        let first = records.partition_point(|(lsn, _)| *lsn < start);
+        let count = records.len();
         self.truth.trace.push(Observation { clock, skew, first, count, captured });
     }
 }

@@ -79,7 +79,8 @@ impl Truth {
     /// once.
     fn matches_from(&self, at: usize, restored: &[Record]) -> bool {
         let seen = self.trace[at];
-        let (mut count, later) = (seen.count, self.trace[at..].iter());
+        let mut count = seen.count;
+        let later = self.trace[at..].iter();
         for next in later {
             if next.count > count && next.skew >= seen.skew {
                 return false;

@@ -87,9 +87,11 @@ pub fn id_of(name: &str) -> String {
 impl<'a> World<'a> {
     /// With `only`, the history has just that kind of trouble.
     pub fn run(seed: u64, only: Option<Trouble>, tally: &'a mut Tally) -> Outcome {
-        let (mut rng, clock) = (Rng::new(seed), Arc::new(AtomicU64::new(START)));
+        let mut rng = Rng::new(seed);
+        let clock = Arc::new(AtomicU64::new(START));
         let nodes = vec![Node::open(SimDisk::new(), Truth::default(), &clock)];
-        let (has_holds, has_retention) = (rng.below(2) == 0, rng.below(3) == 0);
+        let has_holds = rng.below(2) == 0;
+        let has_retention = rng.below(3) == 0;
         let (store, retired, written_at, events) = Default::default();
         let mut world = World {
             rng,
@@ -215,7 +217,8 @@ impl<'a> World<'a> {
     }
 
     fn observe(&mut self, node: usize, captured: Option<u32>) {
-        let (clock, skew) = (self.reading(), self.skew);
+        let clock = self.reading();
+        let skew = self.skew;
         self.nodes[node].observe(clock, skew, captured);
     }
 
@@ -318,7 +321,8 @@ impl<'a> World<'a> {
     fn corrupt_an_object(&mut self) {
         self.note("corruption");
         let count = self.store.volume().objects.len();
-        let (nth, at) = (self.pick(count.max(1)), self.pick(1 << 20));
+        let nth = self.pick(count.max(1));
+        let at = self.pick(1 << 20);
         if let Some((_, bytes)) = self.store.volume().objects.values_mut().nth(nth) {
             let at = at % bytes.len();
             bytes[at] ^= 4;
@@ -328,7 +332,8 @@ impl<'a> World<'a> {
     /// Restores a random time or LSN of the production log, as a new node.
     fn restore_a_node(&mut self) -> Outcome<Option<Node>> {
         self.store.volume().fault = None;
-        let (production, draw) = (&self.nodes[0], self.rng.draw() >> 8);
+        let production = &self.nodes[0];
+        let draw = self.rng.draw() >> 8;
         let Truth { records, trace } = &production.truth;
         let moment = match draw % 3 {
             0 if !records.is_empty() => Moment::Below(records[(draw / 3) as usize % records.len()].0),
@@ -410,7 +415,8 @@ impl<'a> World<'a> {
             return Ok(());
         }
         self.note("full store");
-        let (began, size) = (self.now, self.store.volume().size());
+        let began = self.now;
+        let size = self.store.volume().size();
         self.store.volume().capacity = Some(size);
         for _ in 0..3 {
             self.tick(RETENTION / 2 + 1);

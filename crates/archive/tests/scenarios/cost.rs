@@ -31,8 +31,10 @@ fn count(world: &World, counted: &'static str) -> impl Fn() -> (usize, usize) + 
 
 #[test]
 fn small_commits_upload_at_most_three_times_their_payload() {
-    let (world, mut rng) = (World::new(), Rng::new(1));
-    let (wal, puts) = (open(&world, Compression::Never), count(&world, "put"));
+    let world = World::new();
+    let mut rng = Rng::new(1);
+    let wal = open(&world, Compression::Never);
+    let puts = count(&world, "put");
     let mut archiver = world.archiver(&wal);
     for second in 0..32 {
         world.set_clock(second);
@@ -47,8 +49,10 @@ fn small_commits_upload_at_most_three_times_their_payload() {
 #[test]
 fn compressible_data_is_compressed() {
     for compression in [Compression::Never, Compression::Always] {
-        let (world, mut rng) = (World::new(), Rng::new(2));
-        let (wal, puts) = (open(&world, compression), count(&world, "put"));
+        let world = World::new();
+        let mut rng = Rng::new(2);
+        let wal = open(&world, compression);
+        let puts = count(&world, "put");
         (0..16).for_each(|_| _ = wal.append(noise(&mut rng, 8 << 10).repeat(8)).unwrap());
         world.archiver(&wal).save().unwrap();
         println!("{compression:?}: {} bytes for a payload of {}", puts().1, 1 << 20);
@@ -66,7 +70,8 @@ fn a_restore_makes_few_requests_and_makes_them_in_parallel() {
     restore(&*world.store, world.dir("counted"), Moment::Latest).unwrap();
     assert!(gets().0 <= 16, "{} requests for 160 runs", gets().0);
     // The first four reads of parts return only once all four are in flight.
-    let (barrier, arrived) = (Barrier::new(4), AtomicUsize::new(0));
+    let barrier = Barrier::new(4);
+    let arrived = AtomicUsize::new(0);
     world.store.set(move |op, name, _| {
         if op == "get" && name.starts_with("segments/") && arrived.fetch_add(1, Ordering::Relaxed) < 4 {
             barrier.wait();
@@ -79,7 +84,8 @@ fn a_restore_makes_few_requests_and_makes_them_in_parallel() {
 #[test]
 fn a_slow_link_makes_progress() {
     for kind in [io::ErrorKind::TimedOut, io::ErrorKind::Other] {
-        let (world, mut rng) = (World::new(), Rng::new(3));
+        let world = World::new();
+        let mut rng = Rng::new(3);
         let wal = open(&world, Compression::Never);
         // One block, larger than what 30 s allow at 20 kbit/s.
         let record = noise(&mut rng, 1 << 20);

@@ -39,7 +39,8 @@ fn in_a_full_store() {
         archiver.save().unwrap();
     }
     drop(archiver);
-    let (capacity, directory) = (world.objects("").len(), world.store.directory.clone());
+    let capacity = world.objects("").len();
+    let directory = world.store.directory.clone();
     world.store.set(move |op, _, _| {
         match op == "put" && seawall_archive::Store::list(&directory, "")?.len() >= capacity {
             true => Err(io::ErrorKind::StorageFull.into()),

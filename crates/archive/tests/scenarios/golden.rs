@@ -127,7 +127,8 @@ fn a_newer_layout_is_refused_as_newer() {
     {
         let world = golden("layout-2/plain");
         world.store.put(name, newer.as_bytes()).unwrap();
-        let (wal, before) = (world.open("log"), world.objects(""));
+        let wal = world.open("log");
+        let before = world.objects("");
         let errors = [
             status(&*world.store).unwrap_err(),
             verify(&*world.store, |_| {}).unwrap_err(),

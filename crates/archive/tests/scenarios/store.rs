@@ -60,7 +60,8 @@ fn an_unmounted_volume_is_not_a_new_archive() {
 
 #[test]
 fn a_log_can_have_two_archives() {
-    let (world, other) = (World::new(), World::new());
+    let world = World::new();
+    let other = World::new();
     let wal = world.open("log");
     for second in 1..4 {
         world.run(&wal, &mut world.archiver(&wal), [second]);
@@ -158,7 +159,8 @@ fn a_conditional_put_in_a_directory_has_one_winner() {
 fn a_store_that_hangs_does_not_fill_the_disk_of_the_log() {
     let world = World::new();
     let wal = world.open("log");
-    let ((resume, resumed), (hang, hung)) = (channel::<()>(), channel());
+    let (resume, resumed) = channel::<()>();
+    let (hang, hung) = channel();
     let resumed = Mutex::new(resumed);
     world.store.set(move |op, name, _| {
         if op == "put" && name.starts_with("segments/") {
