@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn no_failure_names_a_function() {
-        let (file, lsn) = (std::path::PathBuf::from("file"), Lsn::new(8));
+        let file = std::path::PathBuf::from("file");
+        let lsn = Lsn::new(8);
         let id = |n| NonZeroU16::new(n).unwrap();
         let all = [
             Error::UnknownCodec { file: file.clone(), lsn, id: id(1) },

@@ -36,7 +36,8 @@ pub(crate) struct Field {
 
 impl State {
     fn plain(view: &GroupView, id: u64) -> Option<State> {
-        let (indexes, state) = (view.indexes(id)?, view.state(id)?);
+        let indexes = view.indexes(id)?;
+        let state = view.state(id)?;
         let field = |(field, at, bytes): (seawall::groups::Field, seawall::groups::Position, &[u8])| Field {
             number: field.number(),
             index: at.index,
@@ -268,8 +269,10 @@ pub(crate) fn line(row: &Row) -> String {
         }
     };
     if let Some(stream) = &row.stream {
-        let (id, live, name, offsets) =
-            (row.id, row.total.live, stream_display::quoted(&stream.name), format!("{:?}", stream.offsets));
+        let id = row.id;
+        let live = row.total.live;
+        let name = stream_display::quoted(&stream.name);
+        let offsets = format!("{:?}", stream.offsets);
         let consumer = |(name, offset): (&String, _)| {
             format!("\n{:10} consumer {} at {offset}", "", stream_display::quoted(name))
         };
@@ -299,7 +302,9 @@ pub(crate) fn line(row: &Row) -> String {
                 Some(_) => fields.iter().filter_map(Field::of_openraft).collect(),
                 None => fields.iter().map(|f| format!("{}: {}", f.number, f.index)).collect(),
             };
-            let (id, live, fields) = (row.id, row.total.live, fields.join(", "));
+            let id = row.id;
+            let live = row.total.live;
+            let fields = fields.join(", ");
             format!("{id:>8} {first:>9} {end:>9} {last_term:>9} {live:>11} {fields:>24}  {pins}")
         }
     }

@@ -91,7 +91,9 @@ fn document(s: &Segment, raft: bool) -> Value {
 }
 
 fn whole(found: &Contents, as_json: bool) {
-    let (log, segments, raft) = (&found.log, &found.segments, found.groups.is_some());
+    let log = &found.log;
+    let segments = &found.segments;
+    let raft = found.groups.is_some();
     if as_json {
         let document = json!({
             "uuid": log.uuid,

@@ -66,7 +66,8 @@ fn read_for<T>(
     mut read: impl FnMut(&LogView) -> Result<T, Failure>,
     wrong: impl Fn(&T) -> bool,
 ) -> Result<Seen<T>, Failure> {
-    let (begun, mut reads) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut reads = 0;
     loop {
         let log = open_damaged(dir)?;
         let found = read(&log);

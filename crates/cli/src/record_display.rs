@@ -93,7 +93,8 @@ impl Filter {
         as_json: bool,
     ) -> String {
         let payload = record.payload.as_slice();
-        let (lsn, label) = (record.lsn, record.label);
+        let lsn = record.lsn;
+        let label = record.label;
         let is_enveloped = self.replica && kind == Kind::Raft && record.encoded_by.is_none();
         let replica =
             label.filter(|_| is_enveloped).and_then(|label| replica_display::decode(label, payload));
@@ -183,7 +184,8 @@ impl DisplayRecord {
     pub(crate) fn read(segment: &SegmentReader, lsn: Lsn) -> seawall::Result<Self> {
         match segment.read(lsn) {
             Ok(record) => {
-                let (label, payload) = (record.label(), record.payload().to_vec());
+                let label = record.label();
+                let payload = record.payload().to_vec();
                 Ok(DisplayRecord { lsn, label, encoded_by: None, payload })
             }
             Err(
@@ -193,7 +195,8 @@ impl DisplayRecord {
                 | Error::NotAuthentic { .. },
             ) => {
                 let record = segment.read_stored(lsn)?;
-                let (label, payload) = (record.label(), record.bytes().to_vec());
+                let label = record.label();
+                let payload = record.bytes().to_vec();
                 Ok(DisplayRecord { lsn, label, encoded_by: record.codec(), payload })
             }
             Err(e) => Err(e),

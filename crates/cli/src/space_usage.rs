@@ -257,7 +257,8 @@ fn segment(
     damage: &mut Vec<Corruption>,
 ) -> Result<Segment, Failure> {
     let mut streams: BTreeMap<u64, Part> = BTreeMap::new();
-    let (mut heads, mut records) = (reader.salvage(), 0);
+    let mut heads = reader.salvage();
+    let mut records = 0;
     for head in heads.by_ref() {
         let head = match head {
             Ok(head) => head,
@@ -271,7 +272,8 @@ fn segment(
         };
         records += 1;
         let Some(label) = head.label else { continue };
-        let (bytes, liveness) = (size(&head), liveness(groups, &head));
+        let bytes = size(&head);
+        let liveness = liveness(groups, &head);
         streams.entry(label.stream).or_default().add(Part {
             records: 1,
             bytes,

@@ -108,7 +108,10 @@ fn read_new_records(
     most: u64,
     as_json: bool,
 ) -> Result<(Vec<String>, Progress), Failure> {
-    let (mut records, mut next, mut bytes, mut is_behind) = (Vec::new(), at.next, 0, false);
+    let mut records = Vec::new();
+    let mut next = at.next;
+    let mut bytes = 0;
+    let mut is_behind = false;
     'all: for segment in whole(log)?.segments().iter().filter(|s| s.end_lsn() > at.next) {
         for head in heads(segment, at.next) {
             is_behind = bytes >= AT_ONCE || records.len() as u64 >= most;

@@ -97,7 +97,8 @@ pub(super) fn coverage(ranges: &[RangeInclusive<SystemTime>], timelines: &[Timel
     print_ranges(ranges);
     for timeline in timelines.iter().filter(|_| timelines.len() > 1) {
         let parent = timeline.parent.map(|(number, lsn)| format!(", branched from {number} at LSN {lsn}"));
-        let (number, parent) = (timeline.number, parent.unwrap_or_default());
+        let number = timeline.number;
+        let parent = parent.unwrap_or_default();
         say!("timeline {number} ({}{parent}) ends at {}", role(timeline), point(timeline.end));
         print_ranges(&timeline.ranges);
     }

@@ -108,7 +108,8 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
         plan = plan.force();
     }
     if let Some(free) = free_space(dir).filter(|free| *free < plan.bytes()) {
-        let (needed, free) = (HumanBytes(plan.bytes()), HumanBytes(free));
+        let needed = HumanBytes(plan.bytes());
+        let free = HumanBytes(free);
         warn(&format!("{} has {free} free, and up to {needed} is needed", dir.display()));
     }
     if !as_json {
@@ -196,7 +197,8 @@ fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) {
     if let Some(document) = json {
         say!("{document:#}");
     } else {
-        let (segments, bytes) = (plan.segments(), HumanBytes(plan.bytes()));
+        let segments = plan.segments();
+        let bytes = HumanBytes(plan.bytes());
         say!("{}: up to {segments} segments with {bytes} would be restored", dir.display());
         say!("nothing was written; leave out --dry-run to restore");
     }

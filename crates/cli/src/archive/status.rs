@@ -16,7 +16,8 @@ use crate::style;
 pub(super) fn run(location: &Location, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
     let store = &*location.open()?;
     let status = status(store).map_err(|e| location.failed(store, e))?;
-    let (now, until) = (seconds(SystemTime::now()), seconds(status.until));
+    let now = seconds(SystemTime::now());
+    let until = seconds(status.until);
     // A last run that is dated too far in the future also counts as stale: a clock is wrong, so the
     // run's real age is unknown.
     let is_stale = max_age.is_some_and(|max_age| now.abs_diff(until) > max_age);
@@ -53,7 +54,8 @@ fn print_text(status: &Status, age: &str) {
     if status.snapshots > 0 {
         say!("snapshots {}, of Raft groups", status.snapshots);
     }
-    let (stored, restored) = (HumanBytes(status.bytes), HumanBytes(status.last_bytes));
+    let stored = HumanBytes(status.bytes);
+    let restored = HumanBytes(status.last_bytes);
     say!("size      {stored} in {} parts; the last restore point expands to {restored}", status.objects);
     print::coverage(&status.ranges, &status.timelines);
     print::gaps(&status.gaps);
@@ -61,7 +63,8 @@ fn print_text(status: &Status, age: &str) {
         say!("Times and LSNs do not show which Raft member is furthest; `seawall archive compare` does.");
     }
     if status.damaged > 0 {
-        let (damaged, all) = (status.damaged, status.moments);
+        let damaged = status.damaged;
+        let all = status.moments;
         let text = format!(
             "damaged: {damaged} of {all} restore points lack objects; `seawall archive verify` names them"
         );

@@ -62,7 +62,8 @@ fn print_text(report: &Report) {
         say!("{}", style::in_colour(&verdict, colour));
         return;
     }
-    let (lost, all) = (report.lost.len(), report.moments);
+    let lost = report.lost.len();
+    let all = report.moments;
     say!("{}", style::wrong(&format!("damaged: {lost} of {all} restore points cannot be restored")));
     report.lost.iter().take(SHOWN).for_each(|lost| say!("  {}", point(*lost)));
     if lost > SHOWN {

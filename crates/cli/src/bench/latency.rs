@@ -27,7 +27,8 @@ fn bucket(nanos: u64) -> u64 {
 
 /// The lowest latency of a bucket.
 fn floor(bucket: u64) -> u64 {
-    let (power, step) = (bucket / STEPS, bucket % STEPS);
+    let power = bucket / STEPS;
+    let step = bucket % STEPS;
     (STEPS + step) << (power - 5)
 }
 
@@ -139,7 +140,8 @@ mod tests {
         let mut latencies = Latencies::default();
         (1..=100_000u64).for_each(|n| latencies.add(Duration::from_nanos(n * 100)));
         for share in [0.01, 0.5, 0.99, 0.999, 1.0] {
-            let (found, exact) = (latencies.quantile(share) as f64, share * 1e7);
+            let found = latencies.quantile(share) as f64;
+            let exact = share * 1e7;
             assert!(
                 found >= exact * 0.999 && found <= exact * (1.0 + 1.0 / 31.0),
                 "{share}: {found} {exact}"
@@ -151,7 +153,9 @@ mod tests {
 
     #[test]
     fn merging_equals_counting_together() {
-        let (mut one, mut two, mut both) = (Latencies::default(), Latencies::default(), Latencies::default());
+        let mut one = Latencies::default();
+        let mut two = Latencies::default();
+        let mut both = Latencies::default();
         for n in 0..1000u64 {
             let latency = Duration::from_nanos(n * n * 37);
             if n % 3 == 0 {

@@ -111,7 +111,9 @@ impl Log {
     }
 
     fn write_blocking(&self, turn: Duration, releases: bool) -> Result<Latencies, Failure> {
-        let (record, mut latencies, mut done) = (vec![0x5a; RECORD], Latencies::default(), 0);
+        let record = vec![0x5a; RECORD];
+        let mut latencies = Latencies::default();
+        let mut done = 0;
         let start = Instant::now();
         while has_time(start, turn) {
             let before = Instant::now();
@@ -126,7 +128,9 @@ impl Log {
     }
 
     fn write_tickets(&self, turn: Duration) -> Result<Latencies, Failure> {
-        let (record, mut latencies, mut done) = (vec![0x5a; RECORD], Latencies::default(), 0);
+        let record = vec![0x5a; RECORD];
+        let mut latencies = Latencies::default();
+        let mut done = 0;
         let mut waiting: VecDeque<(Instant, Ticket)> = VecDeque::new();
         let start = Instant::now();
         while has_time(start, turn) || !waiting.is_empty() {

@@ -133,7 +133,8 @@ fn plan_from(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason>
             None => return Err(Reason::MembersUnclear { change }),
             Some(index) if (begins.index..=group.hard.commit).contains(index) => *index,
             Some(index) => {
-                let (lowest, commit) = (begins.index, group.hard.commit);
+                let lowest = begins.index;
+                let commit = group.hard.commit;
                 return Err(Reason::MembersIndex { index: *index, lowest, commit });
             }
         },

@@ -58,7 +58,8 @@ impl Log {
 
     /// Adds an entry; raft-engine has checked its index.
     pub(super) fn push(&mut self, entry: &Entry) -> Result<(), Reason> {
-        let (index, term) = (entry.index, entry.term);
+        let index = entry.index;
+        let term = entry.term;
         known(entry).map_err(|why| Reason::NotEntry { index, why })?;
         let before = self.terms.last().map_or(0, |(_, term)| *term);
         // Terms start at 1.

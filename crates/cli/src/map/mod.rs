@@ -110,7 +110,8 @@ fn strip(log: &LogView, segment: &SegmentReader, groups: Option<&Groups>) -> Res
                 strip.paint(lsn, lsn + size(&head), kind, head.label.map(|l| l.stream));
             }
             Err(Error::Corruption(c)) => {
-                let (lo, hi) = (c.lsns.start.get(), c.lsns.end.get());
+                let lo = c.lsns.start.get();
+                let hi = c.lsns.end.get();
                 strip.damage += 1;
                 strip.paint(lo, hi, Kind::Damaged, None);
             }

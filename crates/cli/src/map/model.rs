@@ -87,7 +87,8 @@ impl Strip {
 
     /// Adds the bytes from LSN `lo` to LSN `hi` to their cells, counted under `kind` and `stream`.
     pub(super) fn paint(&mut self, lo: u64, hi: u64, kind: Kind, stream: Option<u64>) {
-        let (lo, hi) = (lo.max(self.first), hi.min(self.end));
+        let lo = lo.max(self.first);
+        let hi = hi.min(self.end);
         *self.total.entry(kind).or_default() += hi.saturating_sub(lo);
         let width = self.width();
         let mut at = lo;

@@ -90,7 +90,8 @@ fn style() -> String {
          .seawall-map .bad{fill:#b3230a;font-weight:bold}.seawall-map .damaged{fill:url(#seawall-damage)}\n",
     );
     let class = |kind: Kind| if kind == Kind::Damaged { "damage" } else { look(kind).0 };
-    let (mut light, mut dark) = (String::new(), String::new());
+    let mut light = String::new();
+    let mut dark = String::new();
     for kind in Kind::ALL {
         let (_, on_white, on_black) = look(kind);
         write!(light, ".seawall-map .{}{{fill:{on_white}}}", class(kind)).unwrap_or_default();

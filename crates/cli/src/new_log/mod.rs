@@ -346,7 +346,8 @@ fn give_to_owner_of(source: &Path, made: &Path) -> io::Result<()> {
     #[cfg(unix)]
     {
         use std::os::unix::fs::{MetadataExt as _, chown};
-        let (from, to) = (fs::metadata(source)?, fs::metadata(made)?);
+        let from = fs::metadata(source)?;
+        let to = fs::metadata(made)?;
         if to.uid() == 0 {
             chown(made, Some(from.uid()), Some(from.gid()))?;
         }

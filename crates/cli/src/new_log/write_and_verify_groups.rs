@@ -136,7 +136,8 @@ pub(crate) fn compare(
 }
 
 fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Result<Ticket, Failure> {
-    let (id, begins) = (group.id, group.begins);
+    let id = group.id;
+    let begins = group.begins;
     let known_at_begin = group.members_index == begins.index;
     let storage = if begins.index == 0 {
         log.create_group(id, if known_at_begin { group.members.clone() } else { Default::default() })?
@@ -177,7 +178,9 @@ fn write_group(log: &RaftLog, source: &impl GroupSource, group: &NewGroup) -> Re
 
 fn same_state(storage: &GroupStorage, group: &NewGroup) -> Result<(), Failure> {
     let got: Recovered = storage.recovered();
-    let (begins, hard, applied) = (group.begins, &group.hard, group.applied);
+    let begins = group.begins;
+    let hard = &group.hard;
+    let applied = group.applied;
     let term_before =
         storage.term(begins.index).map_err(|e| in_group(group.id, Failure::Undone(e.to_string())))?;
     let checks = [
@@ -224,7 +227,8 @@ fn same_entry(a: &Entry, b: &Entry) -> bool {
 fn same_snapshot(storage: &GroupStorage, source: &impl GroupSource, group: &NewGroup) -> Result<(), Failure> {
     let Some(mut got) = storage.snapshot_source()? else { return Ok(()) };
     let (members, mut data) = source.snapshot_of(group.id)?;
-    let (mut ours, mut theirs) = (vec![0; COMPARED], vec![0; COMPARED]);
+    let mut ours = vec![0; COMPARED];
+    let mut theirs = vec![0; COMPARED];
     let mut same = *got.conf_state() == members;
     while same {
         let len = read_full(&mut got, &mut ours)?;

@@ -59,7 +59,8 @@ fn surveys(args: &Args) -> Result<Vec<Survey>, Failure> {
         }
         let survey = Survey::of(&open(dir)?, &options)?;
         if survey.node().is_some() && surveys.iter().any(|s| s.node() == survey.node()) {
-            let (dir, node) = (dir.display(), survey.node().unwrap_or_default());
+            let dir = dir.display();
+            let node = survey.node().unwrap_or_default();
             let why = format!("{dir} is a second directory of node {node}: give the newer one only");
             return Err(Failure::Undone(why));
         }

@@ -36,7 +36,8 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
     }
     for Done { dir, repaired } in done {
         let Some(undo_dir) = &repaired.undo_dir else { continue };
-        let (files, copies) = (repaired.copied.len(), undo_dir.display());
+        let files = repaired.copied.len();
+        let copies = undo_dir.display();
         say!("{}: done; {files} files were copied to {copies} first", dir.display());
         say!("As long as no node was started, this restores them:\n  {}", undo::command(dir, undo_dir));
     }
@@ -84,7 +85,8 @@ fn line(args: &Args, dir: usize, replica: &Replica) -> String {
 }
 
 fn plan(args: &Args, dir: usize, recovery: &Recovery) {
-    let (forced, uncertain) = (recovery.forced(), recovery.uncertain());
+    let forced = recovery.forced();
+    let uncertain = recovery.uncertain();
     say!(
         "  recovery in {}: voters {:?} become {:?}, learners {:?} become {:?}",
         path(args, dir),
@@ -129,7 +131,8 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
         Outcome::Compared => (Value::Null, None),
         Outcome::Left(why) => (Value::Null, Some(why)),
         Outcome::Recover { in_dir, recovery, warnings } => {
-            let (forced, uncertain) = (recovery.forced(), recovery.uncertain());
+            let forced = recovery.forced();
+            let uncertain = recovery.uncertain();
             let uncertain = (!uncertain.is_empty())
                 .then(|| json!({ "first": uncertain.start(), "last": uncertain.end() }));
             let plan = json!({

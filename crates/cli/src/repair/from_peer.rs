@@ -36,7 +36,8 @@ pub(super) fn run(args: &Args, disk: &Arc<dyn Disk>, other: &Path, as_json: bool
     let left = entries.iter().chain(&snapshots).filter(|wanted| wanted.problem.is_some()).count();
     if as_json {
         let undo_dir = done.as_ref().and_then(|done| Some(done.undo_dir.as_ref()?.display().to_string()));
-        let (entries, snapshots) = (to_json(&entries), to_json(&snapshots));
+        let entries = to_json(&entries);
+        let snapshots = to_json(&snapshots);
         say!(
             "{:#}",
             json!({ "done": done.is_some(), "entries": entries, "snapshots": snapshots, "undo_dir": undo_dir })
@@ -101,7 +102,9 @@ fn print(what: &str, wanted: &[Wanted], is_done: bool) {
     };
     for run in wanted.chunk_by(continues) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
-        let (group, index, term) = (first.group, first.at.index, first.at.term);
+        let group = first.group;
+        let index = first.at.index;
+        let term = first.at.term;
         let name = match (what, run.len()) {
             ("entries", 1) => format!("group {group}, entry {index} (term {term})"),
             (_, 1) => format!("group {group}, {what} {index} (term {term})"),

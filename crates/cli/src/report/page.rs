@@ -126,7 +126,8 @@ fn damage(problem: &Corruption) -> Markup {
         None => problem.reason.to_string(),
     };
     let streams: Vec<u64> = problem.hit.iter().map(|hit| hit.stream).collect();
-    let (first, end) = (problem.lsns.start, problem.lsns.end);
+    let first = problem.lsns.start;
+    let end = problem.lsns.end;
     html! {
         li title=(problem) {
             strong { (what) } br; code { (file) } " at offset " (problem.offset)

@@ -32,7 +32,8 @@ pub(super) fn segments(log: &LogView, old: &Arc<dyn Disk>, at: &Path) -> Result<
 }
 
 fn copy(old: &dyn Disk, new: &dyn Disk, name: &str) -> std::io::Result<()> {
-    let (from, to) = (old.open(name, Access::Read)?, new.create(name)?);
+    let from = old.open(name, Access::Read)?;
+    let to = new.create(name)?;
     // The log will overwrite this file in place. If the file system cannot guarantee space for
     // that, a full disk causes an error later.
     drop(to.write_in_place());

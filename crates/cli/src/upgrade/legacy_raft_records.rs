@@ -109,7 +109,8 @@ fn entry_type(kind: u8) -> Option<EntryType> {
 pub(super) fn entry(label: Label, payload: &[u8]) -> Option<Entry> {
     let mut entry = Entry::default();
     entry.set_entry_type(entry_type(label.kind & !RELOCATED)?);
-    (entry.index, entry.term) = (label.sequence, label.extra);
+    entry.index = label.sequence;
+    entry.term = label.extra;
     let mut fields = Fields(payload);
     if label.kind & WITH_CONTEXT != 0 {
         let len = usize::try_from(fields.count()?).ok()?;
@@ -154,7 +155,9 @@ impl<'a> Fields<'a> {
 
     fn hard(&mut self) -> Option<HardState> {
         let mut hard = HardState::default();
-        (hard.term, hard.vote, hard.commit) = (self.number()?, self.number()?, self.number()?);
+        hard.term = self.number()?;
+        hard.vote = self.number()?;
+        hard.commit = self.number()?;
         Some(hard)
     }
 
@@ -176,7 +179,9 @@ impl<'a> Fields<'a> {
     fn state(&mut self) -> Option<State> {
         let [1, has_snapshot @ (0 | 1), 0, 0, 0, 0, 0, 0] = self.array()? else { return None };
         let _incarnation = self.number()?;
-        let (hard, applied, compacted) = (self.hard()?, self.boundary()?, self.boundary()?);
+        let hard = self.hard()?;
+        let applied = self.boundary()?;
+        let compacted = self.boundary()?;
         let members_index = self.number()?;
         let snapshot = SavedSnapshot { at: self.boundary()?, serial: self.number()? };
         let snapshot = (has_snapshot == 1).then_some(snapshot);

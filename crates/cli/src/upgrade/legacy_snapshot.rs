@@ -123,7 +123,8 @@ impl Header {
         let fixed: [u8; HEADER] = read(file, 0)?;
         let number =
             |at: usize| fixed.get(at..at + 4).and_then(|b| b.try_into().ok()).map_or(0, u32::from_le_bytes);
-        let (version, len) = (number(8), number(12));
+        let version = number(8);
+        let len = number(12);
         let announced = fixed.starts_with(b"SEAWSNAP") && version == 1 && u64::from(len) < file.len()?;
         if !announced || fixed.get(16..64) != Some(identity) {
             return Err(damaged());

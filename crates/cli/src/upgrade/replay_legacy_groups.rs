@@ -57,7 +57,9 @@ impl<'a> Groups<'a> {
     /// record; every group has one of them.
     pub(super) fn of(log: &'a LogView, disk: &'a Arc<dyn Disk>) -> Result<Option<Groups<'a>>, Failure> {
         let mut found = Groups { log, disk, groups: BTreeMap::new(), others: Vec::new() };
-        let (mut has_state, mut has_removal, mut unknown) = (false, false, None);
+        let mut has_state = false;
+        let mut has_removal = false;
+        let mut unknown = None;
         for segment in log.segments() {
             for head in segment.heads() {
                 let head = head?;
@@ -238,7 +240,8 @@ impl GroupSource for Groups<'_> {
             self.groups.get(&group).into_iter().flat_map(move |group| group.entries.range(indexes.clone()));
         let mut places = places.map(|(_, (_, lsn))| *lsn);
         std::iter::from_fn(move || {
-            let (mut some, mut bytes) = (Vec::new(), 0);
+            let mut some = Vec::new();
+            let mut bytes = 0;
             while bytes < PIECE
                 && let Some(lsn) = places.next()
             {

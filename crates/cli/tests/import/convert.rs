@@ -374,7 +374,8 @@ fn a_dry_run_lists_the_groups_and_writes_nothing() {
     assert_eq!(output.status.code(), Some(2), "group 8 cannot be imported");
     let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(document["done"], false);
-    let (seven, eight) = (&document["groups"][0], &document["groups"][1]);
+    let seven = &document["groups"][0];
+    let eight = &document["groups"][1];
     assert_eq!((&seven["import"]["last"], &seven["reason"]), (&9.into(), &serde_json::Value::Null));
     assert_eq!(seven["keys"][1]["hex"], "6873");
     assert!(eight["reason"].as_str().unwrap().contains("HardState") && eight["import"].is_null());

@@ -118,7 +118,8 @@ impl Source {
     }
 
     pub fn import(&self, more: &[&str]) -> Output {
-        let (from, into) = (self.old(), self.made());
+        let from = self.old();
+        let into = self.made();
         let line = ["import-raft-engine", from.to_str().unwrap(), into.to_str().unwrap()];
         seawall(&[&line, more].concat())
     }
@@ -208,6 +209,7 @@ pub fn metadata(index: u64, term: u64, voters: &[u64]) -> SnapshotMetadata {
 
 pub fn read(log: &RaftLog, group: u64) -> Vec<Entry> {
     let group = log.group(group).unwrap();
-    let (first, last) = (group.first_index().unwrap(), group.last_index().unwrap());
+    let first = group.first_index().unwrap();
+    let last = group.last_index().unwrap();
     group.entries(first, last + 1, None, GetEntriesContext::empty(false)).unwrap()
 }

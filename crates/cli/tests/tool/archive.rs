@@ -30,7 +30,8 @@ fn status_shows_the_restorable_range() {
     ] {
         assert!(text(&output).contains(said), "{said}: {}", text(&output));
     }
-    let (nothing, nowhere) = (TempDir::new().unwrap(), "/nowhere/at/all");
+    let nothing = TempDir::new().unwrap();
+    let nowhere = "/nowhere/at/all";
     for (dir, why) in [
         (nothing.path().to_str().unwrap(), "check the path, and that its volume is mounted"),
         (nowhere, "there is no such directory"),
@@ -89,8 +90,10 @@ fn verify_names_the_damage_and_what_it_costs() {
 
 #[test]
 fn a_dry_run_shows_the_plan_and_writes_nothing() {
-    let (archive, above) = (archive(), TempDir::new().unwrap());
-    let (of, new) = (archive.path().to_str().unwrap(), above.path().join("new"));
+    let archive = archive();
+    let above = TempDir::new().unwrap();
+    let of = archive.path().to_str().unwrap();
+    let new = above.path().join("new");
     let args = ["archive", "restore", of, new.to_str().unwrap(), "--at", "2023-11-14 22:40"];
     let plan = seawall(&[&args[..], &["--dry-run"]].concat());
     assert!(plan.status.success(), "{}", text(&plan));
@@ -120,7 +123,8 @@ pub(crate) fn expect(args: &[&str], status: i32, fragment: &str) {
 
 #[test]
 fn a_restore_says_which_instant_it_understood_and_where_the_archive_ends() {
-    let (archive, above) = (archive(), TempDir::new().unwrap());
+    let archive = archive();
+    let above = TempDir::new().unwrap();
     let new = above.path().join("new");
     let restore = ["archive", "restore", archive.path().to_str().unwrap(), new.to_str().unwrap()];
     let end = "the archive ends at 2023-11-14 23:12:20 UTC";

@@ -73,10 +73,12 @@ fn fill(log: &RaftLog) {
     let group = log.create_group(8, ConfState::from((vec![1, 2, 3, 4, 5], vec![]))).unwrap();
     for index in 1..=20 {
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (index, 2);
+        entry.index = index;
+        entry.term = 2;
         entry.data = MARKER.repeat(30).into_bytes().into();
         let mut hard = HardState::default();
-        (hard.term, hard.commit) = (2, index);
+        hard.term = 2;
+        hard.commit = index;
         let mut batch = log.batch();
         batch.append(8, &[entry]).unwrap();
         batch.set_hard_state(8, &hard).unwrap();

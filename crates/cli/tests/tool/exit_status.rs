@@ -7,7 +7,8 @@ use crate::tool_support::{raft_log, seawall, text};
 #[test]
 fn every_command_reports_a_corrupt_log() {
     for damage in DAMAGE {
-        let (dir, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let out = tempfile::tempdir().unwrap();
         let at = dir.path().to_str().unwrap().to_owned();
         raft_log(dir.path()).close().unwrap();
         (damage.make)(dir.path());

@@ -191,7 +191,8 @@ fn groups_of_another_protocol_show_their_generic_state() {
     let space = log.space().unwrap();
     log.close().unwrap();
     let found = json(&["groups", at, "--json"]);
-    let (three, nine) = (&found["groups"][0], &found["groups"][1]);
+    let three = &found["groups"][0];
+    let nine = &found["groups"][1];
     assert_eq!((&three["group"], &three["first"], &three["end"]), (&3.into(), &1.into(), &3.into()));
     let field = serde_json::json!({ "field": 4, "index": 2, "term": 0, "bytes": 6 });
     assert_eq!(three["fields"], serde_json::json!([field]));
@@ -242,7 +243,8 @@ fn a_dump_continues_after_corruption() {
     assert_eq!(status, Some(0));
     let (_, some) = lines(&["--group", "7", "--index", "5..6"]);
     assert_eq!(some.iter().map(|r| r["label"]["sequence"].as_u64().unwrap()).collect::<Vec<_>>(), [5, 6]);
-    let (from, to) = (whole[3]["lsn"].to_string(), whole[9]["lsn"].to_string());
+    let from = whole[3]["lsn"].to_string();
+    let to = whole[9]["lsn"].to_string();
     assert_eq!(lines(&["--from", &from, "--to", &to]).1, whole[3..9]);
 
     damage_two_blocks(dir.path());
@@ -359,7 +361,9 @@ fn maps_and_reports_show_intact_and_corrupt_logs() {
         assert_eq!(output.status.code(), Some(0), "beside a writer: {}", text(&output));
     }
     let [live, dead, damaged] = ["live", "dead", "damaged"].map(|kind| format!("class=\"{kind}\"><title>"));
-    let (live, dead, damaged) = (live.as_str(), dead.as_str(), damaged.as_str());
+    let live = live.as_str();
+    let dead = dead.as_str();
+    let damaged = damaged.as_str();
     let picture = std::fs::read_to_string(&svg).unwrap();
     assert!(picture.contains(live) && picture.contains(dead) && !picture.contains(damaged), "{picture}");
     assert!(picture.contains(">group 7<") && picture.contains(">segment 2<"));
@@ -387,7 +391,8 @@ fn maps_and_reports_show_intact_and_corrupt_logs() {
 /// whose name is printed.
 #[test]
 fn maps_and_reports_need_no_file_names() {
-    let (dir, here) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let here = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
     raft_log(dir.path()).close().unwrap();
     let map = text(&seawall(&["map", &at]));
@@ -458,8 +463,9 @@ fn shells_complete_the_commands_and_the_manual_has_a_page_for_each() {
 /// it.
 #[test]
 fn a_torn_tail_has_its_own_exit_status() {
-    let (dir, copy, out) =
-        (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    let out = tempfile::tempdir().unwrap();
     let at = copy.path().to_str().unwrap().to_owned();
     // No background thread may preallocate a segment while the files are copied.
     let options = || {
@@ -630,7 +636,8 @@ fn bench_prints_its_results_and_touches_no_log() {
 fn recycling_by_a_writer_is_not_drawn_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let at = dir.path().to_str().unwrap().to_owned();
-    let (svg, html) = (format!("{at}/log.svg"), format!("{at}/log.html"));
+    let svg = format!("{at}/log.svg");
+    let html = format!("{at}/log.html");
     let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
     let done = std::sync::atomic::AtomicBool::new(false);
@@ -664,10 +671,15 @@ fn records_of_raft_groups_are_described() {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     log.create_group(7, ConfState::from((vec![1, 2], vec![]))).unwrap();
-    let (mut entry, mut hard) = (Entry::default(), HardState::default());
-    (entry.index, entry.term, entry.context) = (1, 5, vec![0xfe; 24].into());
+    let mut entry = Entry::default();
+    let mut hard = HardState::default();
+    entry.index = 1;
+    entry.term = 5;
+    entry.context = vec![0xfe; 24].into();
     entry.data = r#"{"add":"ü\n"}"#.as_bytes().to_vec().into();
-    (hard.term, hard.vote, hard.commit) = (5, 2, 1);
+    hard.term = 5;
+    hard.vote = 2;
+    hard.commit = 1;
     let mut batch = log.batch();
     batch.append(7, &[entry]).unwrap();
     batch.set_hard_state(7, &hard).unwrap();

@@ -79,7 +79,8 @@ impl Logs {
         batch.create_group(4, None, codec).unwrap();
         log.commit(batch).unwrap();
         let streams = seawall::streams::Streams::of(log.clone()).unwrap();
-        let (stream, mut batch) = (streams.stream("orders").unwrap(), streams.batch());
+        let stream = streams.stream("orders").unwrap();
+        let mut batch = streams.batch();
         batch.append(&stream, "trimmed", 1);
         batch.append(&stream, "kept", 9);
         batch.set_position(&stream, "billing", 1);
@@ -152,7 +153,8 @@ pub fn check(
 fn inspecting_a_log() {
     let logs = Logs::new();
     let out = TempDir::new().unwrap();
-    let (svg, html) = (format!("{}/map.svg", at(&out)), format!("{}/log.html", at(&out)));
+    let svg = format!("{}/map.svg", at(&out));
+    let html = format!("{}/log.html", at(&out));
     let of_all = |args: &[&str]| -> Vec<Value> {
         logs.all()
             .into_iter()
@@ -296,7 +298,8 @@ fn recovering_groups() {
         log.close().unwrap();
         dir
     };
-    let (one, two) = (node(1), node(2));
+    let one = node(1);
+    let two = node(2);
     let recover =
         |args: &[&str]| documents(&[&["recover", at(&one), at(&two), "--group", "7"], args].concat());
     let found =
@@ -318,7 +321,8 @@ fn recovering_groups() {
 #[test]
 fn converting_an_old_log() {
     let found = ["v0-log-closed", "v0-log-killed", "v0-raft-closed", "v0-raft-killed"].map(|name| {
-        let (old, above) = (golden::copy_of(name), TempDir::new().unwrap());
+        let old = golden::copy_of(name);
+        let above = TempDir::new().unwrap();
         let new = above.path().join("new");
         [
             documents(&["upgrade", at(&old), "--dry-run"]),
@@ -354,7 +358,8 @@ fn a_comparison_of_archives() {
 
 #[test]
 fn an_archive() {
-    let (archive, above) = (crate::restore::archive(), TempDir::new().unwrap());
+    let archive = crate::restore::archive();
+    let above = TempDir::new().unwrap();
     let [one, two] = ["one", "two"].map(|new| above.path().join(new).to_str().unwrap().to_owned());
     let found = [documents(&["restore", at(&archive)]), documents(&["restore", at(&archive), &one])];
     check("restore", found.into_iter().flatten(), [(".at", json!(1))], &[]);

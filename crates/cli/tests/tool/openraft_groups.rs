@@ -37,7 +37,8 @@ fn openraft_groups_and_entries_are_decoded() {
     let lines = text(&seawall(&["groups", at]));
     assert!(lines.contains("vote in term 3, purged 40, committed 45"), "{lines}");
     let found = json(&["groups", at, "--json"]);
-    let (one, three) = (&found["groups"][0], &found["groups"][2]);
+    let one = &found["groups"][0];
+    let three = &found["groups"][2];
     assert_eq!(
         (&one["openraft"], &one["first"], &one["end"]),
         (&"messagepack".into(), &41.into(), &54.into())

@@ -70,8 +70,10 @@ fn every_command_is_covered() {
 
 /// Runs each command, with and without `--json`, with its output redirected to `out`.
 fn each(out: impl Fn() -> Stdio, check: impl Fn(&str, &Output)) {
-    let (log, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (old, archive) = (golden::copy_of("v0-raft-closed"), crate::restore::archive());
+    let log = tempfile::tempdir().unwrap();
+    let place = tempfile::tempdir().unwrap();
+    let old = golden::copy_of("v0-raft-closed");
+    let archive = crate::restore::archive();
     raft_log(log.path()).close().unwrap();
     for command in COMMANDS {
         for json in [false, true] {
@@ -162,7 +164,8 @@ fn a_tail_without_a_reader_ends_although_nothing_is_written() {
 #[test]
 #[cfg_attr(windows, ignore = "Windows has no such limit")]
 fn files_are_written_whole_or_not_at_all() {
-    let (log, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let log = tempfile::tempdir().unwrap();
+    let place = tempfile::tempdir().unwrap();
     raft_log(log.path()).close().unwrap();
     for option in [["report", "--html"], ["map", "--svg"]] {
         let file = place.path().join("picture");

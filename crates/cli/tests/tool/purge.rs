@@ -15,7 +15,9 @@ pub fn after_a_deletion() -> TempDir {
     log.create_group(9, (vec![3], vec![]).into()).unwrap();
     for index in 1..=100 {
         let mut entry = raft::eraftpb::Entry::default();
-        (entry.index, entry.term, entry.data) = (index, 1, vec![7; 20_000].into());
+        entry.index = index;
+        entry.term = 1;
+        entry.data = vec![7; 20_000].into();
         let mut batch = log.batch();
         batch.append(9, &[entry]).unwrap();
         log.commit(batch).unwrap();
@@ -34,7 +36,8 @@ fn the_space_of_a_deleted_group_is_freed_and_the_others_keep_their_entries() {
     let dir = after_a_deletion();
     let path = dir.path().to_str().unwrap();
     let capacity = || LogView::open(path).unwrap().segments().last().unwrap().capacity();
-    let (size_before, capacity_before) = (size(&dir), capacity());
+    let size_before = size(&dir);
+    let capacity_before = capacity();
     let output = seawall(&["purge", path]);
     assert!(output.status.success() && text(&output).starts_with("freed "), "{}", text(&output));
     assert!(size(&dir) < size_before / 4, "{} of {size_before}", size(&dir));

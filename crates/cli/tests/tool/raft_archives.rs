@@ -42,8 +42,8 @@ impl Cluster {
             if n == middle {
                 self.group.tick();
                 for id in NODES {
-                    let (at, data) =
-                        (self.group.node(id).status().applied, self.group.member(id).snapshot_data());
+                    let at = self.group.node(id).status().applied;
+                    let data = self.group.member(id).snapshot_data();
                     self.group.node(id).save_snapshot(at, data).unwrap();
                     self.group.node(id).compact(at).unwrap();
                 }
@@ -134,7 +134,8 @@ fn a_snapshot_that_was_replaced_between_two_runs_is_restored() {
     cluster.run(0..20);
     cluster.save();
     cluster.run(20..40);
-    let (time, expected) = (SystemTime::now(), cluster.group.commands(2));
+    let time = SystemTime::now();
+    let expected = cluster.group.commands(2);
     std::thread::sleep(Duration::from_millis(1100));
     cluster.run(40..60);
     let snapshots = cluster.group.member(2).dir().join("snapshots");
@@ -195,8 +196,10 @@ fn the_last_surviving_member_continues_alone() {
     let refused = Archiver::new(cluster.group.member(1).log().wal(), store).save();
     assert!(matches!(refused, Err(Error::LeavesOutSnapshots)), "{refused:?}");
     drop(cluster);
-    let (archive, dir) = (above.path().join("backup/node-2"), restored(above.path(), 2));
-    let (archive, at) = (archive.to_str().unwrap(), dir.to_str().unwrap());
+    let archive = above.path().join("backup/node-2");
+    let dir = restored(above.path(), 2);
+    let archive = archive.to_str().unwrap();
+    let at = dir.to_str().unwrap();
     let group = GROUP.to_string();
     let words = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
     follow(&[
@@ -230,7 +233,8 @@ fn a_restored_member_is_marked_whatever_its_codec_and_whoever_restores_it() {
     for (wal, said) in
         [(Options::new(), "1 Raft groups"), (Options::new().codec(xor(7)), "marked as restored")]
     {
-        let (above, options) = (TempDir::new().unwrap(), RaftOptions::new().node_id(3).wal(wal));
+        let above = TempDir::new().unwrap();
+        let options = RaftOptions::new().node_id(3).wal(wal);
         let [log, archive, by_tool, by_library] =
             ["log", "archive", "by tool", "by library"].map(|name| above.path().join(name));
         member_with_own_record(&options, &log, &archive);
@@ -269,8 +273,10 @@ fn a_raft_log_is_recognized_without_its_snapshot_directory() {
 /// `recover` opens the log, which applies the mark. Undoing it must not leave the member unmarked.
 #[test]
 fn the_mark_survives_an_undone_recovery() {
-    let (above, options) = (TempDir::new().unwrap(), RaftOptions::new().node_id(3));
-    let (archive, dir) = (above.path().join("archive"), above.path().join("restored"));
+    let above = TempDir::new().unwrap();
+    let options = RaftOptions::new().node_id(3);
+    let archive = above.path().join("archive");
+    let dir = above.path().join("restored");
     member_with_own_record(&options, &above.path().join("log"), &archive);
     restore(&Directory::open(&archive).unwrap(), &dir, Moment::Latest).unwrap();
     let at = dir.to_str().unwrap();

@@ -33,12 +33,14 @@ fn node(id: u64, groups: &[(u64, &[u64])], last: u64, term: u64) -> TempDir {
         let entries: Vec<Entry> = (1..=last)
             .map(|index| {
                 let mut entry = Entry::default();
-                (entry.index, entry.term) = (index, if index == last { term } else { 1 });
+                entry.index = index;
+                entry.term = if index == last { term } else { 1 };
                 entry
             })
             .collect();
         let mut hard = HardState::default();
-        (hard.term, hard.commit) = (term, 5);
+        hard.term = term;
+        hard.commit = 5;
         let mut batch = log.batch();
         batch.append(*group, &entries).unwrap();
         batch.set_hard_state(*group, &hard).unwrap();
@@ -64,8 +66,10 @@ const FIVE: &[u64] = &[1, 2, 3, 4, 5];
 
 #[test]
 fn the_most_advanced_of_two_survivors_is_recovered_and_can_be_undone() {
-    let (one, three) = (node(1, &[(7, FIVE)], 9, 2), node(3, &[(7, FIVE)], 8, 3));
-    let (a, b) = (at(&one), at(&three));
+    let one = node(1, &[(7, FIVE)], 9, 2);
+    let three = node(3, &[(7, FIVE)], 8, 3);
+    let a = at(&one);
+    let b = at(&three);
     let before = (state(one.path(), 7), state(three.path(), 7));
     // Without --voters: only a comparison.
     let output = seawall(&["recover", &a, &b, "--group", "7"]);
@@ -141,7 +145,8 @@ fn begin_removal(dir: &Path, group: u64, member: u8) {
     let log = RaftLog::open(dir).unwrap();
     let mut entry = Entry::default();
     entry.set_entry_type(EntryType::EntryConfChangeV2);
-    (entry.index, entry.term) = (state_in(&log, group).last_index + 1, 2);
+    entry.index = state_in(&log, group).last_index + 1;
+    entry.term = 2;
     // A ConfChangeV2 with one ConfChangeSingle: type 1, and the node.
     entry.data = vec![0x12, 4, 0x08, 1, 0x10, member].into();
     let mut batch = log.batch();
@@ -176,9 +181,11 @@ fn all_groups_skips_a_group_that_was_removing_this_node() {
 #[test]
 fn a_voter_with_an_uncommitted_removal_still_counts() {
     let groups: &[(u64, &[u64])] = &[(1, &[1, 2]), (2, &[1, 2, 3])];
-    let (one, two) = (node(1, groups, 6, 2), node(2, groups, 6, 2));
+    let one = node(1, groups, 6, 2);
+    let two = node(2, groups, 6, 2);
     groups.iter().for_each(|(group, _)| begin_removal(one.path(), *group, 2));
-    let (a, b) = (at(&one), at(&two));
+    let a = at(&one);
+    let b = at(&two);
     let warnings = |document: &Value, group: usize| -> Vec<String> {
         let warnings = &document["groups"][group]["recovery"]["warnings"];
         serde_json::from_value(warnings.clone()).unwrap()
@@ -205,8 +212,10 @@ fn a_voter_with_an_uncommitted_removal_still_counts() {
 
 #[test]
 fn possible_data_loss_is_warned_about() {
-    let (one, two) = (node(1, &[(7, FIVE)], 6, 1), node(2, &[(7, FIVE)], 9, 1));
-    let (a, b) = (at(&one), at(&two));
+    let one = node(1, &[(7, FIVE)], 6, 1);
+    let two = node(2, &[(7, FIVE)], 9, 1);
+    let a = at(&one);
+    let b = at(&two);
     let said = |args: &[&str]| text(&seawall(&[&["recover"], args].concat()));
     // Node 2's directory was not given.
     let output = said(&[&a, "--group", "7", "--voters", "1,2"]);
@@ -248,7 +257,8 @@ fn invalid_recoveries_are_refused_and_change_nothing() {
 #[test]
 fn a_partial_recovery_is_reported_and_a_second_run_completes_it() {
     // Each is more advanced in one group.
-    let (one, three) = (node(1, &[(7, FIVE)], 9, 2), node(3, &[(8, FIVE)], 9, 2));
+    let one = node(1, &[(7, FIVE)], 9, 2);
+    let three = node(3, &[(8, FIVE)], 9, 2);
     let running = RaftLog::open(three.path()).unwrap();
     let args = ["recover", &at(&one), &at(&three), "--group", "7,8", "--voters", "1,3", "--yes"];
     let half = seawall(&args);

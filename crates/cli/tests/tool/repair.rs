@@ -137,12 +137,15 @@ fn raft_log(dir: &Path, wal: Options, snapshots: &[u64]) -> RaftLog {
         let mut batch = log.batch();
         for group in [7, 8] {
             let mut entry = Entry::default();
-            (entry.index, entry.term) = (index, 2);
+            entry.index = index;
+            entry.term = 2;
             entry.data = vec![b'x'; 700].into();
             batch.append(group, &[entry]).unwrap();
         }
         let mut hard = HardState::default();
-        (hard.term, hard.vote, hard.commit) = (2, 3, index);
+        hard.term = 2;
+        hard.vote = 3;
+        hard.commit = index;
         batch.set_hard_state(8, &hard).unwrap();
         batch.set_applied(8, index, 2).unwrap();
         log.commit(batch).unwrap();
@@ -256,13 +259,16 @@ fn three_groups(dir: &Path, wal: Options) -> RaftLog {
         let mut batch = log.batch();
         for group in 7..=9 {
             let mut entry = Entry::default();
-            (entry.index, entry.term) = (index, 1 + index / 100);
+            entry.index = index;
+            entry.term = 1 + index / 100;
             // Moderately compressible data.
             entry.data =
                 (0..700u64).map(|n| if n % 2 == 0 { b'x' } else { (n * n * index / 7) as u8 }).collect();
             batch.append(group, &[entry]).unwrap();
             let mut hard = HardState::default();
-            (hard.term, hard.vote, hard.commit) = (1 + index / 100, 3, index);
+            hard.term = 1 + index / 100;
+            hard.vote = 3;
+            hard.commit = index;
             batch.set_hard_state(group, &hard).unwrap();
             batch.set_applied(group, index, 1 + index / 100).unwrap();
         }

@@ -37,9 +37,12 @@ pub fn corrupt_members() -> [TempDir; 2] {
 
 #[test]
 fn a_raft_log_is_repaired_from_two_others_and_the_repair_is_undone() {
-    let ([ours, second], third) = (corrupt_members(), TempDir::new().unwrap());
+    let [ours, second] = corrupt_members();
+    let third = TempDir::new().unwrap();
     let _running = raft_log(third.path());
-    let (dir, second, third) = (ours.path(), second.path().to_str().unwrap(), third.path().to_str().unwrap());
+    let dir = ours.path();
+    let second = second.path().to_str().unwrap();
+    let third = third.path().to_str().unwrap();
     let before = contents(dir);
     let (status, plan) = run(dir, &["repair", "--from", second]);
     for line in [

@@ -103,7 +103,8 @@ fn each_kind_of_corruption_is_reported_with_its_repair() {
 #[test]
 fn the_recommended_copy_is_a_real_copy() {
     let dir = tempfile::tempdir().unwrap();
-    let (real, link) = (dir.path().join("real"), dir.path().join("link"));
+    let real = dir.path().join("real");
+    let link = dir.path().join("link");
     raft_log(&real);
     damage_an_entry(&real, 1);
     std::os::unix::fs::symlink(&real, &link).unwrap();

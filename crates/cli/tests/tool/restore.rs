@@ -14,7 +14,8 @@ const START: u64 = 1_700_000_000;
 
 /// The archive of a log that got a record each minute for an hour, and was saved every ten.
 pub(crate) fn archive() -> TempDir {
-    let (log, archive) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let log = TempDir::new().unwrap();
+    let archive = TempDir::new().unwrap();
     let clock = Arc::new(AtomicU64::new(START));
     let now = Arc::clone(&clock);
     let wal = Options::new().clock(move || UNIX_EPOCH + Duration::from_secs(now.load(Ordering::Relaxed)));
@@ -32,7 +33,8 @@ pub(crate) fn archive() -> TempDir {
 
 #[test]
 fn a_log_is_restored_as_it_was_at_a_time() {
-    let (archive, above) = (archive(), TempDir::new().unwrap());
+    let archive = archive();
+    let above = TempDir::new().unwrap();
     let of = archive.path().to_str().unwrap();
     let points = text(&seawall(&["restore", of]));
     assert_eq!(points.lines().count(), 6, "{points}");

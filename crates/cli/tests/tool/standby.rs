@@ -74,7 +74,8 @@ fn an_unreadable_standby_is_not_detached() {
 
 #[test]
 fn verify_examines_a_moved_pair() {
-    let (dir, moved) = (quick_dir(), quick_dir());
+    let dir = quick_dir();
+    let moved = quick_dir();
     drop(log_in_two_directories(dir.path()));
     let [first, second] = ["first", "second"].map(|name| {
         std::fs::rename(dir.path().join(name), moved.path().join(name)).unwrap();

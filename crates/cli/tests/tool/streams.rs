@@ -12,7 +12,8 @@ const NAME: &str = "<script>\u{1b}[2J\n\"x";
 
 #[test]
 fn streams_are_shown_by_name_and_offset() {
-    let (dir, out) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let out = tempfile::tempdir().unwrap();
     let streams = Streams::open(dir.path()).unwrap();
     let stream = streams.stream(NAME).unwrap();
     let mut batch = streams.batch();
@@ -22,7 +23,8 @@ fn streams_are_shown_by_name_and_offset() {
     streams.commit(&batch).unwrap();
     streams.log().create_group(7, None).unwrap().append(&["plain"]).unwrap().1.wait().unwrap();
     streams.log().close().unwrap();
-    let (dir, escaped) = (dir.path().to_str().unwrap(), r#""<script>\u{1b}[2J\n\"x""#);
+    let dir = dir.path().to_str().unwrap();
+    let escaped = r#""<script>\u{1b}[2J\n\"x""#;
 
     let groups = text(&seawall(&["groups", dir]));
     assert!(groups.contains("0..501") && groups.contains(&format!("consumer {escaped} at 1")), "{groups}");
@@ -73,7 +75,8 @@ fn dump_and_tail_select_a_stream_by_name() {
 
 #[test]
 fn every_command_reports_a_tombstone() {
-    let (copy, tagged) = (tempfile::tempdir().unwrap(), "../../tests/golden/v2-streams-tagged");
+    let copy = tempfile::tempdir().unwrap();
+    let tagged = "../../tests/golden/v2-streams-tagged";
     golden::put(copy.path(), &golden::files_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(tagged)));
     let dir = copy.path().to_str().unwrap();
     for command in

@@ -42,7 +42,8 @@ pub fn raft_log(dir: &Path) -> RaftLog {
         let mut batch = log.batch();
         for group in [7, 8] {
             let mut entry = Entry::default();
-            (entry.index, entry.term) = (index, 2);
+            entry.index = index;
+            entry.term = 2;
             entry.data = vec![b'a' + (index % 26) as u8; 1000].into();
             batch.append(group, &[entry]).unwrap();
         }
@@ -50,7 +51,9 @@ pub fn raft_log(dir: &Path) -> RaftLog {
     }
     let mut batch = log.batch();
     let mut hard = HardState::default();
-    (hard.term, hard.vote, hard.commit) = (2, 3, 30);
+    hard.term = 2;
+    hard.vote = 3;
+    hard.commit = 30;
     batch.set_hard_state(7, &hard).unwrap();
     batch.set_applied(7, 30, 2).unwrap();
     log.commit(batch).unwrap();
@@ -60,7 +63,8 @@ pub fn raft_log(dir: &Path) -> RaftLog {
     batch.compact(7, 20).unwrap();
     // Entries of another term replace the last three.
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (38, 3);
+    entry.index = 38;
+    entry.term = 3;
     let rest: Vec<_> = (38..=40).map(|index| Entry { index, ..entry.clone() }).collect();
     batch.append(8, &rest).unwrap();
     log.commit(batch).unwrap();

@@ -43,7 +43,8 @@ fn groups(log: &RaftLog) -> String {
     for id in log.groups() {
         let group = log.group(id).unwrap();
         let state = group.recovered();
-        let (first, last) = (state.first_index, state.last_index);
+        let first = state.first_index;
+        let last = state.last_index;
         let mut line = |what: String| writeln!(found, "{what}").unwrap();
         line(format!("group {id}: {first}..={last} after term {}", group.term(first - 1).unwrap()));
         line(format!("  term {}, vote {}, commit {}", state.term, state.vote, state.commit));
@@ -51,11 +52,14 @@ fn groups(log: &RaftLog) -> String {
         line(format!("  members at {}: {}", state.conf_state_index, members(&state.conf_state)));
         if let Some(snapshot) = group.snapshot_data().unwrap() {
             let meta = snapshot.get_metadata();
-            let (conf, data) = (members(meta.get_conf_state()), quote(snapshot.get_data()));
+            let conf = members(meta.get_conf_state());
+            let data = quote(snapshot.get_data());
             line(format!("  snapshot at {} in term {}, {conf}: {data}", meta.index, meta.term));
         }
         for e in group.entries(first, last + 1, None, GetEntriesContext::empty(false)).unwrap() {
-            let (kind, data, context) = (e.get_entry_type(), quote(&e.data), quote(&e.context));
+            let kind = e.get_entry_type();
+            let data = quote(&e.data);
+            let context = quote(&e.context);
             line(format!("  {} in term {}, {kind:?}, context {context}: {data}", e.index, e.term));
         }
     }
@@ -97,7 +101,8 @@ fn upgrade(old: &Path, new: &Path) {
 #[track_caller]
 fn refused(old: &Path, new: &Path, status: i32, why: &str) {
     let above = || files_in(new.parent().unwrap());
-    let (before, old_before) = (above(), files_in(old));
+    let before = above();
+    let old_before = files_in(old);
     let output = seawall(&["upgrade", at(old), at(new)]);
     assert_eq!(output.status.code(), Some(status), "{}", text(&output));
     assert!(text(&output).contains(why), "{}", text(&output));
@@ -112,7 +117,8 @@ fn golden_files_never_change() {
 #[test]
 fn a_legacy_log_is_converted_completely() {
     for name in old_logs() {
-        let (old, above) = (golden::copy_of(&name), TempDir::new().unwrap());
+        let old = golden::copy_of(&name);
+        let above = TempDir::new().unwrap();
         let before = files_in(old.path());
         let new = above.path().join("new");
         let look = seawall(&["upgrade", at(old.path()), "--dry-run"]);
@@ -193,7 +199,8 @@ fn a_failed_conversion_leaves_nothing() {
 #[test]
 fn an_unmounted_volume_is_not_taken_for_a_first_run() {
     for name in ["v0-log-closed", "v0-raft-closed"] {
-        let (old, above) = (golden::copy_of(name), TempDir::new().unwrap());
+        let old = golden::copy_of(name);
+        let above = TempDir::new().unwrap();
         let new = above.path().join("new");
         upgrade(old.path(), &new);
         refused(old.path(), &new, 2, "not empty");
@@ -220,8 +227,10 @@ fn an_unmounted_volume_is_not_taken_for_a_first_run() {
 #[test]
 fn leftovers_of_an_interrupted_run_are_cleaned_up() {
     for name in old_logs() {
-        let (old, above) = (golden::copy_of(&name), TempDir::new().unwrap());
-        let (new, beside) = (above.path().join("new"), above.path().join("new.upgrading"));
+        let old = golden::copy_of(&name);
+        let above = TempDir::new().unwrap();
+        let new = above.path().join("new");
+        let beside = above.path().join("new.upgrading");
         upgrade(old.path(), &new);
         let whole = files_in(&new);
 
@@ -281,7 +290,8 @@ fn the_new_log_has_the_owner_of_the_old_one() {
         (data.uid(), data.mode() & 0o777)
     };
     for name in old_logs() {
-        let (old, above) = (golden::copy_of(&name), TempDir::new().unwrap());
+        let old = golden::copy_of(&name);
+        let above = TempDir::new().unwrap();
         let this_user = rights(old.path()).0;
         let user = if this_user == 0 { 65_534 } else { this_user };
         for file in files_in(old.path()).keys() {
@@ -338,7 +348,8 @@ fn new_group() -> Vec<u8> {
 #[test]
 fn unlabelled_records_are_kept_and_invalid_group_records_are_refused() {
     let above = TempDir::new().unwrap();
-    let (old, new) = (above.path().join("old"), above.path().join("new"));
+    let old = above.path().join("old");
+    let new = above.path().join("new");
     let written = |fill: &dyn Fn(&mut Batch)| {
         drop((std::fs::remove_dir_all(&old), std::fs::remove_dir_all(&new)));
         let wal = options().owner(3).open(&old).unwrap();
