@@ -96,7 +96,8 @@ fn encode<C: RaftTypeConfig<SnapshotData: SnapshotBytes>, K: Codec>(
     meta: &SnapshotMetaOf<C>,
     data: &C::SnapshotData,
 ) -> Result<RawSnapshot> {
-    let (covered, mut bytes) = (next_index::<C>(meta.last_log_id.as_ref()), Vec::new());
+    let covered = next_index::<C>(meta.last_log_id.as_ref());
+    let mut bytes = Vec::new();
     K::encode_verified(meta, &mut bytes).map_err(|e| snapshots.error(e))?;
     Ok(RawSnapshot { covered, meta: bytes, data: data.to_bytes().map_err(|e| snapshots.error(e))? })
 }

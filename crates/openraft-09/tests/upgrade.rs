@@ -49,14 +49,16 @@ async fn seen_before(dir: &Path) -> Value {
     let log = seawall_openraft::Log::open_async(dir).await.unwrap();
     let mut store = log.group::<Before>(7).await.unwrap();
     let entries = store.try_get_log_entries(..).await.unwrap();
-    let (vote, committed) = (store.read_vote().await.unwrap(), store.read_committed().await.unwrap());
+    let vote = store.read_vote().await.unwrap();
+    let committed = store.read_committed().await.unwrap();
     json!([entries, vote, committed, store.get_log_state().await.unwrap().last_purged_log_id])
 }
 
 async fn seen_after<C: RaftTypeConfig>(store: &mut later::GroupStore<C>) -> Value {
     let mut reader = store.get_log_reader().await;
     let entries = reader.try_get_log_entries(..).await.unwrap();
-    let (vote, committed) = (reader.read_vote().await.unwrap(), store.read_committed().await.unwrap());
+    let vote = reader.read_vote().await.unwrap();
+    let committed = store.read_committed().await.unwrap();
     json!([entries, vote, committed, store.get_log_state().await.unwrap().last_purged_log_id])
 }
 

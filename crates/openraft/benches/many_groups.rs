@@ -44,7 +44,8 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Figures = [f64; ROWS.len()];
 
 fn main() -> Result<(), Failure> {
-    let (groups, span) = (argument("--groups", 5000), Duration::from_secs(argument("--seconds", 3)));
+    let groups = argument("--groups", 5000);
+    let span = Duration::from_secs(argument("--seconds", 3));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let mut columns: [Vec<Figures>; 3] = Default::default();
     for _ in 0..argument("--rounds", 3) {
@@ -104,7 +105,8 @@ impl Group for Member {
 async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let dir = tempfile::tempdir()?;
     let log = Log::open_async(dir.path()).await?;
-    let (heap, begun) = (counting_allocator::allocated(), Instant::now());
+    let heap = counting_allocator::allocated();
+    let begun = Instant::now();
     let begin = (0..groups).map(async |id| {
         // The writes that openraft makes until a voter leads: the membership, two votes, and a
         // blank entry.
@@ -125,12 +127,15 @@ async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
 
 async fn with_openraft(options: LogOptions, groups: u64, span: Duration) -> Result<Figures, Failure> {
     let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Config::default() };
-    let (config, network) = (Arc::new(config.validate()?), Network::default());
+    let config = Arc::new(config.validate()?);
+    let network = Network::default();
     let dir = tempfile::tempdir()?;
     let log = options.open_async(dir.path()).await?;
-    let (heap, begun) = (counting_allocator::allocated(), Instant::now());
+    let heap = counting_allocator::allocated();
+    let begun = Instant::now();
     let begin = (0..groups).map(async |id| {
-        let (store, config) = (log.group(id).await?, Arc::clone(&config));
+        let store = log.group(id).await?;
+        let config = Arc::clone(&config);
         let member = Member::new(1, config, network.of(id), store, Machine::default()).await?;
         member.initialize(BTreeMap::from([(1, Default::default())])).await?;
         member.wait(None).current_leader(1, "the only voter").await?;
@@ -154,7 +159,8 @@ async fn under_load<G: Group>(
 ) -> Result<(Figures, Vec<G>), Failure> {
     let count = groups.len() as f64;
     let syncs = || log.group_log().wal().stats().syncs;
-    let (before, begun) = (syncs(), Instant::now());
+    let before = syncs();
+    let begun = Instant::now();
     let writers = groups.into_iter().map(|mut group| {
         tokio::spawn(async move {
             let mut took = Vec::new();
@@ -166,13 +172,15 @@ async fn under_load<G: Group>(
             Ok::<_, Failure>((group, took))
         })
     });
-    let (mut all, mut groups) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut groups = Vec::new();
     for writer in writers.collect::<Vec<_>>() {
         let (group, took) = writer.await??;
         groups.push(group);
         all.extend(took);
     }
-    let (entries, syncs) = (all.len() as f64, (syncs() - before) as f64);
+    let entries = all.len() as f64;
+    let syncs = (syncs() - before) as f64;
     let rate = entries / begun.elapsed().as_secs_f64() / 1000.0;
     Ok(([heap / count / 1024.0, seconds, rate, median(all.into_iter()), syncs / entries], groups))
 }

@@ -89,7 +89,8 @@ impl Log {
             copied => copied?,
         };
         let path = wal.disk().path().display().to_string();
-        let (record, writing) = (Record { log, path, term: source.term(), end: source.end }, file.clone());
+        let record = Record { log, path, term: source.term(), end: source.end };
+        let writing = file.clone();
         self.threads().run(move || writing.write(&record)).await?.map_err(|e| file.error(e))?;
         Ok(store)
     }
@@ -103,7 +104,8 @@ impl Log {
         S: RaftLogStorage<C>,
     {
         let store = self.group_with_codec::<C, K>(id).await?;
-        let (vote, end) = (store.reader().vote()?, next_index::<C>(store.ends().await?.1.as_ref()));
+        let vote = store.reader().vote()?;
+        let end = next_index::<C>(store.ends().await?.1.as_ref());
         if vote.is_none() && end == 0 {
             drop(store);
             self.remove_group(id).await?;

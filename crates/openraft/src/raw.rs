@@ -79,7 +79,8 @@ impl NewEntries {
         let mut begin = 0;
         self.ends.iter().map_while(move |(at, end)| {
             let (bytes, after) = rest.split_at_checked(end - begin)?;
-            (rest, begin) = (after, *end);
+            rest = after;
+            begin = *end;
             Some((*at, bytes))
         })
     }
@@ -236,13 +237,15 @@ impl RawLog {
         mut appender: Appender<'_>,
         entries: &mut Peekable<impl Iterator<Item = (Position, &'a [u8])>>,
     ) -> Result<()> {
-        let (limit, mut size) = (self.log.wal().max_batch_size() / 8, 0);
+        let limit = self.log.wal().max_batch_size() / 8;
+        let mut size = 0;
         while let Some((at, bytes)) = entries.next_if(|(_, bytes)| {
             let is_first = size == 0;
             size += RECORD + bytes.len() as u64;
             is_first || size <= limit
         }) {
-            let (group, expected) = (self.id(), appender.next_index());
+            let group = self.id();
+            let expected = appender.next_index();
             if at.index != expected {
                 return Err(groups::Error::NotContiguous { group, index: at.index, expected }.into());
             }
@@ -283,7 +286,8 @@ impl RawLog {
 
     fn read_blocking(&self, wanted: Range<u64>, max_bytes: u64) -> Result<Vec<Entry>> {
         loop {
-            let (truncations, present) = (self.truncations.load(Ordering::Acquire), self.group.indexes()?);
+            let truncations = self.truncations.load(Ordering::Acquire);
+            let present = self.group.indexes()?;
             let range = wanted.start.max(present.start)..wanted.end.min(present.end);
             if range.is_empty() {
                 return Ok(Vec::new());

@@ -222,7 +222,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     pub(crate) async fn set_vote(&self, vote: &VoteOf<C>) -> Result<()> {
         let _writing = self.writer.lock.lock().await;
         if let Some(stored) = self.reader.vote()?.filter(|stored| !follows::<C>(vote, stored)) {
-            let (stored, offered) = (stored.to_string(), vote.to_string());
+            let stored = stored.to_string();
+            let offered = vote.to_string();
             return Err(Error::VoteFalls { group: self.reader.raw.id(), stored, offered });
         }
         self.reader.raw.save_vote(&self.encode_vote(vote)?).await
@@ -280,7 +281,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         &self,
         entries: impl IntoIterator<Item = E>,
     ) -> Result<NewEntries> {
-        let (mut new, max) = (NewEntries::default(), self.reader.raw.max_record_size());
+        let mut new = NewEntries::default();
+        let max = self.reader.raw.max_record_size();
         for entry in entries {
             let entry: &EntryOf<C> = entry.borrow();
             if let Some(size) = K::length_above(entry, max) {
@@ -318,7 +320,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
 
     /// Removes the entries up to and including the one with log id `id`.
     pub(crate) async fn remove_upto(&self, id: &LogIdOf<C>) -> Result<()> {
-        let (gate, index) = (self.writer.purge_gate.lock().clone(), position::<C>(id).index);
+        let gate = self.writer.purge_gate.lock().clone();
+        let index = position::<C>(id).index;
         if let Some(gate) = gate
             && !gate.wait(index).await
         {

@@ -30,7 +30,8 @@ async fn on_seawall(dir: &Path) -> Result<u64, Failure> {
 async fn main() -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
     for start in 1..=3 {
-        let (memory, seawall) = (in_memory().await?, on_seawall(dir.path()).await?);
+        let memory = in_memory().await?;
+        let seawall = on_seawall(dir.path()).await?;
         println!("start {start}: visit {memory} in memory, visit {seawall} on Seawall");
     }
     Ok(())

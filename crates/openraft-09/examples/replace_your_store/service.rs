@@ -95,7 +95,8 @@ impl RaftStateMachine<Types> for Visits {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
         self.count = snapshot.get_ref().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
-        (self.applied, self.members) = (meta.last_log_id, meta.last_membership.clone());
+        self.applied = meta.last_log_id;
+        self.members = meta.last_membership.clone();
         Ok(())
     }
 

@@ -211,7 +211,9 @@ impl Codec for MessagePack {
         // Tries the encodings in order of preference. If none reproduces its bytes, as with a type
         // that encodes with a random nonce, the first one that decodes at all is used.
         let forms: [Encoder<T>; 3] = [Self::encode, encode_json, encode_compact];
-        let (start, mut decodable, mut failure) = (to.len(), None, None);
+        let start = to.len();
+        let mut decodable = None;
+        let mut failure = None;
         for encode in forms {
             match encode(value, to).and_then(|()| round_trips(tail(to, start), encode).map_err(undecodable)) {
                 Ok(true) => return Ok(()),

@@ -64,7 +64,8 @@ impl Log {
             store.remove_upto(purged).await?;
         }
         let mut reader = from.get_log_reader().await;
-        let (mut first, end) = (next_index::<C>(purged.as_ref()), next_index::<C>(last.as_ref()));
+        let mut first = next_index::<C>(purged.as_ref());
+        let end = next_index::<C>(last.as_ref());
         while first < end {
             let chunk = first..end.min(first.saturating_add(CHUNK));
             first = chunk.end;

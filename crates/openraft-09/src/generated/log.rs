@@ -116,7 +116,8 @@ impl Log {
 
     /// Checks that the group is a usable openraft group with this codec.
     fn checked(&self, group: Group, codec: &'static str) -> Result<RawLog> {
-        let (id, kind) = (group.id(), kind_of(&group)?);
+        let id = group.id();
+        let kind = kind_of(&group)?;
         if kind.starts_with(UNFINISHED) {
             return Err(Error::HalfCopied { group: id });
         }

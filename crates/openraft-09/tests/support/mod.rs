@@ -119,7 +119,8 @@ impl<C: Program> RaftStateMachine<C> for Machine {
 
     async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<Cursor<Vec<u8>>>) -> Stored<()> {
         let mut state = self.state.lock().unwrap();
-        (state.applied, state.membership) = (meta.last_log_id, meta.last_membership.clone());
+        state.applied = meta.last_log_id;
+        state.membership = meta.last_membership.clone();
         state.data = serde_json::from_slice(snapshot.get_ref()).unwrap();
         state.snapshot = Some((meta.clone(), snapshot.into_inner()));
         Ok(())
@@ -133,7 +134,8 @@ impl<C: Program> RaftStateMachine<C> for Machine {
 impl<C: Program> RaftSnapshotBuilder<C> for Machine {
     async fn build_snapshot(&mut self) -> Stored<Snapshot<C>> {
         let mut state = self.state.lock().unwrap();
-        let (last_log_id, last_membership) = (state.applied, state.membership.clone());
+        let last_log_id = state.applied;
+        let last_membership = state.membership.clone();
         let snapshot_id = last_log_id.map(|id| id.to_string()).unwrap_or_default();
         let data = serde_json::to_vec(&state.data).unwrap();
         state.snapshot = Some((SnapshotMeta { last_log_id, last_membership, snapshot_id }, data));

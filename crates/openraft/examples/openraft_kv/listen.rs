@@ -102,8 +102,8 @@ impl Node {
                 Frame::Pair { key, value: value.into_vec() }.send(to).await?;
             }
             let members = state.members.membership();
-            let (voters, learners): (Vec<_>, Vec<_>) =
-                (members.voter_ids().collect(), members.learner_ids().collect());
+            let voters: Vec<_> = members.voter_ids().collect();
+            let learners: Vec<_> = members.learner_ids().collect();
             let value = format!("voters {voters:?}, learners {learners:?}").into_bytes();
             Frame::Pair { key: members_key(*group), value }.send(to).await?;
         }
@@ -112,17 +112,22 @@ impl Node {
 
     /// Lines of `name=value`: one for the node, one for each group.
     async fn status(&self) -> String {
-        let (recovery, stats) = (self.log.group_log().wal().recovery(), self.log.group_log().wal().stats());
+        let recovery = self.log.group_log().wal().recovery();
+        let stats = self.log.group_log().wal().stats();
         let torn: u64 = recovery.cut.iter().map(|cut| cut.bytes).sum();
-        let (id, recovered, bytes) = (self.id, self.recovered.as_micros(), stats.disk_bytes);
+        let id = self.id;
+        let recovered = self.recovered.as_micros();
+        let bytes = stats.disk_bytes;
         let mut text = format!("id={id} recovered_us={recovered} torn={torn} log_bytes={bytes}\n");
         for (group, member) in &self.members {
             let now = metrics(&member.raft);
             let role = format!("{:?}", now.state).to_lowercase();
-            let (term, leader) = (now.current_term, now.current_leader.unwrap_or(0));
-            let (commit, applied) =
-                (local_commit(&member.raft).await, now.last_applied.map_or(0, |id| id.index));
-            let (first, last) = (now.purged.map_or(0, |id| id.index + 1), now.last_log_index.unwrap_or(0));
+            let term = now.current_term;
+            let leader = now.current_leader.unwrap_or(0);
+            let commit = local_commit(&member.raft).await;
+            let applied = now.last_applied.map_or(0, |id| id.index);
+            let first = now.purged.map_or(0, |id| id.index + 1);
+            let last = now.last_log_index.unwrap_or(0);
             let received = member.machine.received();
             text += &format!(
                 "group={group} role={role} term={term} leader={leader} commit={commit} applied={applied} \

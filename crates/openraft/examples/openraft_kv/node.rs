@@ -92,7 +92,8 @@ async fn serve(args: NodeArgs) -> Fallible<()> {
 /// Starts this node's member of a group, and initializes the group if it is new.
 async fn start(args: &NodeArgs, log: &Log, group: u64) -> Fallible<Member> {
     let machine = Machine::open(args.data.join(format!("snapshot-{group}")))?;
-    let (store, network) = (log.group::<Types>(group).await?, Network { group, peers: args.peers.clone() });
+    let store = log.group::<Types>(group).await?;
+    let network = Network { group, peers: args.peers.clone() };
     let raft = match args.fault {
         Some(Fault::EarlyAnswers) => {
             Raft::new(args.id, config()?, network, EarlyAck::new(store), machine.clone()).await?

@@ -147,7 +147,8 @@ async fn groups_agree_over_restarts_purges_and_snapshots() {
 /// A failed sync stops every member on the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_disk_stops_every_member() {
-    let (disk, network) = (SimDisk::new(), Network::default());
+    let disk = SimDisk::new();
+    let network = Network::default();
     let log = LogOptions::new().open_on(Arc::new(disk.clone())).unwrap();
     let mut members = Vec::new();
     for group in GROUPS {
@@ -169,8 +170,10 @@ async fn a_failed_disk_stops_every_member() {
 /// A member can restart while the log stays open, because its shutdown releases the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_restarts_on_the_open_log() {
-    let (dir, network) = (tempfile::tempdir().unwrap(), Network::default());
-    let (log, machine) = (Log::open_async(dir.path()).await.unwrap(), Machine::default());
+    let dir = tempfile::tempdir().unwrap();
+    let network = Network::default();
+    let log = Log::open_async(dir.path()).await.unwrap();
+    let machine = Machine::default();
     for round in 0..5 {
         let store = log.group::<Nodes>(1).await.unwrap();
         let member = Member::new(1, config(), network.of(1), store, machine.clone()).await.unwrap();
@@ -187,11 +190,13 @@ async fn a_member_restarts_on_the_open_log() {
 /// With openraft's defaults, the log is purged behind a snapshot after 5,000 writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_in_memory_state_machine_restarts_after_a_purge() {
-    let (mut disk, network) = (SimDisk::new(), Network::default());
+    let mut disk = SimDisk::new();
+    let network = Network::default();
     let mut before = Vec::new();
     for first_start in [true, false] {
         let log = LogOptions::new().open_on(Arc::new(disk.clone())).unwrap();
-        let (store, inner) = (log.group::<Nodes>(1).await.unwrap(), Machine::default());
+        let store = log.group::<Nodes>(1).await.unwrap();
+        let inner = Machine::default();
         let machine = store.durable_snapshots(inner.clone()).await.unwrap();
         let raft = openraft::Raft::new(1, Arc::default(), network.of(1), store, machine).await.unwrap();
         if first_start {

@@ -169,7 +169,8 @@ async fn an_append_may_be_larger_than_a_segment() {
 async fn an_oversized_entry_is_rejected_without_affecting_other_groups() {
     let dir = tempfile::tempdir().unwrap();
     let log = small().open(dir.path()).unwrap();
-    let (mut one, mut other) = (log.group::<Nodes>(1).await.unwrap(), log.group::<Nodes>(2).await.unwrap());
+    let mut one = log.group::<Nodes>(1).await.unwrap();
+    let mut other = log.group::<Nodes>(2).await.unwrap();
     assert!(one.blocking_append(entries(0..1, 100 << 10)).await.is_err());
     other.blocking_append(entries(0..1, 10 << 10)).await.unwrap();
     one.blocking_append(entries(0..1, 10)).await.unwrap();
@@ -273,7 +274,8 @@ async fn reads_are_atomic_during_truncation() {
     let ended = Arc::new(AtomicBool::new(false));
     let mut readers = Vec::new();
     for _ in 0..10 {
-        let (mut reader, ended) = (store.get_log_reader().await, Arc::clone(&ended));
+        let mut reader = store.get_log_reader().await;
+        let ended = Arc::clone(&ended);
         readers.push(tokio::spawn(async move {
             while !ended.load(Ordering::Relaxed) {
                 let read = reader.try_get_log_entries(1..600).await.unwrap();

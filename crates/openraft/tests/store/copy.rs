@@ -16,7 +16,8 @@ pub type Group = (Vec<Entry>, Option<Vote>, Option<Id>, Option<Id>, Option<Id>);
 
 pub async fn read(store: &mut GroupStore<Nodes>) -> Group {
     let entries = store.get_log_reader().await.try_get_log_entries(..).await.unwrap();
-    let (vote, committed) = (read_vote(store).await.unwrap(), store.read_committed().await.unwrap());
+    let vote = read_vote(store).await.unwrap();
+    let committed = store.read_committed().await.unwrap();
     let state = store.get_log_state().await.unwrap();
     (entries, vote, committed, state.last_purged_log_id, state.last_log_id)
 }
@@ -45,7 +46,8 @@ async fn copy_is_atomic_across_power_loss() {
     let all = read(&mut other).await;
     assert_eq!((all.0.len(), all.3, all.4), (690, Some(id(1, 5, 9)), Some(id(3, 5, 699))));
 
-    let (mut absent, mut half) = (0, 0);
+    let mut absent = 0;
+    let mut half = 0;
     for call in 0.. {
         let disk = SimDisk::new();
         let log = open(&disk).unwrap();
@@ -71,7 +73,8 @@ async fn copy_is_atomic_across_power_loss() {
 
 #[tokio::test]
 async fn copy_does_not_overwrite_an_existing_group() {
-    let (from, log) = (open(&SimDisk::new()).unwrap(), open(&SimDisk::new()).unwrap());
+    let from = open(&SimDisk::new()).unwrap();
+    let log = open(&SimDisk::new()).unwrap();
     let mut other = other(&from).await;
     let store = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap();
     let refused = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap_err();

@@ -105,7 +105,8 @@ fn observe(open: &Open) -> Result<Groups, Failure> {
 
 /// Takes a random step. The states that it can produce are recorded first.
 fn operate(open: &Open, oracle: &mut Oracle, rng: &mut Rng) -> Result<(), Failure> {
-    let (group_id, mut groups) = (1 + rng.below(GROUPS), oracle.now());
+    let group_id = 1 + rng.below(GROUPS);
+    let mut groups = oracle.now();
     let mut stores = open.stores.lock().unwrap();
     let Some(group) = groups.get_mut(&group_id) else {
         groups.insert(group_id, Group::default());
@@ -167,7 +168,8 @@ fn operate(open: &Open, oracle: &mut Oracle, rng: &mut Rng) -> Result<(), Failur
         _ => {
             let replaced = if rng.below(4) == 0 { rng.below(group.entries.len() as u64 + 1) } else { 0 };
             group.entries.truncate(group.entries.len() - replaced as usize);
-            let (first, count) = (group.next(), 1 + rng.below(5));
+            let first = group.next();
+            let count = 1 + rng.below(5);
             oracle.add(&groups);
             let leader = rng.below(3);
             let entries: Vec<Entry> = (first..first + count)

@@ -128,7 +128,8 @@ async fn a_failed_sync_poisons_all_groups() {
     // On a slow machine, the idle marker would otherwise hit the failing sync first.
     let wal = Options::new().idle_marker(Duration::from_secs(3600));
     let log = LogOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
-    let (mut one, mut other) = (log.group::<Nodes>(1).await.unwrap(), log.group::<Nodes>(2).await.unwrap());
+    let mut one = log.group::<Nodes>(1).await.unwrap();
+    let mut other = log.group::<Nodes>(2).await.unwrap();
     for store in [&mut one, &mut other] {
         store.save_vote(&Vote::new(1, 1)).await.unwrap();
         store.blocking_append([entry(0, 1)]).await.unwrap();

@@ -145,7 +145,8 @@ async fn golden_logs_keep_their_commands_and_their_snapshot() {
 #[tokio::test]
 #[ignore = "writes the golden log of a new format version; never changes those of a released one"]
 async fn write_golden_log() {
-    let (name, dir) = (golden::name("encodings", "closed"), tempfile::tempdir().unwrap());
+    let name = golden::name("encodings", "closed");
+    let dir = tempfile::tempdir().unwrap();
     if !golden::is_there(&name) {
         write(dir.path()).await;
         golden::write(&name, &files_in(dir.path()), None);

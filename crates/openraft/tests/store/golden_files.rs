@@ -36,7 +36,8 @@ impl Codec for Json {
 /// A group's contents as text.
 async fn group<C: RaftTypeConfig, K: Codec>(log: &Log, id: u64) -> String {
     let mut store: GroupStore<C, K> = log.group_with_codec(id).await.unwrap();
-    let (state, committed) = (store.get_log_state().await.unwrap(), store.read_committed().await.unwrap());
+    let state = store.get_log_state().await.unwrap();
+    let committed = store.read_committed().await.unwrap();
     let mut reader = store.get_log_reader().await;
     let vote = reader.read_vote().await.unwrap();
     let mut text = format!("group {id}: vote {}\n", serde_json::to_string(&vote).unwrap());
@@ -100,7 +101,8 @@ async fn write_golden_logs() {
     for history in ["closed", "killed"] {
         let name = golden::name("openraft", history);
         if !golden::is_there(&name) {
-            let (files, copy) = (written(history == "closed").await, tempfile::tempdir().unwrap());
+            let files = written(history == "closed").await;
+            let copy = tempfile::tempdir().unwrap();
             golden::put(copy.path(), &files);
             golden::write(&name, &files, Some(&open(copy.path()).await.1));
         }

@@ -34,7 +34,8 @@ fn new_log() -> Log {
 
 #[tokio::test]
 async fn an_unmounted_volume_is_not_taken_for_a_first_start() {
-    let (mut old, log) = (Old::new().await, new_log());
+    let mut old = Old::new().await;
+    let log = new_log();
     let mut store = old.migrate(&log).await.unwrap();
     drop(append(&log, &mut store, vec![entry(id(3, 5, 700), "only in the new log")]).await.unwrap());
     drop(store);
@@ -75,7 +76,8 @@ async fn a_migration_is_completed_after_a_power_loss_at_any_call() {
 #[tokio::test]
 async fn a_group_that_was_copied_or_created_earlier_gets_its_record() {
     for copied in [true, false] {
-        let (mut old, log) = (Old::new().await, new_log());
+        let mut old = Old::new().await;
+        let log = new_log();
         match copied {
             true => drop(log.copy_group::<Nodes, _>(7, &mut old.store).await.unwrap()),
             false => drop(log.group::<Nodes>(7).await.unwrap()),
@@ -88,7 +90,8 @@ async fn a_group_that_was_copied_or_created_earlier_gets_its_record() {
 #[tokio::test]
 async fn an_old_store_that_was_used_again_is_refused() {
     for (recorded, votes) in [(true, true), (true, false), (false, true), (false, false)] {
-        let (mut old, log) = (Old::new().await, new_log());
+        let mut old = Old::new().await;
+        let log = new_log();
         match recorded {
             true => drop(old.migrate(&log).await.unwrap()),
             false => drop(log.copy_group::<Nodes, _>(7, &mut old.store).await.unwrap()),
@@ -104,7 +107,8 @@ async fn an_old_store_that_was_used_again_is_refused() {
 
 #[tokio::test]
 async fn the_old_store_may_be_purged() {
-    let (mut old, log) = (Old::new().await, new_log());
+    let mut old = Old::new().await;
+    let log = new_log();
     let all = read(&mut old.migrate(&log).await.unwrap()).await;
     old.store.purge(id(3, 5, 900)).await.unwrap();
     assert_eq!(read(&mut old.migrate(&log).await.unwrap()).await, all);
@@ -112,7 +116,8 @@ async fn the_old_store_may_be_purged() {
 
 #[tokio::test]
 async fn an_unusable_record_stops_the_migration() {
-    let (mut old, log) = (Old::new().await, new_log());
+    let mut old = Old::new().await;
+    let log = new_log();
     let record = old.dir.path().join("seawall-migrated-group-7");
     let missing = old.dir.path().join("missing");
     let mut refusal = async |dir: &Path| {

@@ -27,7 +27,8 @@ struct Cluster {
 impl Cluster {
     async fn start(&self, id: u64, disk: Arc<dyn Disk>) -> (Member, Machine<Nodes>) {
         let log = LogOptions::new().open_on(disk).unwrap();
-        let (store, machine) = (log.group::<Nodes>(GROUP).await.unwrap(), Machine::default());
+        let store = log.group::<Nodes>(GROUP).await.unwrap();
+        let machine = Machine::default();
         let network = self.network.of(GROUP);
         let member =
             Member::new(id, Arc::clone(&self.config), network, store, machine.clone()).await.unwrap();

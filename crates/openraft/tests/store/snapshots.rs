@@ -101,7 +101,8 @@ async fn an_older_snapshot_does_not_replace_a_newer_one() {
 
 #[tokio::test]
 async fn the_state_of_a_running_machine_is_saved_when_it_is_wrapped() {
-    let (log, machine) = (open_log(&SimDisk::new()), StateMachine::default());
+    let log = open_log(&SimDisk::new());
+    let machine = StateMachine::default();
     machine.set_applied(id(1, 1, 7));
     machine.set_data(state_at(7));
     drop(log.group::<Nodes>(1).await.unwrap().durable_snapshots(machine).await.unwrap());

@@ -21,7 +21,8 @@ fn options(mmap: bool) -> LogOptions {
 fn groups<C: RaftTypeConfig>(log: Log) -> impl Fn() -> BoxFuture<GroupStore<C>> + Send + Sync {
     let next = AtomicU64::new(1000);
     move || {
-        let (log, id) = (log.clone(), next.fetch_add(1, Ordering::Relaxed));
+        let log = log.clone();
+        let id = next.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move { log.group(id).await.unwrap() })
     }
 }
@@ -64,7 +65,8 @@ async fn write(mut store: GroupStore<Nodes>, ended: Arc<AtomicBool>) -> u64 {
 async fn while_99_other_groups_are_written() {
     let dir = tempfile::tempdir().unwrap();
     let log = options(true).open(dir.path()).unwrap();
-    let (mut others, ended) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+    let mut others = Vec::new();
+    let ended = Arc::new(AtomicBool::new(false));
     for id in 0..99 {
         others.push(tokio::spawn(write(log.group(id).await.unwrap(), Arc::clone(&ended))));
     }

@@ -111,7 +111,8 @@ impl<C: RaftTypeConfig<R = String>> RaftStateMachine<C> for Machine<C> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<C>, data: Vec<u8>) -> io::Result<()> {
         let mut state = self.state.lock().unwrap();
-        (state.applied, state.membership) = (meta.last_log_id.clone(), meta.last_membership.clone());
+        state.applied = meta.last_log_id.clone();
+        state.membership = meta.last_membership.clone();
         state.data = serde_json::from_slice(&data)?;
         state.snapshot = Some((meta.clone(), data));
         Ok(())
@@ -128,9 +129,10 @@ impl<C: RaftTypeConfig<R = String>> RaftSnapshotBuilder<C> for Machine<C> {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<C, Vec<u8>>> {
         let mut state = self.state.lock().unwrap();
-        let (last_log_id, last_membership) = (state.applied.clone(), state.membership.clone());
-        let (meta, snapshot) =
-            (SnapshotMeta { last_log_id, last_membership }, serde_json::to_vec(&state.data)?);
+        let last_log_id = state.applied.clone();
+        let last_membership = state.membership.clone();
+        let meta = SnapshotMeta { last_log_id, last_membership };
+        let snapshot = serde_json::to_vec(&state.data)?;
         state.snapshot = Some((meta.clone(), snapshot.clone()));
         Ok(Snapshot { meta, snapshot })
     }
