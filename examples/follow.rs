@@ -12,7 +12,8 @@ const RECORDS: u64 = 2000;
 /// Applies records to this thread's state, here a sum. `Wal::follow` yields only durable records,
 /// so the state never has to be rolled back. The iterator ends when the log is closed.
 fn follow(wal: &Wal, from: Lsn) -> Result<(u64, u64), seawall::Error> {
-    let (mut sum, mut seen) = (0, 0);
+    let mut sum = 0;
+    let mut seen = 0;
     for record in wal.follow(from) {
         sum += number(&record?);
         seen += 1;
@@ -56,7 +57,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         );
 
         wal.close()?;
-        let (early, late) = (early.join().map_err(|_| "panicked")??, late.join().map_err(|_| "panicked")??);
+        let early = early.join().map_err(|_| "panicked")??;
+        let late = late.join().map_err(|_| "panicked")??;
         println!("from the beginning: {} records, sum {}", early.1, early.0);
         println!("from LSN {middle}: {} records, sum {}", late.1, late.0);
         assert_eq!(early, ((0..RECORDS).sum(), RECORDS));

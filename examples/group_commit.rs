@@ -23,9 +23,11 @@ fn measured(
     what: &str,
     work: impl FnOnce() -> Result<Vec<Lsn>, seawall::Error>,
 ) -> Result<(Vec<Lsn>, u64), seawall::Error> {
-    let (before, start) = (wal.stats(), Instant::now());
+    let before = wal.stats();
+    let start = Instant::now();
     let lsns = work()?;
-    let (after, took) = (wal.stats(), start.elapsed());
+    let after = wal.stats();
+    let took = start.elapsed();
     let syncs = after.syncs - before.syncs;
     println!("{what}: {} records in {:.0} ms, {syncs} syncs", lsns.len(), took.as_secs_f64() * 1e3);
     Ok((lsns, syncs))

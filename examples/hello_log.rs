@@ -25,7 +25,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // `submit` assigns the LSNs without waiting for the sync. The ticket completes when the batch
     // is durable.
     let ticket = wal.submit(&batch)?;
-    let (debit, credit) = (ticket.lsn_of(debit), ticket.lsn_of(credit));
+    let debit = ticket.lsn_of(debit);
+    let credit = ticket.lsn_of(credit);
     assert_eq!(wal.read(debit)?.payload(), b"debit Alice 5", "readable once it is submitted");
     ticket.wait()?;
     println!("the transfer is at LSN {debit} and {credit}");

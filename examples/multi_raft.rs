@@ -19,10 +19,13 @@ fn measured<T>(
     what: &str,
     work: impl FnOnce() -> Result<T, Box<dyn Error>>,
 ) -> Result<u64, Box<dyn Error>> {
-    let (before, start) = (log.wal().stats(), Instant::now());
+    let before = log.wal().stats();
+    let start = Instant::now();
     work()?;
-    let (after, took) = (log.wal().stats(), start.elapsed());
-    let (bytes, syncs) = (after.written_bytes - before.written_bytes, after.syncs - before.syncs);
+    let after = log.wal().stats();
+    let took = start.elapsed();
+    let bytes = after.written_bytes - before.written_bytes;
+    let syncs = after.syncs - before.syncs;
     println!("{what:<44} {:>7.0} ms {:>6} KiB {syncs:>5} syncs", took.as_secs_f64() * 1e3, bytes / 1024);
     Ok(syncs)
 }
@@ -54,10 +57,13 @@ fn append(log: &RaftLog, groups: impl Iterator<Item = u64>, index: u64) -> Resul
     let mut batch = log.batch();
     for id in groups {
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (index, 1);
+        entry.index = index;
+        entry.term = 1;
         entry.data = vec![id.to_le_bytes()[0]; DATA].into();
         let mut hard = HardState::default();
-        (hard.term, hard.vote, hard.commit) = (1, 1, index);
+        hard.term = 1;
+        hard.vote = 1;
+        hard.commit = index;
         batch.append(id, &[entry])?;
         batch.set_hard_state(id, &hard)?;
     }

@@ -25,11 +25,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let temporary = tempfile::tempdir()?;
     let mut args = std::env::args().skip(1);
     let mut directory = |name| args.next().map_or_else(|| temporary.path().join(name), PathBuf::from);
-    let (first, second) = (directory("first"), directory("second"));
+    let first = directory("first");
+    let second = directory("second");
     let seconds = args.next().map_or(Ok(1), |seconds| seconds.parse())?;
 
     let wal = Options::new().standby(&second).observer(Arc::new(PrintFailovers)).open(&first)?;
-    let (begun, mut appends, mut longest) = (Instant::now(), 0, Duration::ZERO);
+    let begun = Instant::now();
+    let mut appends = 0;
+    let mut longest = Duration::ZERO;
     while begun.elapsed() < Duration::from_secs(seconds) {
         let before = Instant::now();
         wal.append(b"an entry")?;

@@ -44,7 +44,8 @@ impl Broker {
     /// Appends a producer's batch as one record; returns the offset of its first message.
     fn produce(&self, topic: &str, key: u64, messages: &[String], acks: Acks) -> Result<u64> {
         let partition = self.streams.stream(&format!("{topic}/{}", key % 4))?;
-        let (payload, count) = (messages.join("\n"), messages.len() as u64);
+        let payload = messages.join("\n");
+        let count = messages.len() as u64;
         let offsets = match acks {
             Acks::None => partition.submit(payload, count, Flush::Now)?.0,
             Acks::One => partition.write(payload, count)?.0,
@@ -91,7 +92,8 @@ fn main() -> Result<()> {
 
     let began = SystemTime::now();
     for acks in [Acks::None, Acks::One, Acks::All] {
-        let (begun, broker) = (Instant::now(), &broker);
+        let begun = Instant::now();
+        let broker = &broker;
         thread::scope(|scope| {
             let produce = |producer: u64| {
                 (0..500).try_for_each(|n| {

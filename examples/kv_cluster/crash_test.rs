@@ -117,7 +117,8 @@ impl Scenario {
             }
         }
         for (id, at) in self.cluster.addresses.clone() {
-            let (key, value) = (format!("{META_PREFIX}node/{id}"), at.to_string());
+            let key = format!("{META_PREFIX}node/{id}");
+            let value = at.to_string();
             self.client.put(id, &key, value.as_bytes(), PUT_WITHIN)?;
             self.lock().insert(key, value.into_bytes().into());
         }
@@ -174,14 +175,16 @@ impl Scenario {
         times: usize,
         mut midway: impl FnMut(&mut Self) -> Fallible<()>,
     ) -> Fallible<()> {
-        let (next, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let next = AtomicUsize::new(0);
+        let done = AtomicUsize::new(0);
         let addresses = self.cluster.addresses.clone();
         let acknowledged = Arc::clone(&self.acknowledged);
         thread::scope(|scope| {
             let workers: Vec<_> = (0..WORKERS)
                 .map(|_| scope.spawn(|| put_all(items, &next, &done, &addresses, &acknowledged)))
                 .collect();
-            let (mut shown, mut happened) = (0, 0);
+            let mut shown = 0;
+            let mut happened = 0;
             let followed = loop {
                 let count = done.load(Ordering::Relaxed);
                 show_progress(count, items.len(), &mut shown);
@@ -256,7 +259,8 @@ impl Scenario {
         self.wait_until_equal()?;
         let took = begun.elapsed().as_millis();
         self.say(&format!("all three started again, elected and caught up in {took} ms"));
-        let (key, value) = (format!("{META_PREFIX}survived"), b"everything".to_vec());
+        let key = format!("{META_PREFIX}survived");
+        let value = b"everything".to_vec();
         self.client.put(1, &key, &value, PUT_WITHIN)?;
         self.lock().insert(key, value.into());
         Ok(())
@@ -265,7 +269,8 @@ impl Scenario {
     fn verdict(&mut self) -> Fallible<bool> {
         let reports = self.wait_until_equal()?;
         println!("\n{}", table(&reports, crate::node::name_of));
-        let (mut lost, mut wrong) = (0, 0);
+        let mut lost = 0;
+        let mut wrong = 0;
         for id in NODES {
             let mut found = self.client.dump(id)?;
             groups().for_each(|group| drop(found.remove(&members_key(group))));

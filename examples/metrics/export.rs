@@ -22,7 +22,9 @@ pub(crate) fn update(
     largest: &mut LargestGroups,
     exporter: &PrometheusHandle,
 ) -> Result<(), Error> {
-    let (stats, health, space) = (log.wal().stats(), log.wal().health(), log.space()?);
+    let stats = log.wal().stats();
+    let health = log.wal().health();
+    let space = log.space()?;
     gauge!("seawall_poisoned").set(f64::from(u8::from(health.poisoned.is_some())));
     gauge!("seawall_full").set(f64::from(u8::from(health.full.is_some())));
     gauge!("seawall_corrupt_ranges").set(health.unreadable.len() as f64);

@@ -128,7 +128,8 @@ fn worker(wal: &Wal, how: How, measured: &Arc<Measured>, stop: &Arc<AtomicBool>)
 fn run(dir: &Path, how: How, name: &str, time: Duration) -> Result<(), Box<dyn Error>> {
     // Small segments cause many rotations, and a small staging buffer causes backpressure.
     let wal = Options::new().segment_size(4 << 20).max_staged_size(64 << 10).open(dir)?;
-    let (measured, stop) = (Arc::new(Measured::default()), Arc::new(AtomicBool::new(false)));
+    let measured = Arc::new(Measured::default());
+    let stop = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
         let threads = [(); 2].map(|()| scope.spawn(|| worker(&wal, how, &measured, &stop)));
         // Release durable records, so that segments are recycled as they are in production.

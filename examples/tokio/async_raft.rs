@@ -117,7 +117,8 @@ async fn main() -> Result<(), Failure> {
     }
     members[0].put("shape", "round").await?;
     for member in &members {
-        let (colour, shape) = (member.get("colour").await?, member.get("shape").await?);
+        let colour = member.get("colour").await?;
+        let shape = member.get("shape").await?;
         println!("node {}, started again: colour is {colour:?}, shape is {shape:?}", member.host.id());
         if (colour.as_deref(), shape.as_deref()) != (Some("green"), Some("round")) {
             return Err("something is lost".into());

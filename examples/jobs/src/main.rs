@@ -105,7 +105,8 @@ async fn remove_member(State(queue): Queue, Path(id): Path<u64>) -> Result<(), H
 
 /// Starts this member's host and replica.
 async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
-    let (id, dir) = (args.id, format!("jobs-{}", args.id));
+    let id = args.id;
+    let dir = format!("jobs-{}", args.id);
     let wal = Options::new().create_if_missing(args.is_first_start != Some(false));
     let log = RaftOptions::new().node_id(id).wal(wal);
     let mut options = HostOptions::new().cluster_name("jobs");
@@ -113,7 +114,8 @@ async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
         let read = |name: &str| {
             std::fs::read(dir.join(name)).map_err(|e| format!("{}: {e}", dir.join(name).display()))
         };
-        let (certificate, key) = (read(&format!("member-{id}.pem"))?, read(&format!("member-{id}.key"))?);
+        let certificate = read(&format!("member-{id}.pem"))?;
+        let key = read(&format!("member-{id}.key"))?;
         options = options.tls(Tls::from_pem(&read("ca.pem")?, &certificate, &key)?);
     }
     let host =
@@ -168,7 +170,9 @@ fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
 
 #[tokio::main]
 async fn main() -> Fallible<()> {
-    let (args, stop, metrics) = (Args::parse()?, stop_signal()?, install_metrics()?);
+    let args = Args::parse()?;
+    let stop = stop_signal()?;
+    let metrics = install_metrics()?;
     let (host, queue) = start(&args).await?;
     let routes = Router::new()
         .route("/", get(status_page))

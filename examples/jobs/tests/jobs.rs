@@ -72,7 +72,8 @@ fn port_lock() -> TcpListener {
 
 #[test]
 fn jobs_survive_the_loss_of_the_leader() {
-    let (_port_lock, dir) = (port_lock(), tempfile::tempdir().unwrap());
+    let _port_lock = port_lock();
+    let dir = tempfile::tempdir().unwrap();
     let mut members: Vec<_> = (1..=3).map(|id| (id, start(id, dir.path(), &[]))).collect();
     let added = r#"{"id":1,"what":"wash <b>the car</b>","worker":null"#;
     change(1, "POST /jobs", "wash <b>the car</b>", added);
@@ -118,7 +119,8 @@ fn write_certificates(dir: &Path) {
 
 #[test]
 fn start_flags_tls_metrics_and_sigterm() {
-    let (_port_lock, dir) = (port_lock(), tempfile::tempdir().unwrap());
+    let _port_lock = port_lock();
+    let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     write_certificates(dir);
     assert!(!start(1, dir, &["--restart"]).0.wait().unwrap().success(), "there is nothing to restart");

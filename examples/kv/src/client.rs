@@ -73,7 +73,8 @@ impl Client {
 
     /// Retries an idempotent request on one node after another until it succeeds or times out.
     fn repeat(&mut self, at: u64, request: &Frame, within: Duration) -> Fallible<()> {
-        let (begun, mut node) = (Instant::now(), at);
+        let begun = Instant::now();
+        let mut node = at;
         let mut last = String::new();
         while begun.elapsed() < within {
             match self.ask(node, request) {

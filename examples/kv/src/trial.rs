@@ -145,7 +145,8 @@ impl Scenario {
 
     fn wait_for_load(&mut self, load: &Load) -> Fallible<()> {
         self.cluster.wait_within(LOAD_WITHIN, &mut self.client, "enough puts and reads", |_| {
-            let (puts, reads) = (load.puts.load(Ordering::Relaxed), load.reads.load(Ordering::Relaxed));
+            let puts = load.puts.load(Ordering::Relaxed);
+            let reads = load.reads.load(Ordering::Relaxed);
             (puts.min(reads) >= MIN_OPERATIONS).then_some(())
         })
     }
@@ -226,7 +227,8 @@ impl Scenario {
         let members: Vec<u64> = self.cluster.running.keys().copied().collect();
         let members = format!("voters {members:?}, learners []").into_bytes();
         expected.extend(GROUPS.map(|group| (members_key(group), members.clone())));
-        let (mut lost, mut wrong) = (0, 0);
+        let mut lost = 0;
+        let mut wrong = 0;
         for id in self.cluster.running.keys() {
             let found = self.client.dump(*id)?;
             let missing = expected.keys().filter(|key| !found.contains_key(*key)).count();
@@ -240,7 +242,8 @@ impl Scenario {
         }
         let blamed = load.wrong();
         blamed.iter().take(5).for_each(|what| println!("  {what}"));
-        let (puts, reads) = (load.puts.load(Ordering::Relaxed), load.reads.load(Ordering::Relaxed));
+        let puts = load.puts.load(Ordering::Relaxed);
+        let reads = load.reads.load(Ordering::Relaxed);
         let good = lost == 0 && wrong == 0 && blamed.is_empty();
         println!(
             "\n{}: acknowledged {puts}, lost {lost}, wrong {wrong}; reads {reads}, stale or failed {}; in {:.1} s",

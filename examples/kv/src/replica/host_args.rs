@@ -29,7 +29,8 @@ pub struct HostArgs {
 impl HostArgs {
     /// Takes these options out of a command line, and returns the remaining words too.
     pub fn extract(mut words: impl Iterator<Item = String>) -> Fallible<(HostArgs, Vec<String>)> {
-        let (mut args, mut rest) = (HostArgs::default(), Vec::new());
+        let mut args = HostArgs::default();
+        let mut rest = Vec::new();
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"));
             match word.as_str() {
@@ -68,7 +69,8 @@ fn with_tls(options: HostOptions, dir: &Path, id: u64) -> Fallible<HostOptions> 
         let path = dir.join(name);
         std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))
     };
-    let (certificate, key) = (read(&format!("member-{id}.pem"))?, read(&format!("member-{id}.key"))?);
+    let certificate = read(&format!("member-{id}.pem"))?;
+    let key = read(&format!("member-{id}.key"))?;
     Ok(options.tls(seawall_replica::Tls::from_pem(&read("ca.pem")?, &certificate, &key)?))
 }
 

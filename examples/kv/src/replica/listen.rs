@@ -72,7 +72,9 @@ pub async fn run<M: Pairs>(
         };
         replicas.insert(group, replica);
     }
-    let (replicas, machine, fault) = (replicas.into(), Box::new(machine), args.fault);
+    let replicas = replicas.into();
+    let machine = Box::new(machine);
+    let fault = args.fault;
     let service = Arc::new(Service { sharding, host, log, recovered, replicas, machine, members, fault });
     let mut ends = JoinSet::new();
     for &group in sharding.groups {
@@ -186,7 +188,8 @@ impl<M: Pairs> Service<M> {
 
     /// Lines of `name=value`: one for the node, one for each group.
     async fn status(&self) -> String {
-        let (recovery, stats) = (self.log.wal().recovery(), self.log.wal().stats());
+        let recovery = self.log.wal().recovery();
+        let stats = self.log.wal().stats();
         let torn: u64 = recovery.cut.iter().map(|cut| cut.bytes).sum();
         let mut text = format!(
             "id={} recovered_us={} torn={torn} rewritten={} log_bytes={} syncs={} batches={}\n",
