@@ -42,7 +42,8 @@ fn measure(writers: u64, record: usize, align: u32, time: Duration) -> (f64, f64
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().block_align(align).open(dir.path()).unwrap();
     let payload = vec![0x5a; record];
-    let (stop, appended) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let appended = AtomicU64::new(0);
     let start = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..writers {

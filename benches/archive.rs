@@ -25,13 +25,15 @@ const SHOWN: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999), 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> Result<(), Failure> {
-    let (span, rounds) = (Duration::from_secs(argument("--seconds", 5)), argument("--rounds", 5));
+    let span = Duration::from_secs(argument("--seconds", 5));
+    let rounds = argument("--rounds", 5);
     slow_restore(argument("--runs", 2000))?;
     if rounds == 0 {
         return Ok(());
     }
     let archive = argument("--archive", std::env::temp_dir());
-    let (mut alone, mut archived) = (Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut archived = Vec::new();
     for _ in 0..rounds {
         alone.push(round(span, None)?);
         let dir = tempfile::tempdir_in(&archive)?;
@@ -53,7 +55,8 @@ fn main() -> Result<(), Failure> {
 
 /// Prints the medians over all rounds, and the median of the per-round ratios.
 fn line(what: &str, alone: impl Iterator<Item = f64>, archived: impl Iterator<Item = f64>) {
-    let (alone, archived): (Vec<f64>, Vec<f64>) = (alone.collect(), archived.collect());
+    let alone: Vec<f64> = alone.collect();
+    let archived: Vec<f64> = archived.collect();
     let ratio = median(alone.iter().zip(&archived).map(|(alone, archived)| archived / alone).collect());
     println!("{what:<18} {:>12.0} {:>12.0} {ratio:>7.2}", median(alone), median(archived));
 }
@@ -127,15 +130,18 @@ impl Store for Slow {
 /// Archives one small commit per run, restores the log, and expires the archive.
 fn slow_restore(runs: u32) -> Result<(), Failure> {
     let dir = tempfile::tempdir()?;
-    let (wal, directory) = (Wal::open(dir.path().join("log"))?, Directory::open(dir.path().join("archive"))?);
+    let wal = Wal::open(dir.path().join("log"))?;
+    let directory = Directory::open(dir.path().join("archive"))?;
     let mut archiver = Archiver::new(&wal, Arc::new(directory.clone()));
     for _ in 0..runs {
         wal.append([7; DATA])?;
         archiver.save()?;
     }
-    let (store, begun) = (Slow { directory, requests: AtomicU32::new(0) }, Instant::now());
+    let store = Slow { directory, requests: AtomicU32::new(0) };
+    let begun = Instant::now();
     restore(&store, dir.path().join("restored"), Moment::Latest)?;
-    let (took, requests) = (begun.elapsed(), store.requests.into_inner());
+    let took = begun.elapsed();
+    let requests = store.requests.into_inner();
     println!(
         "restore of {runs} runs at {LATENCY:?} a request: {took:.2?} and {requests} requests, {:.3} of one request per run",
         took.as_secs_f64() / (LATENCY * runs).as_secs_f64()

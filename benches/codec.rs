@@ -17,7 +17,9 @@ fn identity() -> Identity {
 }
 
 fn record(c: &mut Criterion) {
-    let (identity, lsn, payload) = (identity(), Lsn::new(4096), payload(RECORD, 1));
+    let identity = identity();
+    let lsn = Lsn::new(4096);
+    let payload = payload(RECORD, 1);
     let label = Label { kind: 1, stream: 2, sequence: 3, extra: 4 };
     let mut group = c.benchmark_group("codec/record_256");
     group.throughput(Throughput::Bytes(RECORD as u64));
@@ -46,7 +48,8 @@ fn record(c: &mut Criterion) {
 }
 
 fn block(c: &mut Criterion) {
-    let (identity, lsn) = (identity(), Lsn::new(4096));
+    let identity = identity();
+    let lsn = Lsn::new(4096);
     let header = BlockHeader {
         kind: BlockKind::Data,
         lsn,

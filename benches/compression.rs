@@ -54,9 +54,12 @@ fn measure(way: Compression, ahead: usize, time: Duration) -> (f64, f64) {
         batch.create_group(group, Some(Position { index: 0, term: 0 }), State::new()).unwrap();
     }
     log.commit(batch).unwrap();
-    let (mut next, mut under_way) = (1, VecDeque::new());
+    let mut next = 1;
+    let mut under_way = VecDeque::new();
     append(&log, &mut next, ahead, time, &mut under_way);
-    let (from, before, start) = (next, log.wal().stats().written_bytes, Instant::now());
+    let from = next;
+    let before = log.wal().stats().written_bytes;
+    let start = Instant::now();
     append(&log, &mut next, ahead, time, &mut under_way);
     let entries = ((next - from) * GROUPS) as f64;
     let written = (log.wal().stats().written_bytes - before) as f64;

@@ -79,11 +79,15 @@ fn measure(kind: Kind, size: usize, time: Duration) -> [f64; 4] {
             scope.spawn(move || while send.send(make()).is_ok() {});
         }
         let mut next = || if ahead { files.recv().unwrap() } else { make() };
-        let (mut file, mut at, mut taken, mut spent) = (next(), 0, Vec::new(), Duration::ZERO);
+        let mut file = next();
+        let mut at = 0;
+        let mut taken = Vec::new();
+        let mut spent = Duration::ZERO;
         while spent < time {
             let begun = Instant::now();
             if at + size as u64 > FILE {
-                (file, at) = (next(), 0);
+                file = next();
+                at = 0;
             }
             // Filling before the run is not measured.
             let begun = if kind == Kind::Filled { Instant::now() } else { begun };

@@ -118,7 +118,8 @@ fn commit(log: &RaftLog, term: u64) -> Duration {
 
 fn entry(index: u64, term: u64, len: usize) -> Entry {
     let mut e = Entry::default();
-    (e.index, e.term) = (index, term);
+    e.index = index;
+    e.term = term;
     e.data = vec![term as u8; len].into();
     e
 }

@@ -36,7 +36,8 @@ fn open(dir: &TempDir) -> RaftLog {
 fn entries(first: u64, count: u64) -> Vec<Entry> {
     let entry = |index| {
         let mut e = Entry::default();
-        (e.index, e.term) = (index, 1);
+        e.index = index;
+        e.term = 1;
         e.data = payload(RECORD, index).into();
         e
     };
@@ -60,7 +61,8 @@ fn staging(c: &mut Criterion) {
     let mut group = c.benchmark_group("raft");
     for (groups, count) in [(GROUPS, ENTRIES), (1000, 1)] {
         let (log, _dir) = new_log(groups);
-        let (list, elements) = (entries(1, count), groups * count);
+        let list = entries(1, count);
+        let elements = groups * count;
         group.throughput(Throughput::ElementsAndBytes { elements, bytes: elements * RECORD as u64 });
         group.bench_function(format!("stage_{groups}_groups_x_{count}"), |b| {
             b.iter(|| black_box(stage(&log, groups, &list)));
@@ -98,7 +100,8 @@ fn read(c: &mut Criterion) {
     drop(log);
     // As after a restart: sealed, with its index in the footers.
     let log = open(&dir);
-    let (last, mut pick) = (BATCHES * ENTRIES, Pick::new());
+    let last = BATCHES * ENTRIES;
+    let mut pick = Pick::new();
     let mut group = c.benchmark_group("raft");
     group.throughput(Throughput::ElementsAndBytes { elements: 256, bytes: 256 * RECORD as u64 });
     group.bench_function("entries_in_order_256", |b| {

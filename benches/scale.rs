@@ -133,7 +133,8 @@ fn append(log: &RaftLog, groups: std::ops::Range<u64>, first: u64, count: u64) {
         let entries: Vec<Entry> = (first..first + count).map(entry).collect();
         batch.append(id, &entries).unwrap();
         let mut hard = HardState::default();
-        (hard.term, hard.commit) = (1, first + count - 1);
+        hard.term = 1;
+        hard.commit = first + count - 1;
         batch.set_hard_state(id, &hard).unwrap();
     }
     log.commit(batch).unwrap();
@@ -141,7 +142,8 @@ fn append(log: &RaftLog, groups: std::ops::Range<u64>, first: u64, count: u64) {
 
 fn entry(index: u64) -> Entry {
     let mut e = Entry::default();
-    (e.index, e.term) = (index, 1);
+    e.index = index;
+    e.term = 1;
     e.data = vec![index as u8; DATA].into();
     e
 }

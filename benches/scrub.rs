@@ -14,7 +14,8 @@ const WRITERS: u64 = 8;
 fn latencies(log: &GroupLog, time: Duration) -> Vec<f64> {
     let end = Instant::now() + time;
     let write = |id| {
-        let (group, mut took) = (log.group(id).unwrap(), Vec::new());
+        let group = log.group(id).unwrap();
+        let mut took = Vec::new();
         while Instant::now() < end {
             let begun = Instant::now();
             group.append(&[[7; 256]]).unwrap().1.wait().unwrap();
@@ -47,7 +48,8 @@ fn run(rate: Option<u64>, time: Duration) -> [f64; 3] {
 }
 
 fn main() {
-    let (rate, time) = (argument("--rate", 8), Duration::from_secs_f64(argument("--seconds", 3.0)));
+    let rate = argument("--rate", 8);
+    let time = Duration::from_secs_f64(argument("--seconds", 3.0));
     let round = |n: u32| match n % 2 {
         0 => (run(None, time), run(Some(rate), time)),
         _ => {

@@ -38,7 +38,8 @@ fn run(threads: u64, time: Duration, work: impl Fn(u64) + Sync) -> Vec<Duration>
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads)
             .map(|thread| {
-                let (work, end) = (&work, &end);
+                let work = &work;
+                let end = &end;
                 scope.spawn(move || {
                     let mut took = Vec::new();
                     while !end.load(Ordering::Relaxed) {
@@ -135,7 +136,8 @@ fn main() {
         );
         for threads in [1, 8, 64] {
             let ratios = ratios(threads, more, argument("--rounds", 15));
-            let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
+            let low = ratios[0];
+            let high = ratios[ratios.len() - 1];
             println!("    {threads:3} writers  {:.3} ({low:.2}-{high:.2})", median(ratios));
         }
     }

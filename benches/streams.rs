@@ -24,15 +24,18 @@ fn main() {
 }
 
 fn run(count: u64) {
-    let (dir, hours) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
+    let dir = tempfile::tempdir().unwrap();
+    let hours = Arc::new(AtomicU64::new(0));
     let ahead = Arc::clone(&hours);
     let clock = move || SystemTime::now() + Duration::from_secs(3600 * ahead.load(Ordering::Relaxed));
     let streams =
         Streams::of(GroupOptions::new().wal(Options::new().clock(clock)).open(dir.path()).unwrap()).unwrap();
     let measure = |what: &str, calls: u32, work: &dyn Fn()| {
-        let (syncs, start) = (streams.log().wal().stats().syncs, Instant::now());
+        let syncs = streams.log().wal().stats().syncs;
+        let start = Instant::now();
         work();
-        let (time, syncs) = (start.elapsed() / calls, streams.log().wal().stats().syncs - syncs);
+        let time = start.elapsed() / calls;
+        let syncs = streams.log().wal().stats().syncs - syncs;
         println!("  {what:<34} {time:>10.2?} {:>8.2} syncs", syncs as f64 / f64::from(calls));
     };
     for stream in streams.create_all((0..count).map(|n| format!("topic/{n}"))).unwrap() {

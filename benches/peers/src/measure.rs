@@ -141,7 +141,9 @@ fn documents(len: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(len + 256);
     while bytes.len() < len {
         let mut number = || numbers.next().unwrap_or(0);
-        let (id, amount, at) = (number() % 100_000_000, number() % 1_000_000, number() % 1_000_000_000);
+        let id = number() % 100_000_000;
+        let amount = number() % 1_000_000;
+        let at = number() % 1_000_000_000;
         let state = STATES[(number() % 4) as usize];
         let city = CITIES[(number() % 6) as usize];
         let document = format!(
@@ -167,7 +169,8 @@ fn documents(len: usize) -> Vec<u8> {
 pub fn written(dir: &Path) -> f64 {
     use std::os::unix::fs::MetadataExt as _;
     let device = std::fs::metadata(dir).expect("the directory").dev();
-    let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
+    let major = (device >> 8) & 0xfff;
+    let minor = (device & 0xff) | ((device >> 12) & 0xfff00);
     let text = std::fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat"));
     let sectors = text.ok().and_then(|text| text.split_whitespace().nth(6)?.parse::<u64>().ok());
     sectors.map_or(f64::NAN, |sectors| (sectors * 512) as f64)

@@ -76,7 +76,10 @@ fn plot(rows: &[&Row], file: &Path) -> Result<(), Box<dyn std::error::Error>> {
             names.push(name);
         }
     }
-    let (left, bar, gap, width) = (330, 16, 14, 1100);
+    let left = 330;
+    let bar = 16;
+    let gap = 14;
+    let width = 1100;
     let height = 60 + rows.iter().map(|r| r.order.len() as i32 * bar + gap).sum::<i32>();
     let root = SVGBackend::new(file, (width, height as u32)).into_drawing_area();
     root.fill(&WHITE)?;

@@ -114,7 +114,8 @@ async fn compare(args: &Args, groups: usize) -> [Row; 3] {
 /// All groups append concurrently, one entry at a time. A warm-up comes first, because a new log is
 /// still zero-filling its files.
 async fn measure<S: Store>(name: &'static str, stores: Vec<S>, span: Duration, rows: &mut Rows) {
-    let (begin, data) = (Instant::now() + span, Arc::new(Pool::new(DATA)));
+    let begin = Instant::now() + span;
+    let data = Arc::new(Pool::new(DATA));
     let end = begin + span;
     let writers: Vec<_> =
         stores.into_iter().map(|store| tokio::spawn(write(store, Arc::clone(&data), begin, end))).collect();

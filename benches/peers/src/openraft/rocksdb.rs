@@ -58,7 +58,8 @@ impl Rocks {
     }
 
     fn remove(&self, from: u64, to: u64) -> io::Result<()> {
-        let (from, to) = (from.to_be_bytes(), to.to_be_bytes());
+        let from = from.to_be_bytes();
+        let to = to.to_be_bytes();
         self.0.delete_range_cf(self.family(ENTRIES), from, to).map_err(io::Error::other)
     }
 }

@@ -143,7 +143,8 @@ pub fn entries(group: u64, first: u64, count: u64, data: &Pool) -> Vec<Entry> {
 
 pub fn entry(index: u64, data: &[u8]) -> Entry {
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (index, 1);
+    entry.index = index;
+    entry.term = 1;
     entry.data = data.to_vec().into();
     entry
 }
@@ -186,7 +187,8 @@ impl Groups for SeawallGroups {
 
     fn compact(&self, group: u64, index: u64) {
         let mut hard = raft::eraftpb::HardState::default();
-        (hard.term, hard.commit) = (1, index);
+        hard.term = 1;
+        hard.commit = index;
         let mut batch = self.0.batch();
         batch.set_hard_state(group, &hard).expect("hard state");
         batch.set_applied(group, index, 1).expect("applied");
@@ -201,7 +203,8 @@ impl Groups for SeawallGroups {
 
     fn compact_all(&self, groups: &[u64], index: u64) {
         let mut hard = raft::eraftpb::HardState::default();
-        (hard.term, hard.commit) = (1, index);
+        hard.term = 1;
+        hard.commit = index;
         for some in groups.chunks(1000) {
             let mut batch = self.0.batch();
             for group in some {

@@ -86,7 +86,8 @@ impl Shared {
                 continue;
             }
             next.number += 1;
-            let (block, bytes) = (next.number, std::mem::take(&mut next.bytes));
+            let block = next.number;
+            let bytes = std::mem::take(&mut next.bytes);
             drop(next);
             zeros.resize(zeros.len().max(padded(bytes)), 0);
             device.write(&zeros[..padded(bytes)]);
@@ -100,7 +101,8 @@ impl Log for SharedSync {
     fn append(&self, _: usize, record: &[u8]) {
         let mut next = self.shared.next();
         next.bytes += record.len();
-        let (block, must_wake) = (next.number + 1, std::mem::take(&mut next.flusher_sleeps));
+        let block = next.number + 1;
+        let must_wake = std::mem::take(&mut next.flusher_sleeps);
         drop(next);
         if must_wake {
             self.shared.wake_flusher();

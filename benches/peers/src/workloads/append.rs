@@ -51,10 +51,14 @@ pub(super) fn subject_rate(plan: &Plan, subject: &Subject, writers: usize, size:
     // Warm up until the first segments are preallocated and the threads have started.
     let pool = Pool::new(size);
     (0..20).for_each(|n| log.append(0, pool.record(n)));
-    let (stop, done) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let done = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for writer in 0..writers {
-            let (log, pool, stop, done) = (&log, &pool, &stop, &done);
+            let log = &log;
+            let pool = &pool;
+            let stop = &stop;
+            let done = &done;
             scope.spawn(move || {
                 for n in 0.. {
                     if stop.load(Ordering::Relaxed) {

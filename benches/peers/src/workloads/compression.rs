@@ -41,7 +41,9 @@ pub fn compression(plan: &Plan) -> Vec<Row> {
         for (name, together, compress) in TOGETHER {
             let runs: Vec<Vec<u8>> = entries.chunks(together).map(<[&[u8]]>::concat).collect();
             let mut out = vec![0; get_maximum_output_size(together * SIZE)];
-            let (start, mut batches, mut left) = (Instant::now(), 0u32, 0);
+            let start = Instant::now();
+            let mut batches = 0u32;
+            let mut left = 0;
             while start.elapsed() < plan.span {
                 left = runs.iter().map(|run| compress(run, &mut out)).sum();
                 batches += 1;

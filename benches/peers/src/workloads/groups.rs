@@ -36,7 +36,8 @@ pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, conten
     let place = plan.place();
     let mut device = Device::open(place.path());
     let bytes = payload(padded((groups * entries) as usize * DATA), 1);
-    let (data, mut next) = (Pool::of(content, DATA), 1);
+    let data = Pool::of(content, DATA);
+    let mut next = 1;
     for (name, makers) in [("device", 0), ("device, entries made", groups)] {
         let batch = || {
             (1..=makers).for_each(|group| drop(std::hint::black_box(make(group, next, entries, &data))));
@@ -64,7 +65,9 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
             let place = plan.place();
             let store = (subject.open)(place.path(), groups);
             let ids: Vec<u64> = (1..=groups).collect();
-            let (data, mut next, before) = (Pool::of(content, DATA), 1, written(&plan.dir));
+            let data = Pool::of(content, DATA);
+            let mut next = 1;
+            let before = written(&plan.dir);
             rate.add(
                 subject.name,
                 plan.rate(|| {
@@ -100,7 +103,8 @@ fn batches_at_work(plan: &Plan) -> Row {
             let place = plan.place();
             let store = (subject.open)(place.path(), GROUPS);
             let ids: Vec<u64> = (1..=GROUPS).collect();
-            let (data, mut next) = (Pool::new(DATA), 1);
+            let data = Pool::new(DATA);
+            let mut next = 1;
             let mut period = || {
                 let start = Instant::now();
                 for _ in 0..PERIOD / ENTRIES {
@@ -116,7 +120,8 @@ fn batches_at_work(plan: &Plan) -> Row {
             for _ in 0..WARM_PERIODS {
                 period();
             }
-            let (mut took, mut done) = (Duration::ZERO, 0);
+            let mut took = Duration::ZERO;
+            let mut done = 0;
             while took < plan.span {
                 took += period();
                 done += PERIOD * GROUPS;
@@ -129,7 +134,8 @@ fn batches_at_work(plan: &Plan) -> Row {
 
 /// Fills a store: 100 groups whose entries interleave, 8 of a group at a time.
 pub fn fill(store: &dyn Groups, groups: u64, entries: u64, content: Content) {
-    let (data, each) = (Pool::of(content, DATA), 8);
+    let data = Pool::of(content, DATA);
+    let each = 8;
     let ids: Vec<u64> = (1..=groups).collect();
     for first in (1..=entries).step_by(each as usize) {
         for some in ids.chunks(1000) {
@@ -184,14 +190,18 @@ fn reads_of(plan: &Plan, content: Content, stores: &[GroupSubject]) -> Vec<Row> 
 }
 
 fn in_order(span: Duration, store: &dyn Groups, groups: u64, entries: u64) -> f64 {
-    let (start, mut done, mut group, mut low) = (Instant::now(), 0u64, 1, 1);
+    let start = Instant::now();
+    let mut done = 0u64;
+    let mut group = 1;
+    let mut low = 1;
     while start.elapsed() < span {
         let high = (low + 256).min(entries + 1);
         assert_eq!(store.read(group, low, high), (high - low) as usize * DATA);
         done += high - low;
         low = high;
         if low > entries {
-            (group, low) = (group % groups + 1, 1);
+            group = group % groups + 1;
+            low = 1;
         }
     }
     per_second(done, start) / 1000.0
@@ -209,7 +219,9 @@ fn one_pass(store: &dyn Groups, groups: u64, entries: u64) -> f64 {
 }
 
 fn at_random(span: Duration, store: &dyn Groups, groups: u64, entries: u64) -> f64 {
-    let (start, mut done, mut x) = (Instant::now(), 0u64, 0x9e37_79b9_7f4a_7c15_u64);
+    let start = Instant::now();
+    let mut done = 0u64;
+    let mut x = 0x9e37_79b9_7f4a_7c15_u64;
     while start.elapsed() < span {
         for _ in 0..64 {
             x ^= x << 13;

@@ -62,8 +62,10 @@ impl Plan {
     }
 
     fn wait_for_calm(&self) -> std::io::Result<()> {
-        let (mut file, bytes) = (tempfile::tempfile_in(&self.dir)?, vec![1; 1 << 18]);
-        let (begun, mut calm) = (Instant::now(), Instant::now());
+        let mut file = tempfile::tempfile_in(&self.dir)?;
+        let bytes = vec![1; 1 << 18];
+        let begun = Instant::now();
+        let mut calm = Instant::now();
         while calm.elapsed() < CALM && begun.elapsed() < CALM_WITHIN {
             let start = Instant::now();
             file.seek(SeekFrom::Start(0))?;
@@ -83,7 +85,8 @@ impl Plan {
     #[allow(clippy::cast_precision_loss)]
     pub fn rate(&self, mut call: impl FnMut() -> u64) -> f64 {
         let mut during = |span| {
-            let (start, mut done) = (Instant::now(), 0);
+            let start = Instant::now();
+            let mut done = 0;
             while start.elapsed() < span {
                 done += call();
             }

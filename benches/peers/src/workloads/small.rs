@@ -45,12 +45,14 @@ fn first_moments(plan: &Plan) -> [Row; 3] {
     let data = Pool::new(DATA);
     for _ in 0..plan.rounds {
         let place = plan.place();
-        let (mut device, block) = (Device::open(place.path()), payload(padded(WRITERS * DATA), 1));
+        let mut device = Device::open(place.path());
+        let block = payload(padded(WRITERS * DATA), 1);
         let taken = during(plan, |_| device.write(&block));
         first.add("device", micros(taken.clone(), 0.5));
         slow.add("device", micros(taken, 0.999));
         for subject in LOGS.iter().filter(|subject| subject.shared) {
-            let (place, begun) = (plan.place(), Instant::now());
+            let place = plan.place();
+            let begun = Instant::now();
             let log = (subject.open)(place.path());
             open.add(subject.name, begun.elapsed().as_secs_f64() * 1e6);
             first.add(subject.name, micros(vec![timed(|| log.append(0, data.record(0)))], 0.5));

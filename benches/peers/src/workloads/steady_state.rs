@@ -116,11 +116,15 @@ fn measure(
 ) {
     let Setting { entries, rounds, .. } = *setting;
     let ids: Vec<u64> = (1..=setting.writing).collect();
-    let (data, ended) = (Pool::of(content, DATA), AtomicBool::new(false));
-    let (mut next, mut due) = (1, Instant::now() + Duration::from_secs(1));
+    let data = Pool::of(content, DATA);
+    let ended = AtomicBool::new(false);
+    let mut next = 1;
+    let mut due = Instant::now() + Duration::from_secs(1);
     // Until the span is over and the groups have this many entries.
     let mut write = |span: Duration, least: u64| {
-        let (start, mut took, mut done) = (Instant::now(), Vec::new(), 0u64);
+        let start = Instant::now();
+        let mut took = Vec::new();
+        let mut done = 0u64;
         while start.elapsed() < span || next <= least {
             let begun = Instant::now();
             if rounds == 1 {

@@ -57,11 +57,14 @@ fn appended(plan: &Plan, subject: &Subject, appends: usize, writers: usize) -> V
     let place = plan.place();
     let log = (subject.open)(place.path());
     let pool = Pool::new(SIZE);
-    let (taken, stop) = (Mutex::new(Vec::new()), AtomicBool::new(false));
+    let taken = Mutex::new(Vec::new());
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let handles: Vec<_> = (0..writers)
             .map(|writer| {
-                let (log, taken, pool) = (&log, &taken, &pool);
+                let log = &log;
+                let taken = &taken;
+                let pool = &pool;
                 scope.spawn(move || {
                     let append = |n: usize| log.append(writer, pool.record((n * 1009 + writer) as u64));
                     (0..appends / writers / WARMING).for_each(append);
@@ -100,7 +103,8 @@ pub fn space(plan: &Plan) -> Vec<Row> {
     let mut kept = Row::new("h", "100 groups, a tenth of each kept: files", "B/B", false);
     for _ in 0..plan.rounds {
         for subject in LOGS {
-            let (place, before) = (plan.place(), written(&plan.dir));
+            let place = plan.place();
+            let before = written(&plan.dir);
             let log = (subject.open)(place.path());
             for _ in 0..batches {
                 log.append_many(&records);
@@ -120,7 +124,8 @@ pub fn space(plan: &Plan) -> Vec<Row> {
         }
         for subject in GROUP_STORES {
             let place = plan.place();
-            let (groups, entries) = (100, if plan.quick { 4000 } else { 20_000 });
+            let groups = 100;
+            let entries = if plan.quick { 4000 } else { 20_000 };
             let store = (subject.open)(place.path(), groups);
             let ids: Vec<u64> = (1..=groups).collect();
             for (round, first) in (1..=entries).step_by(8).enumerate() {

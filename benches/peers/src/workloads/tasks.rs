@@ -51,7 +51,8 @@ struct Shared {
 
 impl Shared {
     async fn write(&self, task: u64) {
-        let (mut batch, mut longest) = (self.wal.batch(), Duration::ZERO);
+        let mut batch = self.wal.batch();
+        let mut longest = Duration::ZERO;
         for n in 0.. {
             if self.stop.load(Ordering::Relaxed) {
                 break;
