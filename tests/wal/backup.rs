@@ -63,7 +63,8 @@ fn check(dir: &std::path::Path, acknowledged: u64) {
 fn backup_during_writes_and_releases() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().open(dir.path().join("log")).unwrap();
-    let (stop, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
+    let stop = AtomicBool::new(false);
+    let acknowledged = AtomicU64::new(0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut n = 0;
@@ -138,7 +139,8 @@ fn idle_and_empty_logs() {
     let copy = small().create_if_missing(false).open(dir.path().join("full")).unwrap();
     assert!(report.segments > 5 && report.records == 2000 && report.end_lsn == copy.durable_lsn());
     let same = wal.iter().zip(copy.iter()).all(|(a, b)| {
-        let (a, b) = (a.unwrap(), b.unwrap());
+        let a = a.unwrap();
+        let b = b.unwrap();
         (a.lsn(), a.payload()) == (b.lsn(), b.payload())
     });
     assert!(same && copy.iter().count() == 2000);
@@ -216,7 +218,9 @@ fn interrupted_backup_is_never_partial() {
     target.keep_history();
     let shared: Arc<dyn Disk> = Arc::new(target.clone());
     wal.capture().unwrap().copy_to(shared).unwrap().finish().unwrap();
-    let (mut refused, mut empty, mut whole) = (0, 0, 0);
+    let mut refused = 0;
+    let mut empty = 0;
+    let mut whole = 0;
     for call in target.history() {
         let Some(before) = target.before(call) else { continue };
         for style in styles() {

@@ -69,7 +69,8 @@ fn batches_keep_labels_and_offsets() {
     let a = batch.push(b"plain");
     let b = batch.push_labelled(label, &[b"la", b"belled"]);
     let ticket = wal.submit(&batch).unwrap();
-    let (a, b) = (ticket.lsn_of(a), ticket.lsn_of(b));
+    let a = ticket.lsn_of(a);
+    let b = ticket.lsn_of(b);
     // Readable once submitted, durable or not.
     assert_eq!(wal.read(a).unwrap().payload(), b"plain");
     assert_eq!(wal.read(b).unwrap().label(), Some(label));
@@ -84,7 +85,8 @@ fn batches_keep_labels_and_offsets() {
 fn concurrent_writers_and_follower() {
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(256 << 10).open(dir.path()).unwrap();
-    let (threads, each) = (8u32, 200u32);
+    let threads = 8u32;
+    let each = 200u32;
     let followed = {
         let wal = wal.clone();
         std::thread::spawn(move || {

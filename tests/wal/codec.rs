@@ -114,7 +114,8 @@ proptest! {
 #[test]
 fn backup_keeps_encoding() {
     for codec in all() {
-        let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let copy = tempfile::tempdir().unwrap();
         let wal = options().codec(Arc::clone(&codec)).open(dir.path()).unwrap();
         let written: Vec<(Lsn, Vec<u8>)> =
             (0..100u8).map(|n| (wal.append([n; 2000]).unwrap(), vec![n; 2000])).collect();
@@ -206,7 +207,8 @@ fn oversized_decoded_payload_is_refused() {
 
 #[test]
 fn batch_with_other_codec_is_refused() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let log = options().codec(xor(1)).open(dir.path()).unwrap();
     let same_number = options().codec(xor(2)).open(other.path()).unwrap();
     let one = |mut batch: Batch| {
@@ -242,7 +244,8 @@ fn batch_with_other_codec_is_refused() {
 #[test]
 fn switching_codecs() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, second): (Arc<dyn Codec>, Arc<dyn Codec>) = (xor(1), Arc::new(Xor { id: 301, key: 2 }));
+    let first: Arc<dyn Codec> = xor(1);
+    let second: Arc<dyn Codec> = Arc::new(Xor { id: 301, key: 2 });
     let runs = [
         options(),
         options().codec(Arc::clone(&first)),

@@ -37,9 +37,11 @@ type Records = Vec<(Lsn, Option<Label>, Vec<u8>)>;
 
 /// Batches of different sizes, with and without labels.
 fn write(wal: &Wal, from: u64, rng: &mut Rng) -> Records {
-    let (mut batch, mut pushed) = (wal.batch(), Vec::new());
+    let mut batch = wal.batch();
+    let mut pushed = Vec::new();
     for n in from..from + 1 + rng.below(300) {
-        let (payload, label) = (payload(n, rng), (rng.below(4) > 0).then_some(label(n)));
+        let payload = payload(n, rng);
+        let label = (rng.below(4) > 0).then_some(label(n));
         let at = match label {
             Some(label) => batch.push_labelled(label, &[&payload]),
             None => batch.push(&payload),
@@ -82,7 +84,8 @@ fn check(wal: &Wal, records: &Records) {
 fn log(seed: u64, batches: u64) -> (tempfile::TempDir, Wal, Records) {
     let dir = tempfile::tempdir().unwrap();
     let align = [8, 64, 512, 4096][usize::try_from(seed % 4).unwrap()];
-    let (wal, mut rng) = (options().block_align(align).open(dir.path()).unwrap(), Rng::new(seed));
+    let wal = options().block_align(align).open(dir.path()).unwrap();
+    let mut rng = Rng::new(seed);
     let records = (0..batches).flat_map(|n| write(&wal, n * 1000, &mut rng)).collect();
     (dir, wal, records)
 }
@@ -116,7 +119,9 @@ proptest! {
 
     #[test]
     fn acknowledged_records_survive_crash(seed in any::<u64>()) {
-        let (mut disk, mut rng, mut records) = (SimDisk::new(), Rng::new(seed), Records::new());
+        let mut disk = SimDisk::new();
+        let mut rng = Rng::new(seed);
+        let mut records = Records::new();
         for run in 0..4 {
             let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
             check(&wal, &records);
@@ -135,7 +140,8 @@ proptest! {
 #[test]
 fn cold_read_at_every_compressed_length() {
     for align in [8, 512, 4096] {
-        let (disk, mut rng) = (SimDisk::new(), Rng::new(align.into()));
+        let disk = SimDisk::new();
+        let mut rng = Rng::new(align.into());
         let options = options().segment_size(64 << 20).first_segment_size(64 << 20).threads(false);
         let wal = options.clone().block_align(align).open_on(Arc::new(disk.clone())).unwrap();
         let mut last = Vec::new();
@@ -259,7 +265,8 @@ fn text(n: u64) -> String {
 #[test]
 fn backup_omits_stale_bytes() {
     const OLD: &[u8] = b"of the time before";
-    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let copy = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     for _ in 0..300 {
         wal.append(OLD.repeat(100)).unwrap();
@@ -286,7 +293,8 @@ fn backup_omits_stale_bytes() {
 /// A repair rewrites the blocks before the corruption.
 #[test]
 fn repair_keeps_blocks_before_corruption() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(5));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(5);
     let on = |disk: &SimDisk| Arc::new(disk.clone()) as Arc<dyn Disk>;
     let options = || options().segment_size(1 << 20).first_segment_size(1 << 20);
     let wal = options().threads(false).open_on(on(&disk)).unwrap();

@@ -111,7 +111,8 @@ fn shared_extents_make_log_free_space() {
             wal.release(lsns[lsns.len() - 1]).unwrap();
             until_full(&wal);
             let found = [disk.clone(), disk.kill(), disk.crash(CrashStyle::LoseAll)];
-            let (first, kept) = (wal.first_lsn(), wal.iter().count());
+            let first = wal.first_lsn();
+            let kept = wal.iter().count();
             drop(wal);
             for disk in found {
                 let wal = open(&disk);

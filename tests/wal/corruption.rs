@@ -175,7 +175,8 @@ fn three_segments() -> (Files, Vec<u8>, impl Fn(usize) -> String) {
 #[test]
 fn w4_later_blocks_expose_lost_header() {
     let (mut files, superblock, name) = three_segments();
-    let (before, newest) = (name(1), name(2));
+    let before = name(1);
+    let newest = name(2);
     // Remove the predecessor's footer, which would be evidence too.
     files.get_mut(&before).unwrap().truncate(16 << 10);
     files.insert("superblock".into(), superblock);
@@ -195,7 +196,8 @@ fn w4_footer_proves_blocks_durable() {
     let (mut files, superblock, name) = three_segments();
     files.remove(&name(2));
     files.insert("superblock".into(), superblock);
-    let (disk, second) = (disk_of(&files), name(1));
+    let disk = disk_of(&files);
+    let second = name(1);
     // Corrupt the last data sector, just before the footer at 16 KiB.
     files.get_mut(&second).unwrap()[(16 << 10) - 512..16 << 10].fill(0x55);
     let damaged = disk_of(&files);
@@ -238,7 +240,8 @@ fn w4_evidence_for_empty_segment_is_checked_first() {
     let mut header = segment::SegmentHeader::decode(page, sb.uuid).unwrap();
     header.durable = Lsn::ZERO;
     empty[PAGE..2 * PAGE].copy_from_slice(&header.encode(sb.uuid));
-    let (id, first) = (generation.id, generation.first_lsn);
+    let id = generation.id;
+    let first = generation.first_lsn;
 
     let mut successor = empty.clone();
     generation.id = id.next();
@@ -249,7 +252,8 @@ fn w4_evidence_for_empty_segment_is_checked_first() {
     successor[PAGE..2 * PAGE].copy_from_slice(&header.encode(sb.uuid));
     files.insert(segment::file_name(generation.id, first), successor);
     let mut files_with = |newest, footer: bool| {
-        (sb.newest, sb.ready) = (newest, None);
+        sb.newest = newest;
+        sb.ready = None;
         files.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
         let mut files = files.clone();
         if !footer {
@@ -298,7 +302,10 @@ fn w4_chain_skipping_recorded_segment_is_refused() {
         let (mut files, superblock, name) = three_segments();
         let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
         let id = |n| segment::parse_file_name(&name(n)).unwrap().0;
-        (sb.oldest, sb.newest, sb.durable, sb.ready) = (id(1), newest.map(id), Lsn::ZERO, None);
+        sb.oldest = id(1);
+        sb.newest = newest.map(id);
+        sb.durable = Lsn::ZERO;
+        sb.ready = None;
         files.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
         files.remove(&name(0));
         files.remove(&name(1));
@@ -306,7 +313,8 @@ fn w4_chain_skipping_recorded_segment_is_refused() {
         bytes[8192..].fill(0x55);
         let page = bytes[PAGE..].first_chunk::<PAGE>().unwrap();
         let mut header = segment::SegmentHeader::decode(page, sb.uuid).unwrap();
-        (header.durable, header.predecessor) = (Lsn::ZERO, None);
+        header.durable = Lsn::ZERO;
+        header.predecessor = None;
         bytes[PAGE..2 * PAGE].copy_from_slice(&header.encode(sb.uuid));
         open(&options(), &disk_of(&files)).map(|_| ())
     };
@@ -326,7 +334,9 @@ fn w3_emptied_log_does_not_restart_at_zero() {
     let (mut files, superblock, name) = three_segments();
     let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
     let (id, first) = segment::parse_file_name(&name(2)).unwrap();
-    (sb.oldest, sb.newest, sb.durable) = (id, None, Lsn::ZERO);
+    sb.oldest = id;
+    sb.newest = None;
+    sb.durable = Lsn::ZERO;
     files.insert("superblock".into(), [sb.encode(), sb.encode()].concat());
     files.remove(&name(0));
     files.remove(&name(1));
@@ -335,7 +345,8 @@ fn w3_emptied_log_does_not_restart_at_zero() {
     // Rewrite the header as that of a log's first segment.
     let page = bytes[PAGE..].first_chunk::<PAGE>().unwrap();
     let mut header = segment::SegmentHeader::decode(page, sb.uuid).unwrap();
-    (header.durable, header.predecessor) = (Lsn::ZERO, None);
+    header.durable = Lsn::ZERO;
+    header.predecessor = None;
     bytes[PAGE..2 * PAGE].copy_from_slice(&header.encode(sb.uuid));
     let disk = disk_of(&files);
     let wal = open(&options(), &disk).unwrap();
@@ -373,6 +384,7 @@ fn w4_verify_cost_is_independent_of_corruption() {
             |call: &String| call.split_once(" read ")?.1.split_once(" bytes")?.0.parse::<u64>().ok();
         disk.trace().iter().filter_map(bytes_of).sum::<u64>()
     };
-    let (little, much) = (read_with(1), read_with(200));
+    let little = read_with(1);
+    let much = read_with(200);
     assert!(much < 2 * little, "{much} bytes were read, and {little} for one damaged block");
 }

@@ -35,7 +35,8 @@ fn first_segment(disk: &SimDisk) -> String {
 
 /// Flips a bit in place, so that an open log sees the change.
 fn flip(disk: &SimDisk, name: &str, lsn: u64) {
-    let (file, mut byte) = (disk.open(name, Access::ReadWrite).unwrap(), [0]);
+    let file = disk.open(name, Access::ReadWrite).unwrap();
+    let mut byte = [0];
     read_exact_at(&*file, &mut byte, DATA_START + lsn).unwrap();
     write_all_at(&*file, &[byte[0] ^ 1], DATA_START + lsn).unwrap();
 }
@@ -47,7 +48,8 @@ fn block_of(first: Lsn) -> u64 {
 
 #[test]
 fn unreadable_blocks_do_not_affect_others() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(1));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(1);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     // Alternate compressed and uncompressed blocks.
     let payload =
@@ -70,7 +72,8 @@ fn unreadable_blocks_do_not_affect_others() {
 /// Unreadable sectors between a record and its block header must not fail the read.
 #[test]
 fn unreadable_sectors_do_not_hide_later_records() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(4));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(4);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let compressed = wal.append([7; 20_000]).unwrap();
     let mut batch = wal.batch();
@@ -86,7 +89,8 @@ fn unreadable_sectors_do_not_hide_later_records() {
 
 #[test]
 fn error_has_extent_of_corruption() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(2));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(2);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let lsns: Vec<Lsn> = (0..10).map(|_| wal.append(noise(500, &mut rng)).unwrap()).collect();
     let (wal, name) = reopened(&disk, wal);
@@ -111,7 +115,8 @@ fn error_has_extent_of_corruption() {
 /// Otherwise time-based retention would drop every record.
 #[test]
 fn find_time_with_corrupt_last_block() {
-    let (disk, clock) = (SimDisk::new(), Arc::new(AtomicU64::new(START)));
+    let disk = SimDisk::new();
+    let clock = Arc::new(AtomicU64::new(START));
     let log_clock = Arc::clone(&clock);
     let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
     let options = options().clock(move || time(log_clock.load(Ordering::Relaxed)));
@@ -132,7 +137,8 @@ fn find_time_with_corrupt_last_block() {
 
 #[test]
 fn reads_after_corrupt_header_stay_cheap() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(3));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(3);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let compressed = wal.append([7; 20_000]).unwrap();
     let mut batch = wal.batch();
@@ -153,7 +159,8 @@ fn reads_after_corrupt_header_stay_cheap() {
 /// that was scanned.
 #[test]
 fn corruption_ends_at_next_block() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(5));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(5);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = wal.batch();
     batch.push(noise(700, &mut rng));
@@ -182,7 +189,8 @@ fn corruption_ends_at_next_block() {
 /// A segment can be freed as long as its live records are readable.
 #[test]
 fn purge_reads_only_live_records() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(6));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(6);
     let log = GroupOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, None).unwrap();
     let (_, ticket) = group.append(&[noise(20_000, &mut rng), b"live".to_vec()]).unwrap();
@@ -204,7 +212,9 @@ fn purge_reads_only_live_records() {
 
 #[test]
 fn find_time_skips_unreadable_pages() {
-    let (disk, clock, mut rng) = (SimDisk::new(), Arc::new(AtomicU64::new(START)), Rng::new(7));
+    let disk = SimDisk::new();
+    let clock = Arc::new(AtomicU64::new(START));
+    let mut rng = Rng::new(7);
     let log_clock = Arc::clone(&clock);
     let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
     let options = options().clock(move || time(log_clock.load(Ordering::Relaxed)));
@@ -227,7 +237,8 @@ fn find_time_skips_unreadable_pages() {
 
 #[test]
 fn corruption_with_unreadable_page_is_one_extent() {
-    let (disk, mut rng) = (SimDisk::new(), Rng::new(8));
+    let disk = SimDisk::new();
+    let mut rng = Rng::new(8);
     let wal = options().open_on(Arc::new(disk.clone())).unwrap();
     let mut batch = wal.batch();
     let offsets: Vec<_> = (0..30).map(|_| batch.push(noise(2_000, &mut rng))).collect();

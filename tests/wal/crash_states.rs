@@ -84,7 +84,8 @@ fn open_pair(primary: &SimDisk, standby: &SimDisk) -> seawall::Result<Wal> {
 /// After `acknowledged` blocks, one more reaches the primary although its sync times out. Returns
 /// the states of both disks if the power fails during the failover.
 fn crashes_during_failover(acknowledged: usize) -> Vec<(SimDisk, SimDisk)> {
-    let (primary, standby) = (SimDisk::new(), SimDisk::new());
+    let primary = SimDisk::new();
+    let standby = SimDisk::new();
     let wal = open_pair(&primary, &standby).unwrap();
     for _ in 0..acknowledged {
         wal.append(b"acknowledged").unwrap();
@@ -131,7 +132,8 @@ fn w19_replaced_segment_is_removed_first() {
     assert!(!states.is_empty());
     for (primary, standby) in states {
         let _open = open_pair(&primary, &standby).unwrap();
-        let (primary, standby) = (primary.crash(CrashStyle::LoseAll), standby.crash(CrashStyle::KeepAll));
+        let primary = primary.crash(CrashStyle::LoseAll);
+        let standby = standby.crash(CrashStyle::KeepAll);
         // From now on, the segment manager may remove the empty segment at any time.
         for name in standby.files().iter().filter(|name| name.ends_with(".seg")) {
             standby.take(name).unwrap();

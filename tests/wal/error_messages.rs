@@ -202,8 +202,10 @@ fn empty_file() {
 
 #[test]
 fn foreign_segment_and_wrong_owner() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (segment, _) = (log(one.path()), log(two.path()));
+    let one = tempfile::tempdir().unwrap();
+    let two = tempfile::tempdir().unwrap();
+    let segment = log(one.path());
+    let _ = log(two.path());
     std::fs::copy(two.path().join(&segment), one.path().join(&segment)).unwrap();
     let uuids = [&one, &two].map(|d| verify(d.path()).map(|r| r.uuid.unwrap().to_string()));
     let message = refused(one.path(), &options());

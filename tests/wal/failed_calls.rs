@@ -66,13 +66,15 @@ fn run_workload(wal: &Wal, seen: &Seen) -> Result<(), String> {
     let payload = |who: u8, n: u8| vec![who.wrapping_mul(40) ^ n; 300 + usize::from(n) * 150];
     let blocks = |who: u8| {
         for n in 0..8 {
-            let (saw_poison, payload) = (seen.saw_poison(), payload(who, n));
+            let saw_poison = seen.saw_poison();
+            let payload = payload(who, n);
             seen.note(saw_poison, &payload, wal.append(&payload))?;
         }
         Ok(())
     };
     let waits = || {
-        let (saw_poison, payloads) = (seen.saw_poison(), (0..6).map(|n| payload(3, n)).collect::<Vec<_>>());
+        let saw_poison = seen.saw_poison();
+        let payloads = (0..6).map(|n| payload(3, n)).collect::<Vec<_>>();
         let tickets: Vec<_> = payloads.iter().map(|p| wal.submit(one(p))).collect();
         for (payload, ticket) in payloads.iter().zip(tickets).rev() {
             seen.note(saw_poison, payload, ticket.and_then(seawall::Ticket::wait))?;
@@ -81,7 +83,8 @@ fn run_workload(wal: &Wal, seen: &Seen) -> Result<(), String> {
     };
     let polls = || {
         for n in 0..6 {
-            let (saw_poison, payload) = (seen.saw_poison(), payload(4, n));
+            let saw_poison = seen.saw_poison();
+            let payload = payload(4, n);
             seen.note(saw_poison, &payload, wal.submit(one(&payload)).and_then(poll_to_the_end))?;
         }
         Ok(())
@@ -133,7 +136,8 @@ fn poll_to_the_end(mut ticket: seawall::Ticket) -> Result<Lsn, Error> {
 
 /// Runs the workload under `plan`. Fails if a waiter hangs.
 fn run_with_faults(disk: &SimDisk, plan: FaultPlan) -> Result<Seen, String> {
-    let (disk, (done, result)) = (disk.clone(), mpsc::channel());
+    let disk = disk.clone();
+    let (done, result) = mpsc::channel();
     std::thread::spawn(move || {
         let seen = Seen::default();
         disk.plan(plan);

@@ -41,7 +41,8 @@ fn w6_failed_sync_fails_all_waiters() {
         wait_until_idle(&wal);
         disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 3), Fault::Sync(failure)));
         let start = Instant::now();
-        let (mut failed, mut succeeded) = (0, Vec::new());
+        let mut failed = 0;
+        let mut succeeded = Vec::new();
         std::thread::scope(|scope| {
             let handles: Vec<_> = (0..8u8)
                 .map(|n| {

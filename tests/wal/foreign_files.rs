@@ -52,7 +52,8 @@ fn w14_foreign_tmp_files_are_kept() {
 #[test]
 #[cfg_attr(windows, ignore = "not every user of Windows may make links")]
 fn w14_tmp_symlinks_are_kept() {
-    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     released(dir.path());
     let target = elsewhere.path().join("precious");
     std::fs::write(&target, "mine").unwrap();
@@ -65,7 +66,8 @@ fn w14_tmp_symlinks_are_kept() {
 fn w14_foreign_file_named_like_segment_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
-    let (old, new) = (segment_name(2, 1 << 16), segment_name(1 << 20, 1 << 40));
+    let old = segment_name(2, 1 << 16);
+    let new = segment_name(1 << 20, 1 << 40);
     for name in [&old, &new] {
         std::fs::write(dir.path().join(name), "a letter that somebody saved here").unwrap();
     }
@@ -226,7 +228,8 @@ fn w14_repair_keeps_special_files() {
 
 #[test]
 fn w14_undo_keeps_foreign_segments() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     released(dir.path());
     let segment = filled(other.path()).swap_remove(0);
     let disk = open_directory(dir.path()).unwrap();
@@ -242,7 +245,8 @@ fn w14_undo_keeps_foreign_segments() {
 #[test]
 #[cfg_attr(windows, ignore = "not every user of Windows may make links")]
 fn w14_symlinked_snapshot_directory_is_refused() {
-    let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
     let foreign =
         elsewhere.path().join("0000000000000007-0000000000000001-0000000000000001-0000000000000001.snap");
     std::fs::write(&foreign, "another log's snapshot").unwrap();

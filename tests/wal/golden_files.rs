@@ -99,7 +99,9 @@ fn logs() -> [(&'static str, BTreeMap<String, Vec<u8>>); 4] {
 fn write<const N: usize>(version: u32, content: [Vec<GoldenBlock>; N]) -> BTreeMap<String, Vec<u8>> {
     let align = 512u32;
     let mut files = BTreeMap::new();
-    let (mut first, mut predecessor, mut digest) = (Lsn::ZERO, None::<Predecessor>, 0);
+    let mut first = Lsn::ZERO;
+    let mut predecessor = None::<Predecessor>;
+    let mut digest = 0;
     for (n, blocks) in content.into_iter().enumerate() {
         let id = SegmentId::new(n as u64 + 1);
         let salt = 0x5a17 + n as u64;
@@ -120,11 +122,13 @@ fn write<const N: usize>(version: u32, content: [Vec<GoldenBlock>; N]) -> BTreeM
         let header = SegmentHeader { id, first_lsn: first, salt, predecessor, durable: first };
         let mut bytes = generation.encode().to_vec();
         bytes.extend_from_slice(&header.encode(uuid()));
-        let (mut lsn, mut records) = (first, 0u64);
+        let mut lsn = first;
+        let mut records = 0u64;
         for (at, block) in blocks.iter().enumerate() {
             let mut body = Vec::new();
             for GoldenRecord { label, codec, payload, date } in &block.records {
-                let (len, codec) = (u32::try_from(payload.len()).unwrap(), NonZeroU16::new(*codec));
+                let len = u32::try_from(payload.len()).unwrap();
+                let codec = NonZeroU16::new(*codec);
                 match date {
                     Some(date) => {
                         let parts = [&payload[..], &date.to_le_bytes()];

@@ -37,15 +37,18 @@ fn groups(log: &GroupLog) -> String {
     let mut text = format!("log {}, owner {:?}\n", log.wal().uuid(), log.wal().owner());
     for id in log.groups() {
         let group = log.group(id).unwrap();
-        let (indexes, state) = (group.indexes().unwrap(), group.state().unwrap());
+        let indexes = group.indexes().unwrap();
+        let state = group.state().unwrap();
         let before = indexes.start.checked_sub(1).and_then(|index| group.term(index).unwrap());
         writeln!(text, "group {id}: {indexes:?} after term {before:?}").unwrap();
         for (field, at, bytes) in state.fields() {
-            let (number, bytes) = (field.number(), quote(bytes));
+            let number = field.number();
+            let bytes = quote(bytes);
             writeln!(text, "  field {number} at {} in term {}: {bytes}", at.index, at.term).unwrap();
         }
         for entry in group.entries(indexes, u64::MAX).unwrap() {
-            let (kind, payload) = (entry.kind.get(), quote(&entry.payload));
+            let kind = entry.kind.get();
+            let payload = quote(&entry.payload);
             writeln!(text, "  {} in term {}, kind {kind}: {payload}", entry.index, entry.term).unwrap();
         }
     }
@@ -97,7 +100,8 @@ fn released_group_logs_open_and_accept_appends() {
         golden::check(&name, &found);
         for id in log.groups() {
             let group = log.group(id).unwrap();
-            let (end, term) = (group.indexes().unwrap().end, group.last().unwrap().map_or(0, |at| at.term));
+            let end = group.indexes().unwrap().end;
+            let term = group.last().unwrap().map_or(0, |at| at.term);
             let mut batch = log.batch();
             batch.append(id, end).unwrap().push(term, EntryKind::ZERO, &[b"more"]).unwrap();
             batch.set(id, Field::ALL[2], Position { index: end, term }, b"changed").unwrap();
@@ -153,13 +157,14 @@ const GROUPS: [History; 2] = [("closed", closed_groups), ("killed", killed_group
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 fn write_golden_logs() {
     type Dump = fn(&Path) -> String;
-    let (log, group): (Dump, Dump) =
-        (|dir| open_and_dump_log(dir, true).1, |dir| open_and_dump_groups(dir).1);
+    let log: Dump = |dir| open_and_dump_log(dir, true).1;
+    let group: Dump = |dir| open_and_dump_groups(dir).1;
     let logs = LOGS.map(|history| ("log", history, log)).into_iter();
     for (layer, (history, write), dump) in logs.chain(GROUPS.map(|history| ("groups", history, group))) {
         let name = golden::name(layer, history);
         if !golden::is_there(&name) {
-            let (files, copy) = (write(), tempfile::tempdir().unwrap());
+            let files = write();
+            let copy = tempfile::tempdir().unwrap();
             golden::put(copy.path(), &files);
             golden::write(&name, &files, Some(&dump(copy.path())));
         }

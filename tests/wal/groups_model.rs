@@ -181,13 +181,15 @@ fn batch(log: &GroupLog, models: &mut BTreeMap<u64, Model>, ops: &[(u64, Op)], l
                 after.insert(*id, model);
             }
             (Op::Reset { after: at, field }, Some(_)) => {
-                let (field, value) = (Field::new(*field).unwrap(), Position { index: 7, term: 8 });
+                let field = Field::new(*field).unwrap();
+                let value = Position { index: 7, term: 8 };
                 batch.reset(*id, position(*at), State::new().with(field, value, b"reset")).unwrap();
                 let fields = BTreeMap::from([(field, (value, b"reset".to_vec()))]);
                 after.insert(*id, Model { before: position(*at), entries: Vec::new(), fields });
             }
             (Op::Set { field, at, size }, Some(mut model)) => {
-                let (field, at) = (Field::new(*field).unwrap(), Position { index: at.0, term: at.1 });
+                let field = Field::new(*field).unwrap();
+                let at = Position { index: at.0, term: at.1 };
                 let value = bytes(*size, at.index);
                 batch.set(*id, field, at, &value).unwrap();
                 model.fields.insert(field, (at, value));
@@ -206,7 +208,8 @@ fn batch(log: &GroupLog, models: &mut BTreeMap<u64, Model>, ops: &[(u64, Op)], l
 /// Checks that the second of two conflicting batches is refused without effect.
 fn conflict(log: &GroupLog, models: &mut BTreeMap<u64, Model>, id: u64) {
     let Some(model) = models.get_mut(&id) else { return };
-    let (field, at) = (Field::ALL[0], Position::default());
+    let field = Field::ALL[0];
+    let at = Position::default();
     let [first, second] = [b"first", b"later"].map(|value| {
         let mut batch = log.batch();
         batch.set(id, field, at, value).unwrap();
@@ -245,7 +248,8 @@ fn check(log: &GroupLog, disk: &SimDisk, models: &BTreeMap<u64, Model>) {
     assert_eq!(&seen(log), models);
     // Flush first: a `LogView` does not see staged data, and no segment accounts for it yet.
     log.commit(log.batch()).unwrap();
-    let (space, recounted) = (log.space().unwrap(), log.recount_space().unwrap());
+    let space = log.space().unwrap();
+    let recounted = log.recount_space().unwrap();
     let live = |s: &Space| s.segments.iter().map(|s| s.live_bytes).collect::<Vec<_>>();
     assert_eq!((&space.groups, live(&space)), (&recounted.groups, live(&recounted)));
     let view = GroupView::of(&LogView::open_on(&(Arc::new(disk.clone()) as _)).unwrap()).unwrap();
@@ -361,7 +365,8 @@ fn concurrent_batches_conflict_only_on_overlap() {
         (&append, &reset, true),
     ];
     for (n, (make, before, conflicts)) in cases.into_iter().enumerate() {
-        let (batch, other) = (make(), before());
+        let batch = make();
+        let other = before();
         log.commit(other).unwrap();
         let refused = log.commit(batch).err();
         let conflict = matches!(refused, Some(Error::BatchConflict { group: 1 }));

@@ -124,7 +124,8 @@ fn mixed_batch_sizes() {
         let disk = SimDisk::new();
         let options =
             Options::new().segment_size(64 << 10).first_segment_size(16 << 10).threads(seed % 2 == 0);
-        let (mut rng, mut written) = (Rng::new(seed), Vec::new());
+        let mut rng = Rng::new(seed);
+        let mut written = Vec::new();
         for _ in 0..6 {
             let wal = options.clone().open_on(Arc::new(disk.clone())).unwrap();
             let found: Vec<_> = wal.iter().map(|record| record.unwrap().payload().len() as u64).collect();
@@ -180,7 +181,8 @@ fn intermittently_full_disk_leaves_no_gap() {
     for seed in 0..seeds {
         let disk = SimDisk::new();
         let options = Options::new().segment_size(64 << 10).first_segment_size(16 << 10).threads(false);
-        let (mut rng, mut written) = (Rng::new(seed), Vec::new());
+        let mut rng = Rng::new(seed);
+        let mut written = Vec::new();
         for _ in 0..4 {
             disk.set_space(None);
             let wal = options.clone().open_on(Arc::new(disk.clone())).unwrap();

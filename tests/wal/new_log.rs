@@ -88,7 +88,8 @@ fn states_of(disk: &SimDisk, run: impl FnOnce()) -> Vec<(u64, SimDisk)> {
 fn w1_crash_at_any_point_and_again_in_recovery() {
     for (threads, appends) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
         let small = |threads| options(threads).segment_size(520 << 10);
-        let (disk, mut acknowledged) = (SimDisk::new(), None::<(u64, Lsn)>);
+        let disk = SimDisk::new();
+        let mut acknowledged = None::<(u64, Lsn)>;
         let states = states_of(&disk, || {
             let wal = open(&small(threads), &disk);
             acknowledged =

@@ -66,7 +66,8 @@ fn run() -> (SimDisk, Vec<(u64, Lsn)>) {
 #[test]
 fn w4_lost_zeroed_or_short_file_is_detected() {
     let (disk, acknowledged) = run();
-    let (mut refused, mut opened) = (0, 0);
+    let mut refused = 0;
+    let mut opened = 0;
     for call in disk.history() {
         let state = disk.before(call).unwrap().kill();
         let held: BTreeSet<Lsn> =

@@ -158,7 +158,8 @@ fn truncation_at_open_is_reported() {
         let recorder = Arc::new(Recorder::default());
         let crashed = Arc::new(disk.crash(CrashStyle::Chaos(seed)));
         let wal = options().observer(recorder.clone()).open_on(crashed).unwrap();
-        let (stats, found) = (wal.stats(), wal.recovery().clone());
+        let stats = wal.stats();
+        let found = wal.recovery().clone();
         assert_eq!(*recorder.opened.lock(), [found.to_string()]);
         assert_eq!(stats.recoveries, u64::from(!found.clean));
         assert_eq!(stats.cuts, found.cut.len() as u64);

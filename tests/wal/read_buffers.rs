@@ -71,7 +71,8 @@ fn space_pinned_by_buffers_is_reported() {
     // Until its footer is written, the log itself may hold a segment.
     await_footers(&wal);
     assert_eq!((wal.stats().unfreed_bytes, wal.unfreed_segments().len()), (0, 0));
-    let (first, held) = (wal.segments()[0], wal.iter().next().unwrap().unwrap().into_bytes());
+    let first = wal.segments()[0];
+    let held = wal.iter().next().unwrap().unwrap().into_bytes();
     wal.release(wal.durable_lsn()).unwrap();
     assert!(wal.stats().segments_removed > 1);
     let unfreed = wal.unfreed_segments();

@@ -106,7 +106,8 @@ fn crash_leaks_no_file_and_exposes_no_stale_data() {
     assert!(wal.stats().segments_recycled > 2);
     disk.keep_history();
     append_and_release(&wal, 40, 60);
-    let (mut states, mut cut) = (0, 0);
+    let mut states = 0;
+    let mut cut = 0;
     for call in disk.history() {
         let Some(before) = disk.before(call) else { continue };
         for seed in 0..10 {

@@ -104,7 +104,9 @@ fn check_cut(disk: &SimDisk, records: &Records, cut: Lsn) {
 fn cut_keeps_prefix_and_can_be_undone() {
     let (files, records) = build();
     let mut rng = Rng::new(1);
-    let (mut cuts, mut lost, mut footers) = (0, 0, 0);
+    let mut cuts = 0;
+    let mut lost = 0;
+    let mut footers = 0;
     for _ in 0..150 {
         let mut damaged = files.clone();
         let names = segments(&damaged);
@@ -148,11 +150,13 @@ fn cut_keeps_prefix_and_can_be_undone() {
             .collect();
         let kept: Vec<Lsn> = records.iter().map(|r| r.0).filter(|l| *l < loss.lsns.start).collect();
         assert_eq!(remaining, kept);
-        (cuts, lost) = (cuts + 1, lost + loss.records);
+        cuts = cuts + 1;
+        lost = lost + loss.records;
         plan.apply(None).unwrap();
         check_cut(&disk, &records, loss.lsns.start);
         undo_first(&disk).unwrap();
-        let (mut back, mut was) = (own(&disk), own(&disk_of(&damaged)));
+        let mut back = own(&disk);
+        let mut was = own(&disk_of(&damaged));
         // The reserve file holds no data.
         for files in [&mut back, &mut was] {
             files.remove("reserve");
@@ -167,7 +171,9 @@ fn cut_keeps_prefix_and_can_be_undone() {
 /// verification pauses at each finding.
 #[test]
 fn any_corruption_is_cut_or_refused() {
-    let (mut cut, mut nothing, mut superblock) = (0, 0, 0);
+    let mut cut = 0;
+    let mut nothing = 0;
+    let mut superblock = 0;
     for left in [Left::Closed, Left::Killed] {
         let sample = Sample::new(left);
         let all = [
@@ -227,7 +233,9 @@ fn crash_during_repair_is_recoverable() {
     repair(&disk, Choice::Cut).unwrap();
     let expected: Records = records.iter().filter(|(lsn, _)| *lsn < cut).cloned().collect();
     let before = own(&disk_of(&files));
-    let (mut old, mut new, mut undone) = (0, 0, 0);
+    let mut old = 0;
+    let mut new = 0;
+    let mut undone = 0;
     for call in disk.history() {
         let at = disk.before(call).unwrap();
         let styles =
@@ -375,7 +383,8 @@ fn refused_repair_changes_nothing() {
 /// A log of one segment is copied whole, so no check of a file that stayed in place can fail.
 #[test]
 fn undo_into_another_log_is_refused() {
-    let (repaired, other) = (SimDisk::new(), SimDisk::new());
+    let repaired = SimDisk::new();
+    let other = SimDisk::new();
     for disk in [&repaired, &other] {
         let wal = open(&options(), disk).unwrap();
         append(&wal, 1, &mut Records::new());
@@ -534,7 +543,8 @@ fn interrupted_superblock_rebuild_can_be_rerun() {
     whole.plan(FaultPlan::none());
     plan.apply(None).unwrap();
     let calls = whole.calls();
-    let (mut refused, mut made) = (0, 0);
+    let mut refused = 0;
+    let mut made = 0;
     for call in (0..calls).step_by(3).chain(calls - 2..calls) {
         let disk = disk_of(&damaged);
         let plan = Plan::of(&on(&disk), REBUILD).unwrap();

@@ -32,7 +32,8 @@ fn index_updates_follow_log_order() {
     let index: Arc<Mutex<Vec<(Lsn, u64)>>> = Arc::default();
     std::thread::scope(|scope| {
         for writer in 0..4u64 {
-            let (wal, index) = (wal.clone(), Arc::clone(&index));
+            let wal = wal.clone();
+            let index = Arc::clone(&index);
             scope.spawn(move || {
                 for n in 0..200u64 {
                     let value = writer * 1000 + n;
@@ -195,7 +196,8 @@ fn hold_prevents_release() {
     let wal = options().open(dir.path()).unwrap();
     fill(&wal, 200_000);
     let middle = wal.segments()[1].first_lsn.plus(2000);
-    let (low, high) = (wal.hold(middle).unwrap(), wal.hold(wal.durable_lsn()).unwrap());
+    let low = wal.hold(middle).unwrap();
+    let high = wal.hold(wal.durable_lsn()).unwrap();
     assert_eq!(wal.lowest_hold(), Some(middle));
     wal.release(wal.durable_lsn()).unwrap();
     assert_eq!(wal.first_lsn(), wal.segments()[0].first_lsn);

@@ -219,7 +219,8 @@ impl Wake for Woken {
 #[test]
 fn a_consumer_is_woken_for_its_message_and_for_no_other() {
     let streams = Place::new().open();
-    let (mine, other) = (streams.stream("mine").unwrap(), streams.stream("other").unwrap());
+    let mine = streams.stream("mine").unwrap();
+    let other = streams.stream("other").unwrap();
     let woken = Arc::new(Woken::default());
     let waker = Arc::clone(&woken).into();
     let mut context = Context::from_waker(&waker);

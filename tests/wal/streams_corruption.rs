@@ -73,7 +73,8 @@ fn tombstone(env: &Env) -> (u8, u32, u32) {
 fn a_corrupt_record_does_not_stop_the_retention_of_other_streams() {
     let policies = [Keep::all(), Keep::all().for_at_most(Duration::from_secs(YEAR)).about(1 << 20)];
     let len = VICTIM.len() as u32;
-    let (exact, padded) = ((5, len, crc32(VICTIM)), (4, len.next_multiple_of(8), 0));
+    let exact = (5, len, crc32(VICTIM));
+    let padded = (4, len.next_multiple_of(8), 0);
     // In the payload; in the payload and the record header; and twice in the record header.
     for (flips, keep, expected) in
         [(&[3][..], policies[0], exact), (&[-36, 3], policies[1], exact), (&[-20, -36], policies[1], padded)]

@@ -157,7 +157,9 @@ impl Run {
 
     fn append(&mut self) {
         let name = self.name();
-        let (stream, payload, count) = (self.stream(name), self.payload(name), 1 + self.rng.below(500));
+        let stream = self.stream(name);
+        let payload = self.payload(name);
+        let count = 1 + self.rng.below(500);
         if self.skew == Skew::AheadDuringAppends && self.rng.below(4) == 0 {
             self.env.set_clock(self.now + 5 * YEAR);
         }
@@ -169,8 +171,11 @@ impl Run {
 
     fn write_to_the_group(&mut self) {
         let name = self.name();
-        let (stream, payload, log) = (self.stream(name), self.payload(name), self.streams().log().clone());
-        let (id, mut batch) = (stream.group().id(), log.batch());
+        let stream = self.stream(name);
+        let payload = self.payload(name);
+        let log = self.streams().log().clone();
+        let id = stream.group().id();
+        let mut batch = log.batch();
         let next = batch.end_index(id).unwrap();
         batch.append(id, next).unwrap().push(0, EntryKind::ZERO, &[&payload]).unwrap();
         log.commit(batch).unwrap();
@@ -181,10 +186,13 @@ impl Run {
     }
 
     fn batch(&mut self) {
-        let (from, to) = (self.name(), self.name());
-        let (source, target, payload) = (self.stream(from), self.stream(to), self.payload(to));
-        let (consumer, offset) =
-            (format!("consumer {}", self.rng.below(3)), self.rng.below(self.models[from].end + 1));
+        let from = self.name();
+        let to = self.name();
+        let source = self.stream(from);
+        let target = self.stream(to);
+        let payload = self.payload(to);
+        let consumer = format!("consumer {}", self.rng.below(3));
+        let offset = self.rng.below(self.models[from].end + 1);
         let streams = self.streams();
         let mut batch = streams.batch();
         batch.append(&target, payload.clone(), 2);
@@ -218,7 +226,8 @@ impl Run {
         if name == AUDIT {
             return;
         }
-        let (streams, existed) = (self.streams(), self.models.remove(name).is_some());
+        let streams = self.streams();
+        let existed = self.models.remove(name).is_some();
         match streams.find(name).filter(|_| self.rng.below(2) == 0) {
             // This leaves the consumer positions behind.
             Some(stream) => streams.log().remove_group(stream.group().id()).unwrap(),
@@ -446,7 +455,8 @@ impl Run {
     }
 
     fn corrupt(&mut self) {
-        let (name, draw) = (self.name(), self.rng.draw() as usize);
+        let name = self.name();
+        let draw = self.rng.draw() as usize;
         let Some(records) = self.models.get_mut(name).map(|model| &mut model.records) else { return };
         let nth = draw % records.len().max(1);
         let Some(record) = records.get_mut(nth).filter(|record| !record.is_corrupt) else { return };

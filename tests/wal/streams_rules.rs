@@ -32,7 +32,8 @@ fn a_group_batch_cannot_lower_offsets_or_change_the_name() {
     let streams = Env::new().open();
     let stream = streams.stream("orders").unwrap();
     stream.write("many", 500).unwrap().1.wait().unwrap();
-    let (id, mut batch) = (stream.group().id(), streams.log().batch());
+    let id = stream.group().id();
+    let mut batch = streams.log().batch();
     for term in [498, u64::MAX] {
         batch.append(id, 1).unwrap().push(term, EntryKind::ZERO, &[b""]).unwrap_err();
     }
@@ -92,7 +93,8 @@ fn an_applications_text_in_field_11_makes_no_stream() {
 fn lookups_never_return_offsets_that_were_trimmed_before_the_call() {
     let streams = Env::new().open();
     let stream = streams.stream("orders").unwrap();
-    let (trimmed_below, done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let trimmed_below = AtomicU64::new(0);
+    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !done.load(Ordering::SeqCst) {
@@ -159,7 +161,8 @@ fn untagged_streams_are_trimmed_unless_the_application_claims_their_group() {
     let streams = env.open();
 
     // The rules for offsets do not apply to a group that was never used as a stream.
-    let (own, mut batch) = (streams.log().group(100).unwrap(), streams.log().batch());
+    let own = streams.log().group(100).unwrap();
+    let mut batch = streams.log().batch();
     let end = own.indexes().unwrap().end;
     let mut appender = batch.append(100, end).unwrap();
     [5, 0].into_iter().for_each(|term| assert!(appender.push(term, EntryKind::ZERO, &[b""]).is_ok()));

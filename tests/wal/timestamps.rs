@@ -55,7 +55,8 @@ fn check(wal: &Wal, written: &[(u64, Lsn)], times: impl Iterator<Item = u64>) {
 
 #[test]
 fn find_time_across_restarts_and_releases() {
-    let (disk, manual_clock) = (SimDisk::new(), ManualClock::default());
+    let disk = SimDisk::new();
+    let manual_clock = ManualClock::default();
     let mut written = Vec::new();
     for run in 0..4 {
         manual_clock.set(START + 1000 * run);
@@ -80,7 +81,8 @@ fn find_time_across_restarts_and_releases() {
 
 #[test]
 fn clock_set_back_keeps_times_monotonic() {
-    let (disk, manual_clock) = (SimDisk::new(), ManualClock::default());
+    let disk = SimDisk::new();
+    let manual_clock = ManualClock::default();
     manual_clock.set(START);
     let wal = manual_clock.options().open_on(Arc::new(disk)).unwrap();
     append_at(&wal, &manual_clock, START..START + 10);
@@ -92,7 +94,8 @@ fn clock_set_back_keeps_times_monotonic() {
 
 #[test]
 fn future_times_are_ignored_after_clock_is_fixed() {
-    let (disk, manual_clock) = (SimDisk::new(), ManualClock::default());
+    let disk = SimDisk::new();
+    let manual_clock = ManualClock::default();
     manual_clock.set(START);
     let wal = manual_clock.options().open_on(Arc::new(disk)).unwrap();
     let far = START + 400_000_000;
@@ -110,7 +113,8 @@ fn future_times_are_ignored_after_clock_is_fixed() {
 #[test]
 fn find_time_with_mixed_block_sizes() {
     for align in [8, 512, 4096] {
-        let (disk, manual_clock) = (SimDisk::new(), ManualClock::default());
+        let disk = SimDisk::new();
+        let manual_clock = ManualClock::default();
         manual_clock.set(START);
         let options = manual_clock.options().segment_size(1 << 20).block_align(align);
         let wal = options.open_on(Arc::new(disk)).unwrap();
@@ -129,7 +133,8 @@ fn find_time_with_mixed_block_sizes() {
 /// Includes a segment's first block, which has no predecessor to be confused with.
 #[test]
 fn corrupt_block_header_loses_only_the_time() {
-    let (disk, manual_clock) = (SimDisk::new(), ManualClock::default());
+    let disk = SimDisk::new();
+    let manual_clock = ManualClock::default();
     manual_clock.set(START);
     let wal = manual_clock.options().open_on(Arc::new(disk.clone())).unwrap();
     let written = append_at(&wal, &manual_clock, (0..40).map(|n| START + n));

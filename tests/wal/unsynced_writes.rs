@@ -78,7 +78,8 @@ fn killed_at(disk: &SimDisk, call: u64, next: Option<u64>) -> Vec<SimDisk> {
     if let [_, "write", len, "bytes", "at", offset, "of", name] = words[..]
         && let Some(after) = next.and_then(|next| disk.before(next))
     {
-        let (start, len): (usize, usize) = (offset.parse().unwrap(), len.parse().unwrap());
+        let start: usize = offset.parse().unwrap();
+        let len: usize = len.parse().unwrap();
         let written = after.contents(name).unwrap();
         for end in (start + 1..start + len).filter(|end| end % PAGE == 0) {
             let state = before.kill();
@@ -96,7 +97,8 @@ const ALIGNMENTS: [u32; 3] = [4096, 512, 8];
 
 #[test]
 fn kill_at_any_call_keeps_written_batches() {
-    let (mut kills, mut beyond_durable) = (0, 0);
+    let mut kills = 0;
+    let mut beyond_durable = 0;
     for seed in 0..6 {
         let options = options().segment_size(64 << 10).block_align(ALIGNMENTS[seed as usize % 3]);
         let disk = SimDisk::new();
@@ -363,7 +365,8 @@ fn background_sync_covers_many_batches() {
     let every = Duration::from_millis(200);
     let wal = Options::new().sync_every(every).open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
-    let (before, begun) = (wal.stats().blocks, Instant::now());
+    let before = wal.stats().blocks;
+    let begun = Instant::now();
     let mut newest = None;
     for n in 0..500 {
         newest = Some(wal.write(batch(n, &mut Rng::new(n))).unwrap());
@@ -416,7 +419,8 @@ fn callback_may_write() {
     let wal = Options::new().segment_size(32 << 10).open(dir.path()).unwrap();
     let (done, completed) = std::sync::mpsc::channel();
     for n in 0..60 {
-        let (again, done) = (wal.clone(), done.clone());
+        let again = wal.clone();
+        let done = done.clone();
         wal.write(batch(n, &mut Rng::new(n))).unwrap().on_done(move |_| {
             let ticket = again.write(batch(n, &mut Rng::new(!n)));
             drop(again);

@@ -65,11 +65,13 @@ fn no_false_corruption_with_fast_writer() {
         let dir = directory();
         let wal = open(dir.path(), spares);
         wal.append(b"first").unwrap();
-        let (done, commits) = (AtomicBool::new(false), AtomicU64::new(0));
+        let done = AtomicBool::new(false);
+        let commits = AtomicU64::new(0);
         let start = Instant::now();
         let (wrong, completed) = std::thread::scope(|scope| {
             let writer = scope.spawn(|| write(&wal, &done, &commits));
-            let (mut wrong, mut completed) = (Vec::new(), 0);
+            let mut wrong = Vec::new();
+            let mut completed = 0;
             // On a busy machine the writer may barely have started, so also wait for enough
             // releases.
             let is_enough = |completed| completed >= passes() / 2 && wal.stats().segments_released > 50;
@@ -202,9 +204,12 @@ fn verify_during_raft_writes(passes: u64) {
             for group in if index % 50 == 0 { 1..=3 } else { 1..=2 } {
                 let at = if group == 3 { index / 50 } else { index };
                 let mut entry = Entry::default();
-                (entry.index, entry.term, entry.data) = (at, 1, vec![7; 300].into());
+                entry.index = at;
+                entry.term = 1;
+                entry.data = vec![7; 300].into();
                 let mut hard = HardState::default();
-                (hard.term, hard.commit) = (1, at);
+                hard.term = 1;
+                hard.commit = at;
                 batch.append(group, &[entry]).unwrap();
                 batch.set_hard_state(group, &hard).unwrap();
                 batch.set_applied(group, at, 1).unwrap();
@@ -225,7 +230,8 @@ fn verify_during_raft_writes(passes: u64) {
     };
     let (wrong, completed) = std::thread::scope(|scope| {
         let writer = scope.spawn(write);
-        let (mut wrong, mut completed) = (Vec::new(), 0);
+        let mut wrong = Vec::new();
+        let mut completed = 0;
         // Continue until the writer has released segments and saved snapshots.
         let has_worked = || log.wal().stats().segments_released > 5 && snapshots.load(Ordering::Relaxed) > 10;
         while (completed < passes || !has_worked()) && !writer.is_finished() {
