@@ -71,7 +71,9 @@ fn backup_under_load_is_consistent() {
     std::thread::scope(|scope| {
         let _stop = StopOnDrop(&stop);
         for id in 1..=GROUPS {
-            let (log, stop, acknowledged) = (&log, &stop, &acknowledged[id as usize]);
+            let log = &log;
+            let stop = &stop;
+            let acknowledged = &acknowledged[id as usize];
             scope.spawn(move || write(log, id, stop, acknowledged));
         }
         for round in 0..10 {
@@ -147,7 +149,8 @@ fn check_copy(disk: &SimDisk) {
 /// The process is killed, or the power fails, before each call on the target's disk.
 #[test]
 fn interrupted_backup_can_be_overwritten() {
-    let (log, target) = (with_snapshots(), SimDisk::new());
+    let log = with_snapshots();
+    let target = SimDisk::new();
     target.keep_history();
     log.backup_on(Arc::new(target.clone())).unwrap();
     check_copy(&target);
@@ -169,7 +172,8 @@ fn interrupted_backup_can_be_overwritten() {
 
 #[test]
 fn full_target_is_cleaned_up() {
-    let (log, target) = (with_snapshots(), SimDisk::new());
+    let log = with_snapshots();
+    let target = SimDisk::new();
     let mut failed = 0;
     for space in (0..).step_by(5000) {
         target.set_space(Some(space));

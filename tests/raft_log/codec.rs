@@ -331,7 +331,8 @@ fn entry_above_lowered_limit_is_relocated() {
 #[cfg(feature = "lz4")]
 #[test]
 fn undecodable_oversized_entry_is_relocated_raw() {
-    let (dir, codec) = (tempfile::tempdir().unwrap(), Arc::new(seawall::Lz4));
+    let dir = tempfile::tempdir().unwrap();
+    let codec = Arc::new(seawall::Lz4);
     let open =
         |wal: Options| RaftOptions::new().node_id(1).wal(wal.codec(codec.clone())).open(dir.path()).unwrap();
     let raised = || sized(64 << 20).max_record_size(20 << 20);

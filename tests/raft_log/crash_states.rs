@@ -63,7 +63,8 @@ fn sweep_covers_all_operations() {
     for seed in 1..60 {
         let disk = SimDisk::new();
         let log = groups.open(skip_sync::disk(&disk)).unwrap();
-        let (mut known, mut rng) = (Known::default(), Rng::new(seed));
+        let mut known = Known::default();
+        let mut rng = Rng::new(seed);
         for _ in 0..FORM.steps {
             let before = known.clone();
             assert_eq!(groups.step(&log, &mut known, rng.draw()).unwrap(), Step::Done);
@@ -104,7 +105,8 @@ fn sweep_covers_all_operations() {
 
 fn differences(before: &Known, after: &Known) -> Vec<(&'static str, u64)> {
     let mut all = Vec::new();
-    let (before, after) = (&before.acknowledged, &after.acknowledged);
+    let before = &before.acknowledged;
+    let after = &after.acknowledged;
     all.push(("removed", before.keys().filter(|id| !after.contains_key(id)).count() as u64));
     all.push(("created", after.keys().filter(|id| !before.contains_key(id)).count() as u64));
     for (id, now) in after {

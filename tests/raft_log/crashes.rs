@@ -344,12 +344,14 @@ fn tear_a_footer(wrap_disk: impl Fn(&SimDisk) -> Arc<dyn Disk>) -> (usize, Vec<S
         let wal = Options::new().segment_size(64 << 10).mmap(false).threads(false);
         let log = RaftOptions::new().node_id(1).wal(wal).open_on(wrap_disk(disk))?;
         log.create_group(1, conf(&[1]))?;
-        let (mut next, mut before) = (1, 0);
+        let mut next = 1;
+        let mut before = 0;
         while log.wal().segments().first().is_some_and(|s| log.wal().summary(s.id).unwrap().is_none()) {
             before = disk.calls();
             let empty = |index| {
                 let mut e = Entry::default();
-                (e.index, e.term) = (index, 1);
+                e.index = index;
+                e.term = 1;
                 e
             };
             let mut batch = log.batch();
@@ -362,7 +364,8 @@ fn tear_a_footer(wrap_disk: impl Fn(&SimDisk) -> Arc<dyn Disk>) -> (usize, Vec<S
     let disk = SimDisk::new();
     disk.keep_history();
     let before = fill(&disk).unwrap();
-    let (mut crashes, mut wrong) = (0, Vec::new());
+    let mut crashes = 0;
+    let mut wrong = Vec::new();
     for cut in disk.history().into_iter().filter(|cut| *cut >= before) {
         let disk = disk.before(cut).unwrap();
         for bits in 0..1 << disk.unsynced().len().min(4) {

@@ -265,7 +265,8 @@ fn snapshots_to_save() -> Vec<Met> {
 fn groups_and_batches() -> Vec<Met> {
     let node = seasoned();
     let another = seasoned();
-    let (mut first, mut second) = (node.log().batch(), node.log().batch());
+    let mut first = node.log().batch();
+    let mut second = node.log().batch();
     first.append(7, &[entry(41, 3)]).unwrap();
     second.append(7, &[entry(41, 4)]).unwrap();
     node.log().commit(first).unwrap();

@@ -135,7 +135,8 @@ fn compact_with_shared_extents() {
 /// The negative control: without the reserve, the same disk can neither be opened nor compacted.
 #[test]
 fn without_reserve_log_is_stuck() {
-    let (mut unopened, mut stuck) = (0, 0);
+    let mut unopened = 0;
+    let mut stuck = 0;
     for space in (500..1000).step_by(41) {
         let disk = SimDisk::new();
         let (log, _) = full_log(&disk, space << 10);
@@ -163,7 +164,8 @@ fn oversized_snapshot_is_cleaned_up() {
         || disk.files().into_iter().filter(|name| name.starts_with("snapshots/")).collect::<Vec<_>>();
     let before = snapshots();
     let group = log.group(1).unwrap();
-    let (last, old) = (group.recovered().last_index, snapshot_of(&group));
+    let last = group.recovered().last_index;
+    let old = snapshot_of(&group);
     let e = group.save_snapshot(last, conf(&[1]), vec![1; 100_000]).unwrap_err();
     assert!(is_full(&e), "{e}");
     assert_eq!(snapshot_of(&group), old);

@@ -21,7 +21,8 @@ fn see(log: &RaftLog) -> String {
     for id in log.groups() {
         let group = log.group(id).unwrap();
         let found = group.recovered();
-        let (first, last) = (found.first_index, found.last_index);
+        let first = found.first_index;
+        let last = found.last_index;
         let mut line = |what: String| text.push_str(&format!("{what}\n"));
         line(format!("group {id}: {first}..={last} after term {}", group.term(first - 1).unwrap()));
         line(format!("  term {}, vote {}, commit {}", found.term, found.vote, found.commit));
@@ -38,11 +39,14 @@ fn see(log: &RaftLog) -> String {
         if let Some(snapshot) = group.snapshot_data().unwrap() {
             let meta = snapshot.get_metadata();
             assert_eq!(found.snapshot, Some((meta.index, meta.term)));
-            let (conf, data) = (members(meta.get_conf_state()), quote(snapshot.get_data()));
+            let conf = members(meta.get_conf_state());
+            let data = quote(snapshot.get_data());
             line(format!("  snapshot at {} in term {}, {conf}: {data}", meta.index, meta.term));
         }
         for e in entries(&group, first, last + 1, None).unwrap() {
-            let (kind, data, context) = (e.get_entry_type(), quote(&e.data), quote(&e.context));
+            let kind = e.get_entry_type();
+            let data = quote(&e.data);
+            let context = quote(&e.context);
             line(format!("  {} in term {}, {kind:?}, context {context}: {data}", e.index, e.term));
         }
     }
@@ -120,7 +124,8 @@ fn write_golden_logs() {
     for (history, write) in histories {
         let name = golden::name("raft", history);
         if !golden::is_there(&name) {
-            let (files, copy) = (write(), tempfile::tempdir().unwrap());
+            let files = write();
+            let copy = tempfile::tempdir().unwrap();
             golden::put(copy.path(), &files);
             golden::write(&name, &files, Some(&open(copy.path()).1));
         }
@@ -169,8 +174,10 @@ fn closed() -> Files {
     let wal = Options::new().segment_size(32 << 10).block_align(512).codec(codec::xor(0x5a));
     let mut node = Node::with(options().wal(wal));
     let mut joint = conf(&[1, 2, 3]);
-    (joint.learners, joint.learners_next) = (vec![4], vec![5]);
-    (joint.voters_outgoing, joint.auto_leave) = (vec![1, 2, 5], true);
+    joint.learners = vec![4];
+    joint.learners_next = vec![5];
+    joint.voters_outgoing = vec![1, 2, 5];
+    joint.auto_leave = true;
     node.create(1);
     let types = [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
     let typed = |index: u64| {
@@ -198,7 +205,10 @@ fn closed() -> Files {
     let mut driven = seawall::raft::Node::new(NodeConfig::new(1), node.group(4)).unwrap();
     let mut beat = Message::default();
     beat.set_msg_type(MessageType::MsgHeartbeat);
-    (beat.from, beat.to, beat.term, beat.commit) = (2, 1, 4, 5);
+    beat.from = 2;
+    beat.to = 1;
+    beat.term = 4;
+    beat.commit = 5;
     driven.step(beat).unwrap_err();
     drop(driven.wait_durable().unwrap());
     drop(driven);

@@ -56,7 +56,8 @@ impl Old {
 }
 
 fn contents(store: &impl Storage) -> (u64, u64, Option<Vec<Entry>>, HardState, ConfState) {
-    let (first, end) = (store.first_index().unwrap(), store.last_index().unwrap() + 1);
+    let first = store.first_index().unwrap();
+    let end = store.last_index().unwrap() + 1;
     let entries =
         (first < end).then(|| store.entries(first, end, None, GetEntriesContext::empty(false)).unwrap());
     let state = store.initial_state().unwrap();
@@ -75,8 +76,11 @@ fn append(log: &RaftLog, index: u64) {
 
 #[test]
 fn an_unmounted_volume_is_not_taken_for_a_first_start() {
-    let (old, old_dir, above) = (Old::new(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (dir, volume) = (above.path().join("log"), above.path().join("volume"));
+    let old = Old::new();
+    let old_dir = tempfile::tempdir().unwrap();
+    let above = tempfile::tempdir().unwrap();
+    let dir = above.path().join("log");
+    let volume = above.path().join("volume");
     let migrate = || options().migrate(&dir, old_dir.path(), &old.groups());
     let log = migrate().unwrap();
     old.assert_is_in(&log);
@@ -105,7 +109,8 @@ fn an_unmounted_volume_is_not_taken_for_a_first_start() {
 
 #[test]
 fn a_crash_of_either_disk_leaves_no_usable_partial_copy() {
-    let (old, whole) = (Old::new(), [SimDisk::new(), SimDisk::new()]);
+    let old = Old::new();
+    let whole = [SimDisk::new(), SimDisk::new()];
     whole.iter().for_each(SimDisk::keep_history);
     let _log = old.migrate(&whole[0], &whole[1]).unwrap();
     let mut unfinished = 0;
@@ -135,7 +140,9 @@ fn a_crash_of_either_disk_leaves_no_usable_partial_copy() {
 
 #[test]
 fn a_power_loss_after_the_call_keeps_the_log_and_the_record() {
-    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let old = Old::new();
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
     let _log = old.migrate(&new, &old_dir).unwrap();
     old.assert_is_in(&options().open_on(Arc::new(new.crash(CrashStyle::LoseAll))).unwrap());
     assert!(Record::read(&old_dir.crash(CrashStyle::LoseAll)).unwrap().is_some());
@@ -149,7 +156,9 @@ fn an_old_store_that_was_used_again_is_refused() {
         |store| store.wl().append(&[entry(301, 3)]).unwrap(),
     ];
     for (use_again, recorded) in uses.into_iter().flat_map(|f| [(f, true), (f, false)]) {
-        let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+        let old = Old::new();
+        let new = SimDisk::new();
+        let old_dir = SimDisk::new();
         drop(old.migrate(&new, &old_dir).unwrap());
         use_again(&old.stores[0]);
         let refused = old.migrate(&new, &if recorded { old_dir } else { SimDisk::new() }).unwrap_err();
@@ -159,7 +168,9 @@ fn an_old_store_that_was_used_again_is_refused() {
 
 #[test]
 fn the_old_store_may_be_compacted_or_deleted() {
-    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let old = Old::new();
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
     drop(old.migrate(&new, &old_dir).unwrap());
     old.stores[0].wl().compact(200).unwrap();
     old.stores[1].wl().apply_snapshot(snapshot(90, 3, &[1, 2])).unwrap();
@@ -169,7 +180,9 @@ fn the_old_store_may_be_compacted_or_deleted() {
 
 #[test]
 fn a_log_that_was_filled_without_a_record_is_kept_and_gets_one() {
-    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let old = Old::new();
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
     append(&old.migrate(&new, &SimDisk::new()).unwrap(), 301);
     assert_eq!(old.migrate(&new, &old_dir).unwrap().group(7).unwrap().last_index().unwrap(), 301);
     assert!(matches!(old.migrate(&SimDisk::new(), &old_dir), Err(MigrationError::AlreadyMigrated { .. })));
@@ -182,7 +195,9 @@ fn a_log_that_was_filled_without_a_record_is_kept_and_gets_one() {
 
 #[test]
 fn a_failed_copy_is_not_recorded() {
-    let (mut old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let mut old = Old::new();
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
     old.applied[1] = 39;
     let refused = old.migrate(&new, &old_dir).unwrap_err();
     assert!(
@@ -197,7 +212,9 @@ fn a_failed_copy_is_not_recorded() {
 
 #[test]
 fn the_records_format_is_stable_and_an_unusable_record_stops_the_migration() {
-    let (old, new, old_dir) = (Old::new(), SimDisk::new(), SimDisk::new());
+    let old = Old::new();
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
     let log = old.migrate(&new, &old_dir).unwrap().wal().uuid();
     let record = format!(
         "seawall migration 1\nlog {log}\npath {}\ngroup 7 term 3 vote 0 last 300\ngroup 8 term 3 vote 2 last 42\n\
@@ -206,7 +223,8 @@ fn the_records_format_is_stable_and_an_unusable_record_stops_the_migration() {
     );
     assert_eq!(old_dir.contents("seawall-migrated").unwrap(), record.as_bytes());
     let refusal = |content: &str| {
-        let (empty, old_dir) = (SimDisk::new(), SimDisk::new());
+        let empty = SimDisk::new();
+        let old_dir = SimDisk::new();
         old_dir.put("seawall-migrated", content);
         let refused = old.migrate(&empty, &old_dir).unwrap_err();
         assert!(empty.files().is_empty());

@@ -79,7 +79,8 @@ impl Machine {
 
     fn metadata(&self) -> SnapshotMetadata {
         let mut metadata = SnapshotMetadata::default();
-        (metadata.index, metadata.term) = (self.index, self.term);
+        metadata.index = self.index;
+        metadata.term = self.term;
         metadata.set_conf_state(self.conf_state());
         metadata
     }
@@ -219,7 +220,8 @@ fn whole_run(order: Order) -> (SimDisk, Vec<u64>, Vec<Seen>) {
     let disk = SimDisk::new();
     disk.keep_history();
     let mut service = Service::start(&disk, order).unwrap();
-    let (mut done, mut seen) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut seen = Vec::new();
     for n in 0..STEPS {
         service.step(n).unwrap();
         done.push(disk.calls());
@@ -233,7 +235,8 @@ fn check_consistent(service: &Service, acknowledged: Option<&Seen>) -> Result<()
     let Some(group) = service.log.group(GROUP) else {
         return if acknowledged.is_none() { Ok(()) } else { Err("the group is gone".to_owned()) };
     };
-    let (now, machine) = (group.recovered(), &service.machine);
+    let now = group.recovered();
+    let machine = &service.machine;
     if group.term(machine.index).ok() != Some(machine.term) {
         return Err(format!("the state machine is at {machine:?}, where the log does not know it: {now:?}"));
     }

@@ -34,7 +34,8 @@ fn exchange(one: &mut Member, two: &mut Member, waits: bool) {
                 member.durable().unwrap();
             }
         }
-        let (to_two, to_one) = (std::mem::take(&mut one.to_send), std::mem::take(&mut two.to_send));
+        let to_two = std::mem::take(&mut one.to_send);
+        let to_one = std::mem::take(&mut two.to_send);
         if to_one.is_empty() && to_two.is_empty() {
             return;
         }
@@ -55,7 +56,8 @@ fn applied(member: &Member) -> Vec<(u64, u64, Vec<u8>)> {
 fn voter_and_learner_agree_after_power_failure() {
     let disk = SimDisk::new();
     let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
-    let (mut voter, mut learner) = (start(1, hanging), start(2, Arc::new(SimDisk::new())));
+    let mut voter = start(1, hanging);
+    let mut learner = start(2, Arc::new(SimDisk::new()));
     gate.close("fdatasync", ".seg");
     voter.raw.campaign().unwrap();
     voter.run().unwrap();
@@ -82,7 +84,8 @@ fn voter_and_learner_agree_after_power_failure() {
 #[test]
 fn leader_replicates_before_own_sync() {
     let (hanging, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
-    let (mut voter, mut learner) = (start(1, hanging), start(2, Arc::new(SimDisk::new())));
+    let mut voter = start(1, hanging);
+    let mut learner = start(2, Arc::new(SimDisk::new()));
     voter.raw.campaign().unwrap();
     exchange(&mut voter, &mut learner, true);
     gate.close("fdatasync", ".seg");

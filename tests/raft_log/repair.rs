@@ -554,7 +554,9 @@ fn crash_during_repair_is_recoverable() {
     disk.keep_history();
     assert_eq!(drop_groups(&disk), [1, 2]);
     let before = own(&disk_of(&files));
-    let (mut old, mut new, mut undone) = (0, 0, 0);
+    let mut old = 0;
+    let mut new = 0;
+    let mut undone = 0;
     for call in disk.history() {
         let at = disk.before(call).unwrap();
         for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
@@ -595,8 +597,11 @@ fn crash_during_repair_is_recoverable() {
 fn lock_is_held_throughout() {
     let (files, models) = two_corrupt_groups();
     let disk = disk_of(&files);
-    let (taken, changes) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (root, locks, changed) = (disk.clone(), Arc::clone(&taken), Arc::clone(&changes));
+    let taken = Arc::new(AtomicUsize::new(0));
+    let changes = Arc::new(AtomicUsize::new(0));
+    let root = disk.clone();
+    let locks = Arc::clone(&taken);
+    let changed = Arc::clone(&changes);
     let watched = WatchedDisk::watch(on(&disk), move |call| match call {
         Call::Change => {
             assert!(root.lock("lock").is_err(), "the log was modified without the lock");

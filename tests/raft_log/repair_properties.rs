@@ -185,7 +185,8 @@ fn repair_and_continue(
     snapshots: &[(u64, bool)],
     after: &[(u64, Step)],
 ) -> bool {
-    let (disk, mut models) = (SimDisk::new(), Models::new());
+    let disk = SimDisk::new();
+    let mut models = Models::new();
     run(&disk, &mut models, steps);
     // Reopen once more, so that every sealed segment has its footer.
     run(&disk, &mut models, &[(9, Step::Create)]);

@@ -36,7 +36,8 @@ fn check_healed(disk: &SimDisk, log: RaftLog, options: &Options) {
     log.purge().unwrap();
     assert!(log.wal().health().is_healthy() && !log.has_corrupt_segment());
     drop(log);
-    let (on, with) = (Arc::new(disk.clone()) as Arc<dyn Disk>, RaftOptions::new().wal(options.clone()));
+    let on = Arc::new(disk.clone()) as Arc<dyn Disk>;
+    let with = RaftOptions::new().wal(options.clone());
     let report = seawall::raft::verify_on(&on, &with, |_| {}).unwrap();
     assert_eq!(report.verdict(), Verdict::Whole, "{report}");
     let log = open(disk, 1, options.clone());
@@ -107,7 +108,8 @@ fn an_unreadable_sector_counts_as_corruption() {
 
 #[test]
 fn a_replacement_that_no_record_can_hold_is_refused_as_too_large() {
-    let (disk, mut large) = (SimDisk::new(), entry(1, 1));
+    let disk = SimDisk::new();
+    let mut large = entry(1, 1);
     large.data = [&large.data[..], &[7; 50 << 10]].concat().into();
     let log = open(&disk, 1, options().segment_size(128 << 10));
     create(&log, &[1], &[], 0);
@@ -142,7 +144,8 @@ fn a_snapshot_file_of_the_wrong_length_is_called_short_only_if_it_is() {
 
 fn metadata(log: &RaftLog, index: u64, term: u64) -> SnapshotMetadata {
     let mut metadata = SnapshotMetadata::default();
-    (metadata.index, metadata.term) = (index, term);
+    metadata.index = index;
+    metadata.term = term;
     metadata.set_conf_state(log.group(GROUP).unwrap().conf_state());
     metadata
 }

@@ -33,14 +33,15 @@ fn a_pass_finds_every_kind_of_corruption_and_purges_free_the_segment() {
             "snapshot" => corrupt(&disk, b"the state"),
             _ => {}
         }
-        let (report, group) = (log.scrub().unwrap(), log.group(GROUP).unwrap());
+        let report = log.scrub().unwrap();
+        let group = log.group(GROUP).unwrap();
         assert!(
             report.bytes > 0 && report.problems.len() == usize::from(case != "nothing"),
             "{case}: {report:?}"
         );
         // One flipped bit in a header is corrected at once.
-        let (corrupt, loses_entry) =
-            (group.corrupt_entries().unwrap(), ["payload", "sector"].contains(&case));
+        let corrupt = group.corrupt_entries().unwrap();
+        let loses_entry = ["payload", "sector"].contains(&case);
         assert_eq!(corrupt.contains(&(2, 1)), loses_entry, "{case}");
         assert_eq!(group.corrupt_snapshot().is_some(), case == "snapshot");
         assert_eq!(log.wal().health().is_healthy(), !loses_entry && case != "snapshot", "{case}");
@@ -63,7 +64,8 @@ impl Observer for Findings {
 
 #[test]
 fn the_thread_keeps_to_its_rate_and_stops_with_the_log() {
-    let (dir, (sender, findings)) = (tempfile::tempdir().unwrap(), channel());
+    let dir = tempfile::tempdir().unwrap();
+    let (sender, findings) = channel();
     let wal = Options::new().segment_size(64 << 10).observer(Arc::new(Findings(sender)));
     let options = |rate| RaftOptions::new().wal(wal.clone()).scrub(rate, Duration::from_millis(1));
     assert!(options(0).open(dir.path()).is_err());
@@ -75,11 +77,13 @@ fn the_thread_keeps_to_its_rate_and_stops_with_the_log() {
     let file = log.wal().segment_reader(log.wal().segments()[0].id).unwrap().path().to_owned();
     drop(log);
 
-    let (mut bytes, needle) = (std::fs::read(&file).unwrap(), entry(2, 1).data);
+    let mut bytes = std::fs::read(&file).unwrap();
+    let needle = entry(2, 1).data;
     let at = bytes.windows(needle.len()).position(|window| *window == needle[..]).unwrap();
     bytes[at] ^= 1;
     std::fs::write(&file, &bytes).unwrap();
-    let (begun, log) = (Instant::now(), options(1 << 20).open(dir.path()).unwrap());
+    let begun = Instant::now();
+    let log = options(1 << 20).open(dir.path()).unwrap();
     let finding = findings.recv_timeout(Duration::from_secs(60)).unwrap();
     assert!(finding.contains(file.file_name().unwrap().to_str().unwrap()), "{finding}");
     assert!(begun.elapsed() >= Duration::from_millis(60), "64 KiB were read at more than 1 MiB/s");

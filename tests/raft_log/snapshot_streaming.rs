@@ -56,7 +56,8 @@ fn snapshot_files(disk: &SimDisk) -> usize {
 /// exists.
 fn index_of(log: &RaftLog, disk: &SimDisk) -> u64 {
     let mut source = group(log).snapshot_source().unwrap().unwrap();
-    let (index, mut data) = (source.index(), Vec::new());
+    let index = source.index();
+    let mut data = Vec::new();
     source.read_to_end(&mut data).unwrap();
     assert!(data == state_at(index) && source.conf_state() == &conf(&[1, 2]), "snapshot at {index}");
     assert_eq!(snapshot_files(disk), 1, "{:?}", disk.files());
@@ -179,7 +180,8 @@ fn superseded_snapshot_is_refused() {
         sink.write_all(b"too late").unwrap();
         sink
     };
-    let (same, older) = (begun(20), begun(15));
+    let same = begun(20);
+    let older = begun(15);
     stream(&log).unwrap();
     assert!(matches!(same.finish().unwrap_err(), Error::SnapshotNotNewer { index: 20, current: 20, .. }));
     assert!(matches!(older.finish().unwrap_err(), Error::SnapshotNotNewer { index: 15, current: 20, .. }));

@@ -340,7 +340,8 @@ fn concurrent_reads_appends_snapshots_and_purges() {
     let node = Node::new();
     node.create(1);
     node.append_committed(1, 1, 10, 1);
-    let (log, stop) = (node.log(), AtomicBool::new(false));
+    let log = node.log();
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for first in (11..4000).step_by(20) {
@@ -371,7 +372,8 @@ fn concurrent_reads_appends_snapshots_and_purges() {
         scope.spawn(|| {
             let group = log.group(1).unwrap();
             while !stop.load(Ordering::Acquire) {
-                let (low, high) = (group.first_index().unwrap(), group.last_index().unwrap() + 1);
+                let low = group.first_index().unwrap();
+                let high = group.last_index().unwrap() + 1;
                 match entries(&group, low, high, None) {
                     Ok(got) => assert!(got.iter().all(|e| *e == entry(e.index, 1))),
                     Err(e) => assert_eq!(e, raft::Error::Store(raft::StorageError::Compacted)),
@@ -391,7 +393,9 @@ fn relocation_does_not_revive_overwritten_entries() {
     let mut node = Node::with(options().max_relocated_size(1 << 20));
     (1..=2).for_each(|id| node.create(id));
     let mut terms = 2;
-    let (log, stop, relocated) = (node.log(), AtomicBool::new(false), AtomicUsize::new(0));
+    let log = node.log();
+    let stop = AtomicBool::new(false);
+    let relocated = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Ordering::Acquire) {
@@ -451,7 +455,8 @@ fn moved_snapshot_directory_is_detected() {
         node.create(1);
         node.append_committed(1, 1, 10, 1);
         node.snapshot_at(1, 5);
-        let (from, to) = (node.dir.path().join("snapshots"), node.dir.path().join("moved"));
+        let from = node.dir.path().join("snapshots");
+        let to = node.dir.path().join("moved");
         std::fs::rename(&from, &to).unwrap();
         then(&from, &to);
         node.commit(|batch| batch.set_applied(1, 9, 1));

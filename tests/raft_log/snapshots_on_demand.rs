@@ -60,7 +60,8 @@ fn report(log: &RaftLog, index: u64) {
 
 fn at(index: u64, term: u64) -> SnapshotMetadata {
     let mut metadata = SnapshotMetadata::default();
-    (metadata.index, metadata.term) = (index, term);
+    metadata.index = index;
+    metadata.term = term;
     metadata.set_conf_state(conf(&[1, 2, 4]));
     metadata
 }
@@ -77,7 +78,8 @@ fn files(dir: &Path) -> usize {
 
 #[test]
 fn compaction_is_limited_to_durably_applied() {
-    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let app = Arc::new(Provider::default());
     let log = open(dir.path(), &app);
     let group = filled(&log);
     assert_eq!(group.snapshot_policy(), SnapshotPolicy::OnDemand);
@@ -113,7 +115,8 @@ fn compaction_is_limited_to_durably_applied() {
 
 #[test]
 fn provider_gets_required_range() {
-    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let app = Arc::new(Provider::default());
     let log = open(dir.path(), &app);
     let group = filled(&log);
     let unavailable = |request_index| {
@@ -164,7 +167,8 @@ fn short_source_is_an_error() {
 
 #[test]
 fn install_requires_announcement() {
-    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let app = Arc::new(Provider::default());
     let log = open(dir.path(), &app);
     let group = filled(&log);
     report(&log, 10);
@@ -189,7 +193,8 @@ fn install_requires_announcement() {
 /// The four states in which a crash can leave log and state machine.
 #[test]
 fn interrupted_install_is_finished_at_start() {
-    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let app = Arc::new(Provider::default());
     let log = open(dir.path(), &app);
     let group = filled(&log);
     report(&log, 10);
@@ -222,7 +227,8 @@ fn interrupted_install_is_finished_at_start() {
 
 #[test]
 fn install_keeps_vote_of_same_term() {
-    let (dir, app) = (tempfile::tempdir().unwrap(), Arc::new(Provider::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let app = Arc::new(Provider::default());
     let log = open(dir.path(), &app);
     let group = filled(&log);
     let mut batch = log.batch();

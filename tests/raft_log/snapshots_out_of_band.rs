@@ -46,7 +46,8 @@ impl Storage for WithoutData {
         let Some(source) = source else { return Err(StorageError::SnapshotTemporarilyUnavailable.into()) };
         let mut bare = Snapshot::default();
         let metadata = bare.mut_metadata();
-        (metadata.index, metadata.term) = (source.index(), source.term());
+        metadata.index = source.index();
+        metadata.term = source.term();
         metadata.set_conf_state(source.conf_state().clone());
         Ok(bare)
     }
@@ -129,7 +130,8 @@ fn data_is_installed_with_its_ready() {
         learner.process_readys().into_iter().for_each(|message| voter.raw.step(message).unwrap());
     }
     assert_eq!(snapshots, 1);
-    let (from, to) = (voter.node.group(1), learner.node.group(1));
+    let from = voter.node.group(1);
+    let to = learner.node.group(1);
     assert_eq!(to.snapshot_data().unwrap(), from.snapshot_data().unwrap());
     assert_eq!(
         (to.last_index().unwrap(), to.first_index().unwrap()),

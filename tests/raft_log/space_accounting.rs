@@ -65,7 +65,8 @@ fn recount_during_purge() {
     for group in 1..=3 {
         log.create_group(group, conf(&[1])).unwrap();
     }
-    let (stop, counts) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let counts = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
@@ -73,7 +74,8 @@ fn recount_during_purge() {
                 counts.fetch_add(1, Ordering::Relaxed);
             }
         });
-        let (begun, mut freed) = (Instant::now(), 0);
+        let begun = Instant::now();
+        let mut freed = 0;
         for n in 1u64.. {
             // The recounting thread may start late.
             let is_enough = counts.load(Ordering::Relaxed) > 20 || begun.elapsed() > Duration::from_secs(60);

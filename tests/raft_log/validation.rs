@@ -236,7 +236,8 @@ fn stale_batch_conflicts() {
 #[test]
 fn batch_started_before_log_changed() {
     let node = seasoned();
-    let (mut empty, mut full) = (node.log().batch(), node.log().batch());
+    let mut empty = node.log().batch();
+    let mut full = node.log().batch();
     empty.append(7, &[]).unwrap();
     full.append(7, &[entry(41, 3)]).unwrap();
     node.commit(|b| {
@@ -280,7 +281,8 @@ fn batch_for_removed_group() {
 
 #[test]
 fn batch_of_another_log() {
-    let (here, there) = (seasoned(), seasoned());
+    let here = seasoned();
+    let there = seasoned();
     let mut batch = there.log().batch();
     batch.append(7, &[entry(41, 3)]).unwrap();
     assert!(matches!(here.log().submit(batch), Err(Error::ForeignBatch)));

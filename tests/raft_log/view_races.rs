@@ -130,7 +130,8 @@ fn overtaken_at<T>(at: u64, read_pass: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, 
     let log = RaftOptions::new().node_id(1).wal(options).open_on(Arc::new(disk.clone())).unwrap();
     let groups: Vec<_> = (1..=GROUPS).map(|id| log.create_group(id, members()).unwrap()).collect();
     let steps = Arc::new(AtomicU64::new(0));
-    let (counted, last) = (Arc::clone(&steps), AtomicU64::new(0));
+    let counted = Arc::clone(&steps);
+    let last = AtomicU64::new(0);
     let step = move || {
         if counted.fetch_add(1, Ordering::Relaxed) == at {
             for _ in 0..6 {
