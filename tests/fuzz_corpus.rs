@@ -34,7 +34,8 @@ fn seed_corpus() {
 #[test]
 fn checks_detect_wrong_log() {
     let log = &seawall_test_support::fuzz::real_log::logs()[0];
-    let (older, now) = (&log.versions[1], log.versions.last().unwrap());
+    let older = &log.versions[1];
+    let now = log.versions.last().unwrap();
     let noticed = |files: &seawall_test_support::fuzz::directory::Files, change: fn(&mut Vec<u8>)| {
         let disk = seawall_test_support::fuzz::directory::disk_of(files);
         let wal = seawall_test_support::fuzz::directory::options()

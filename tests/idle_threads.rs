@@ -81,7 +81,8 @@ fn threads_wake_rarely() {
 
     // One caller commits for a while, within one segment: the committer checks every few
     // milliseconds, the segment manager rarely.
-    let (begun, mut commits) = (Instant::now(), 0u64);
+    let begun = Instant::now();
+    let mut commits = 0u64;
     while begun.elapsed() < 10 * SLOW && commits < 2000 {
         wal.append(b"one of many").unwrap();
         commits += 1;
@@ -107,13 +108,16 @@ fn threads_wake_rarely() {
         .unwrap();
     wal.append(FIRST).unwrap();
     fall_idle(&wal);
-    let (begun, mut commits, before) = (Instant::now(), 0u64, sleeps(MANAGER));
+    let begun = Instant::now();
+    let mut commits = 0u64;
+    let before = sleeps(MANAGER);
     while begun.elapsed() < 10 * SLOW {
         drop(wal.submit(&batch).unwrap());
         std::thread::sleep(Duration::from_millis(1));
         commits += 1;
     }
-    let (took, times) = (begun.elapsed().as_millis() as u64, sleeps(MANAGER) - before);
+    let took = begun.elapsed().as_millis() as u64;
+    let times = sleeps(MANAGER) - before;
     assert!(times < 20 + took / 20, "{times} times in {took} ms, {commits} commits");
     wal.close().unwrap();
 

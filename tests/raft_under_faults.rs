@@ -138,7 +138,9 @@ fn rollback_violates_safety() {
 
 fn entry(index: u64, term: u64, data: &[u8]) -> Entry {
     let mut e = Entry::default();
-    (e.index, e.term, e.data) = (index, term, data.to_vec().into());
+    e.index = index;
+    e.term = term;
+    e.data = data.to_vec().into();
     e
 }
 
@@ -164,7 +166,9 @@ fn oracle_detects_log_mismatch() {
 #[test]
 fn oracle_detects_diverging_state_machines() {
     let mut facts = Facts::default();
-    let (a, b, x) = (entry(1, 1, b"a"), entry(2, 1, b"b"), entry(2, 1, b"x"));
+    let a = entry(1, 1, b"a");
+    let b = entry(2, 1, b"b");
+    let x = entry(2, 1, b"x");
     facts.add(1, 0, &[a.clone(), b.clone()]).unwrap();
     assert!(facts.commit((1, 1), 1) && facts.commit((2, 1), 1) && !facts.commit((3, 1), 1));
     let applied = |entries: &[&Entry]| {

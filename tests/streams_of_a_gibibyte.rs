@@ -89,7 +89,9 @@ fn start(dir: &TempDir, id: u64) -> (RaftLog, Node) {
 /// Drives a node until it is idle, applying entries. Returns its messages, outgoing snapshots and
 /// snapshots to install.
 fn settle(node: &mut Node) -> (Vec<Message>, Vec<OutgoingSnapshot>, Vec<Apply>) {
-    let (mut messages, mut snapshots, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut snapshots = Vec::new();
+    let mut rest = Vec::new();
     loop {
         let out = node.wait_durable().unwrap();
         if out.is_empty() && node.in_flight() == 0 {

@@ -203,7 +203,8 @@ fn largest_groups_get_own_gauges() {
 #[test]
 fn stall_is_reported_to_metrics_and_tracing() {
     let _alone = ONE_AT_A_TIME.lock();
-    let (recorder, written) = (Arc::new(TestRecorder::default()), Written::default());
+    let recorder = Arc::new(TestRecorder::default());
+    let written = Written::default();
     metrics::set_global_recorder(SharedRecorder(Arc::clone(&recorder))).ok().unwrap();
     tracing::subscriber::set_global_default(written.clone()).unwrap();
 

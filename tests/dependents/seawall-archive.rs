@@ -7,7 +7,8 @@ use seawall::Wal;
 use seawall_archive::{Archiver, Directory, Moment, restore};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (wal, store) = (Wal::open("log")?, Arc::new(Directory::open("archive")?));
+    let wal = Wal::open("log")?;
+    let store = Arc::new(Directory::open("archive")?);
     let lsn = wal.append(b"hello")?;
     Archiver::new(&wal, store.clone()).every(Duration::from_secs(60)).stop()?;
 

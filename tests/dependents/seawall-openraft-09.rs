@@ -10,7 +10,8 @@ openraft::declare_raft_types!(pub Types: D = String, R = String);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (log, log_id) = (Log::open_async("log").await?, LogId::new(CommittedLeaderId::new(1, 1), 0));
+    let log = Log::open_async("log").await?;
+    let log_id = LogId::new(CommittedLeaderId::new(1, 1), 0);
     let entry = Entry { log_id, payload: EntryPayload::Normal("hello".to_owned()) };
     log.group::<Types>(7).await?.blocking_append([entry]).await?;
     log.close().await?;

@@ -10,7 +10,8 @@ openraft::declare_raft_types!(pub Types: D = String, R = String);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (log, id) = (Log::open_async("log").await?, LogId::new(LeaderId { term: 1, node_id: 1 }, 0));
+    let log = Log::open_async("log").await?;
+    let id = LogId::new(LeaderId { term: 1, node_id: 1 }, 0);
     log.group::<Types>(7).await?.blocking_append([Entry::new_normal(id, "hello".to_owned())]).await?;
     log.close().await?;
 

@@ -6,7 +6,9 @@ use seawall::raft::raft::{GetEntriesContext, Storage as _};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut entry = Entry::default();
-    (entry.index, entry.term, entry.data) = (1, 1, b"hello".to_vec().into());
+    entry.index = 1;
+    entry.term = 1;
+    entry.data = b"hello".to_vec().into();
     let log = RaftLog::open("log")?;
     log.create_group(7, (vec![1], vec![]).into())?;
     let mut batch = log.batch();

@@ -33,7 +33,8 @@ struct Outside<T> {
 }
 
 fn user_code<T>(calls: fn(&T) -> Vec<Result<(), Error>>) -> (Arc<Inside<T>>, Outside<T>) {
-    let ((give, given), (report, hear)) = (channel(), channel());
+    let (give, given) = channel();
+    let (report, hear) = channel();
     (Arc::new(Inside { given: Mutex::new(Some(given)), calls, report }), Outside { give, report: hear })
 }
 

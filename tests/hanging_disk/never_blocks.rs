@@ -204,7 +204,8 @@ fn during_stalled_preallocation() {
     // Fill the first segment and the second, which may become ready a moment later.
     let mut next = 0;
     until(|| {
-        let (log, mut end) = (wal.clone(), next);
+        let log = wal.clone();
+        let mut end = next;
         let (tickets, end) = with_timeout(move || (fill(&log, &mut end), end));
         next = end;
         for ticket in tickets {
@@ -324,7 +325,8 @@ fn wait_queue_is_fifo() {
     }
     assert!(large.size_in_log() <= STAGED && large.size_in_log() + one(1).size_in_log() > STAGED);
     let wake_counters: Vec<_> = (0..2).map(|_| Arc::new(WakeCounter::default())).collect();
-    let (mut first, mut second) = (wal.submit_async(large), wal.submit_async(one(2)));
+    let mut first = wal.submit_async(large);
+    let mut second = wal.submit_async(one(2));
     assert!(poll(&mut first, &wake_counters[0]).is_pending());
     assert!(poll(&mut second, &wake_counters[1]).is_pending(), "it would fit, but is not first");
     assert!(wal.try_submit(one(3)).unwrap_err().would_block(), "it would fit, but others wait");
@@ -348,7 +350,8 @@ fn mixed_submitters_keep_order() {
     let all: Vec<Vec<u32>> = std::thread::scope(|scope| {
         let handles: Vec<_> = (0..6u32)
             .map(|id| {
-                let (wal, refused) = (&wal, &refused);
+                let wal = &wal;
+                let refused = &refused;
                 scope.spawn(move || {
                     let mut accepted = Vec::new();
                     let mut last = None;
@@ -425,7 +428,8 @@ fn reserve_submit_bypasses_backpressure() {
     let gate_guard = gate_guard; // dropped before the log, which closes
     at_rest(&wal);
     gate_guard.0.close("fdatasync", ".seg");
-    let (log, before) = (wal.clone(), wal.stats().blocks);
+    let log = wal.clone();
+    let before = wal.stats().blocks;
     let frees = with_timeout(move || {
         let first = log.try_submit(one(0)).unwrap();
         until(|| log.stats().staged_bytes == 0);
@@ -475,7 +479,8 @@ fn group_log_submits() {
         ticket.wait().unwrap();
     }
     // A conflicting batch is a failure rather than backpressure, and the error returns the batch.
-    let (first, second) = (entry(&log), entry(&log));
+    let first = entry(&log);
+    let second = entry(&log);
     drop(log.try_submit(first).unwrap());
     let refused = log.try_submit(second).unwrap_err();
     assert!(!refused.would_block(), "{refused}");

@@ -136,7 +136,8 @@ impl Fixture {
             assert!(call.file.to_string_lossy().contains(file), "{call}");
             assert!(call.lasts >= SLOW && call.since.elapsed() >= call.lasts, "{call}");
         }
-        let (first, then) = (self.busy_with(op, file), self.busy_with(op, file));
+        let first = self.busy_with(op, file);
+        let then = self.busy_with(op, file);
         assert!(then > first, "the duration must grow");
         // Reported once, however long it lasts.
         std::thread::sleep(3 * SLOW);
@@ -283,7 +284,8 @@ fn w15_stalled_preallocation_while_idle() {
     until("the log sleeps", || fixture.wal.health().oldest_write.is_none());
     std::thread::sleep(3 * SLOW);
     fixture.events.lines.lock().clear();
-    let (before, blocks) = (fixture.wal.stats().stalls, fixture.wal.stats().blocks);
+    let before = fixture.wal.stats().stalls;
+    let blocks = fixture.wal.stats().blocks;
 
     fixture.gate.let_fail(false);
     fixture.gate.close("allocate", ".seg");
@@ -501,7 +503,8 @@ fn w15_health_reports_full_disk() {
 fn close_waits_for_stalled_write() {
     let Fixture { gate, events, wal } = &fixture(options());
     gate.close("write", ".seg");
-    let (writer, closer) = (wal.clone(), wal.clone());
+    let writer = wal.clone();
+    let closer = wal.clone();
     let append = std::thread::spawn(move || writer.append(b"hangs"));
     gate.await_hanging(1);
     // The thread that reports the call panics, and poisons the log.

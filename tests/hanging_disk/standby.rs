@@ -175,7 +175,8 @@ fn no_write_after_block_in_flight() {
         disks.gate.await_hanging(1);
         let next = threads.spawn(|| wal.write(batch(b"next")).unwrap());
         std::thread::sleep(Duration::from_millis(300));
-        let (writes, is_written) = (disks.gate.hanging(), next.is_finished());
+        let writes = disks.gate.hanging();
+        let is_written = next.is_finished();
         disks.gate.open();
         assert_eq!((writes, is_written), (1, false));
         assert!(next.join().unwrap().is_written());
@@ -460,7 +461,8 @@ fn maximum_timeouts_are_accepted() {
 fn alternating_stalls() {
     let disks = Disks::new();
     let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
-    let ((first, one), (second, other)) = (hanging(&disks.first()), hanging(&disks.second()));
+    let (first, one) = hanging(&disks.first());
+    let (second, other) = hanging(&disks.second());
     let failover = Failover { after: AFTER / 20, back_after: Duration::ZERO };
     let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
     let mut next = 0;
@@ -520,7 +522,8 @@ fn failed_primary_with_slow_standby() {
     for slow in ["create", "fsync", "fsync directory", "fdatasync"] {
         let disks = Disks::new();
         let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
-        let ((first, one), (second, other)) = (hanging(&disks.first()), hanging(&disks.second()));
+        let (first, one) = hanging(&disks.first());
+        let (second, other) = hanging(&disks.second());
         let failover = Failover { after: AFTER / 20, back_after: Duration::ZERO };
         let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
         append(&wal, 0..5);
@@ -1178,7 +1181,8 @@ fn lost_superblock_is_not_an_empty_log() {
 #[test]
 fn lost_superblock_on_full_primary_is_not_an_empty_log() {
     let machine = SimDisk::new();
-    let (first, second) = (machine.subdir("first").unwrap(), SimDisk::new().subdir("second").unwrap());
+    let first = machine.subdir("first").unwrap();
+    let second = SimDisk::new().subdir("second").unwrap();
     let options = || Disks::options().max_staged_size(16 << 10).mmap(false).threads(false);
     let wal = options().open_on(Arc::clone(&first)).unwrap();
     append(&wal, 0..3);
@@ -1210,7 +1214,8 @@ fn footer_times_exclude_failed_block() {
     use seawall::format::segment::Generation;
     use seawall::format::{DATA_START, PAGE};
 
-    let (machine, seconds) = (SimDisk::new(), Arc::new(AtomicU64::new(100)));
+    let machine = SimDisk::new();
+    let seconds = Arc::new(AtomicU64::new(100));
     let clock = Arc::clone(&seconds);
     let options = Disks::options()
         .clock(move || SystemTime::UNIX_EPOCH + Duration::from_secs(clock.load(Ordering::Relaxed)));

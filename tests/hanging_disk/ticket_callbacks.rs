@@ -113,12 +113,14 @@ fn failed_sync_reaches_every_callback() {
     }
     wait_until_idle(&wal);
     disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Sync, 1), Fault::Sync(SyncFailure::DropsPages)));
-    let (good, bad) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let good = Arc::new(AtomicUsize::new(0));
+    let bad = Arc::new(AtomicUsize::new(0));
     let mut registered = 0;
     for n in 0..200u8 {
         let Ok(ticket) = wal.submit(one(&[n])) else { break };
         registered += 1;
-        let (is_good, is_bad) = (Arc::clone(&good), Arc::clone(&bad));
+        let is_good = Arc::clone(&good);
+        let is_bad = Arc::clone(&bad);
         ticket.on_done(move |outcome| {
             match outcome {
                 Ok(_) => &is_good,
@@ -146,7 +148,8 @@ fn callback_may_use_log() {
     wal.append(b"first").unwrap();
     let (send, receive) = channel();
     for n in 0..50u8 {
-        let (log, send) = (wal.clone(), send.clone());
+        let log = wal.clone();
+        let send = send.clone();
         wal.submit(one(&[n])).unwrap().on_done(move |outcome| {
             let lsn = outcome.unwrap();
             assert!(log.durable_lsn() > lsn && log.next_lsn() > lsn);
@@ -169,11 +172,13 @@ fn called_once_under_concurrency() {
     let calls: Arc<Vec<AtomicUsize>> = Arc::new((0..4 * 200).map(|_| AtomicUsize::new(0)).collect());
     std::thread::scope(|scope| {
         for thread in 0..4 {
-            let (wal, calls) = (&wal, &calls);
+            let wal = &wal;
+            let calls = &calls;
             scope.spawn(move || {
                 for n in 0..200 {
                     let ticket = wal.submit(one(&[0; 300])).unwrap();
-                    let (calls, lsn) = (Arc::clone(calls), ticket.lsn());
+                    let calls = Arc::clone(calls);
+                    let lsn = ticket.lsn();
                     ticket.on_done(move |outcome| {
                         assert_eq!(outcome.unwrap(), lsn);
                         calls[thread * 200 + n].fetch_add(1, Ordering::SeqCst);
@@ -190,11 +195,9 @@ fn called_once_under_concurrency() {
 }
 
 fn panicking(wal: &Wal) -> (Outcomes, Outcomes) {
-    let (before, panics, after) = (
-        wal.submit_with(one(b"1"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap(),
-        wal.submit_with(one(b"2"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap(),
-        wal.submit_with(one(b"3"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap(),
-    );
+    let before = wal.submit_with(one(b"1"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap();
+    let panics = wal.submit_with(one(b"2"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap();
+    let after = wal.submit_with(one(b"3"), lazy(), || Ok::<_, Error>(()), |_| {}).unwrap();
     let before = outcomes(before);
     panics.on_done(|_| panic!("a callback that panics, as the test wants"));
     (before, outcomes(after))

@@ -101,8 +101,10 @@ fn a_starting_node_waits_only_for_the_writes_of_its_own_group() {
     let untouched = log.create_group(GROUP + 1, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
     member.drop_node();
     member.gate.shut();
-    let (mut batch, mut vote) = (log.batch(), HardState::default());
-    (vote.term, vote.vote) = (1, 2);
+    let mut batch = log.batch();
+    let mut vote = HardState::default();
+    vote.term = 1;
+    vote.vote = 2;
     batch.set_hard_state(GROUP, &vote).unwrap();
     let ticket = log.submit(batch).unwrap();
     Node::new(NodeConfig::new(1), untouched).unwrap();

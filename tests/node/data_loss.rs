@@ -55,7 +55,9 @@ fn forgotten(group: &mut Group, id: u64) -> Option<Forgotten> {
 fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(kind);
-    (m.from, m.to, m.term) = (from, to, term);
+    m.from = from;
+    m.to = to;
+    m.term = term;
     m
 }
 
@@ -123,7 +125,8 @@ fn heartbeats_fail_and_confirm_no_read() {
         assert!(matches!(lost, NodeError::LostEntries { from: 1, commit: 5, last: 0, .. }), "{lost}");
         let answers = three.settle();
         let kinds: Vec<_> = answers.iter().map(Message::get_msg_type).collect();
-        let (heartbeat, append) = (MessageType::MsgHeartbeatResponse, MessageType::MsgAppendResponse);
+        let heartbeat = MessageType::MsgHeartbeatResponse;
+        let append = MessageType::MsgAppendResponse;
         assert_eq!(kinds, [heartbeat, append, append]);
         assert!(answers[0].context.is_empty() && answers[0].commit == 0);
         assert!(answers[1..].iter().all(|m| m.reject && m.reject_hint == 0));
@@ -274,7 +277,8 @@ fn entry_of_later_leader_clears_state() {
 fn evidence_of_lost_term() {
     let evidence = |kind, term: u64, index: u64, commit: u64| {
         let mut m = message(kind, 1, 3, term);
-        (m.index, m.commit) = (index, commit);
+        m.index = index;
+        m.commit = commit;
         m
     };
     let cases = [
@@ -311,7 +315,8 @@ fn evidence_of_lost_term() {
 fn append(term: u64, commit: u64) -> Message {
     let mut m = message(MessageType::MsgAppend, 1, 3, term);
     let mut e = Entry::default();
-    (e.index, e.term) = (1, 5);
+    e.index = 1;
+    e.term = 5;
     m.set_entries(vec![e].into());
     m.commit = commit.max(u64::from(term > 5));
     m
@@ -325,7 +330,9 @@ fn normal_messages_are_not_evidence() {
     let mut refused_before = message(MessageType::MsgRequestPreVoteResponse, 1, 3, 9);
     refused_before.reject = true;
     let mut beyond = message(MessageType::MsgAppend, 1, 3, 9);
-    (beyond.index, beyond.log_term, beyond.commit) = (50, 8, 50);
+    beyond.index = 50;
+    beyond.log_term = 8;
+    beyond.commit = 50;
     let mut known = message(MessageType::MsgHeartbeat, 1, 3, 5);
     known.commit = 1;
     let mut answer = message(MessageType::MsgAppendResponse, 1, 3, 5);

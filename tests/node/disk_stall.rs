@@ -44,7 +44,9 @@ fn w15_stalled_leader_transfers_leadership() {
     assert!(refused.to_string().contains("the log is stuck"), "{refused}");
     let mut now = Message::default();
     now.set_msg_type(MessageType::MsgTimeoutNow);
-    (now.from, now.to, now.term) = (new, 1, group.node(1).status().term);
+    now.from = new;
+    now.to = 1;
+    now.term = group.node(1).status().term;
     let refused = group.node(1).step(now).unwrap_err();
     assert!(matches!(refused, NodeError::NotNow { .. }), "{refused}");
 
@@ -210,7 +212,9 @@ fn w15_stalled_write_of_other_group_counts() {
     until_settled(&mut other);
     let mut vote = Message::default();
     vote.set_msg_type(MessageType::MsgRequestVoteResponse);
-    (vote.from, vote.to, vote.term) = (2, 1, 1);
+    vote.from = 2;
+    vote.to = 1;
+    vote.term = 1;
     other.step(vote).unwrap();
     until_settled(&mut other);
     assert!(other.is_leader());

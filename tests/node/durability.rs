@@ -16,10 +16,17 @@ fn kinds(messages: &[Message]) -> Vec<MessageType> {
 fn append(term: u64, prev: (u64, u64), entries: &[(u64, u64)], commit: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(MessageType::MsgAppend);
-    (m.from, m.to, m.term, m.index, m.log_term, m.commit) = (1, 2, term, prev.0, prev.1, commit);
+    m.from = 1;
+    m.to = 2;
+    m.term = term;
+    m.index = prev.0;
+    m.log_term = prev.1;
+    m.commit = commit;
     let entry = |(index, term): &(u64, u64)| {
         let mut e = Entry::default();
-        (e.index, e.term, e.data) = (*index, *term, vec![b'x'; 10].into());
+        e.index = *index;
+        e.term = *term;
+        e.data = vec![b'x'; 10].into();
         e
     };
     m.set_entries(entries.iter().map(entry).collect::<Vec<_>>().into());
@@ -69,7 +76,9 @@ fn vote_waits_for_sync() {
     two.gate.shut();
     let mut m = Message::default();
     m.set_msg_type(MessageType::MsgRequestVote);
-    (m.from, m.to, m.term) = (3, 2, 5);
+    m.from = 3;
+    m.to = 2;
+    m.term = 5;
     two.node().step(m).unwrap();
     assert!(two.node().drive().unwrap().is_empty());
     assert_eq!(two.node().status().vote, Some(3));
@@ -267,7 +276,9 @@ fn input_while_readys_are_in_flight() {
     // A message of a higher term makes it step down in the middle of this.
     let mut m = Message::default();
     m.set_msg_type(MessageType::MsgHeartbeatResponse);
-    (m.from, m.to, m.term) = (2, 1, 9);
+    m.from = 2;
+    m.to = 1;
+    m.term = 9;
     group.node(1).step(m).unwrap();
     drop(group.node(1).drive().unwrap());
     assert!(!group.node(1).is_leader());
@@ -300,7 +311,9 @@ fn light_ready_output_is_returned() {
 fn snapshot_message(index: u64, term: u64, commands: &[u8]) -> Message {
     let mut m = Message::default();
     m.set_msg_type(MessageType::MsgSnapshot);
-    (m.from, m.to, m.term) = (1, 2, term);
+    m.from = 1;
+    m.to = 2;
+    m.term = term;
     let mut snapshot = Snapshot::default();
     snapshot.mut_metadata().index = index;
     snapshot.mut_metadata().term = term;
@@ -318,7 +331,9 @@ fn removal(index: u64, term: u64) -> Entry {
     let mut change = ConfChangeV2::default();
     change.set_changes(vec![single].into());
     let mut e = Entry::default();
-    (e.index, e.term, e.data) = (index, term, change.write_to_bytes().unwrap().into());
+    e.index = index;
+    e.term = term;
+    e.data = change.write_to_bytes().unwrap().into();
     e.set_entry_type(EntryType::EntryConfChangeV2);
     e
 }

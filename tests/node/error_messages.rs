@@ -241,7 +241,9 @@ fn refused_conf_changes() -> Vec<Met> {
 fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(kind);
-    (m.from, m.to, m.term) = (from, to, term);
+    m.from = from;
+    m.to = to;
+    m.term = term;
     m
 }
 
@@ -251,7 +253,8 @@ fn refused_messages() -> Vec<Met> {
     ahead.commit = 5;
     let mut gap = message(MessageType::MsgAppend, 1, 2, 5);
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (2, 1);
+    entry.index = 2;
+    entry.term = 1;
     gap.set_entries(vec![entry].into());
     let mut said = |m: Message, expected: &str| met(two.node().step(m).unwrap_err(), expected);
     vec![
@@ -319,8 +322,11 @@ fn snapshots_and_compaction() -> Vec<Met> {
 
 fn divergence() -> Vec<Met> {
     let append = |from, term| {
-        let (mut append, mut entry) = (message(MessageType::MsgAppend, from, 2, term), Entry::default());
-        (entry.index, entry.term, append.commit) = (1, term, 1);
+        let mut append = message(MessageType::MsgAppend, from, 2, term);
+        let mut entry = Entry::default();
+        entry.index = 1;
+        entry.term = term;
+        append.commit = 1;
         append.set_entries(vec![entry].into());
         append
     };
@@ -375,7 +381,8 @@ fn not_now() -> Vec<Met> {
     let mut two = Member::new(2, &[2], &[]);
     let mut append = message(MessageType::MsgAppend, 1, 2, 5);
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (1, 5);
+    entry.index = 1;
+    entry.term = 5;
     append.set_entries(vec![entry].into());
     two.node().step(append).unwrap();
     vec![
@@ -429,7 +436,8 @@ fn corruption_in_open_log() -> Met {
     // The data is preceded by the length of the context, and the context, which belongs to the
     // node.
     let offset = at as u64 - 24 - 4;
-    let (lsn, end) = (offset - DATA_START, offset - DATA_START + 48);
+    let lsn = offset - DATA_START;
+    let end = offset - DATA_START + 48;
     let expected = format!(
         "DIR/{name} at offset {offset}: a payload does not match its checksum (LSN {lsn} to {end}); it \
          affects stream 7 [5..=5]. Nothing was changed: keep the directory as it is, and restore this \
@@ -460,7 +468,8 @@ fn foreign_writer() -> Vec<Met> {
     let mut one = one_with(2);
     let last = one.node().status().last;
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (last + 1, 9);
+    entry.index = last + 1;
+    entry.term = 9;
     let mut batch = one.log().batch();
     batch.append(GROUP, &[entry]).unwrap();
     one.log().commit(batch).unwrap();

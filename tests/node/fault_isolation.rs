@@ -31,7 +31,10 @@ fn members(voters: &[u64]) -> ConfState {
 fn message(kind: MessageType, term: u64, index: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(kind);
-    (m.from, m.to, m.term, m.index) = (2, 1, term, index);
+    m.from = 2;
+    m.to = 1;
+    m.term = term;
+    m.index = index;
     m
 }
 
@@ -221,7 +224,8 @@ fn w17_missing_snapshot_fails_only_the_leader() {
         drop(group.propose(1, &[n]));
     }
     group.settle();
-    let (applied, data) = (group.node(1).status().applied, group.member(1).snapshot_data());
+    let applied = group.node(1).status().applied;
+    let data = group.member(1).snapshot_data();
     group.node(1).save_snapshot(applied, data).unwrap();
     group.node(1).compact(applied).unwrap();
     for file in std::fs::read_dir(group.member(1).dir().join("snapshots")).unwrap() {
@@ -253,7 +257,8 @@ fn snapshot_is_saved_on_nearly_full_disk() {
     for _ in 0..20 {
         let disk = SimDisk::new();
         let log = open(&disk);
-        let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
+        let mut node = single_voter(&log, GROUP);
+        let mut other = single_voter(&log, GROUP + 1);
         (0..40).for_each(|_| put(&mut node, &[7; 3000]));
         disk.set_space(Some(u64::MAX / 2));
         let used = u64::MAX / 2 - disk.free_space().unwrap();
@@ -275,7 +280,8 @@ fn snapshot_is_saved_on_nearly_full_disk() {
 #[test]
 fn w17_removing_group_fails_its_node() {
     let log = open(&SimDisk::new());
-    let (mut node, mut other) = (single_voter(&log, GROUP), single_voter(&log, GROUP + 1));
+    let mut node = single_voter(&log, GROUP);
+    let mut other = single_voter(&log, GROUP + 1);
     let proposal = node.propose(b"open".to_vec(), SOON).unwrap();
     log.remove_group(GROUP).unwrap();
     let ticked = node.tick();
@@ -312,7 +318,8 @@ fn during_raft_call(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
         drop(node.propose(vec![n], SOON).unwrap());
     }
     settle(&mut node).unwrap();
-    let (term, last) = (node.status().term, node.status().last);
+    let term = node.status().term;
+    let last = node.status().last;
     node.step(message(MessageType::MsgAppendResponse, term, last)).unwrap();
     settle(&mut node).unwrap();
     node.report_durably_applied(last).unwrap();
@@ -322,7 +329,8 @@ fn during_raft_call(what: fn(&RaftLog)) -> (Node, NodeResult<()>) {
     node.storage().set_snapshot_provider(Arc::new(provider));
     // Node 2 has lost its log, and asks for a snapshot.
     let mut no = message(MessageType::MsgAppendResponse, term, last);
-    (no.reject, no.request_snapshot) = (true, 1);
+    no.reject = true;
+    no.request_snapshot = 1;
     let stepped = node.step(no).and_then(|()| settle(&mut node)).and_then(|()| node.tick());
     (node, stepped)
 }
@@ -336,7 +344,8 @@ fn w17_group_changes_during_raft_call() {
     // Entries that the node did not write.
     let (mut node, stepped) = during_raft_call(|log| {
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (log.group(GROUP).unwrap().recovered().last_index + 1, 9);
+        entry.index = log.group(GROUP).unwrap().recovered().last_index + 1;
+        entry.term = 9;
         let mut batch = log.batch();
         batch.append(GROUP, &[entry]).unwrap();
         log.commit(batch).unwrap();
@@ -400,7 +409,8 @@ fn w17_applied_report_before_snapshot_is_durable() {
     let mut node = Node::new(config().state_machine(0, 0, members(&[1, 2])), storage).unwrap();
     let mut m = message(MessageType::MsgSnapshot, 3, 0);
     let mut snapshot = Snapshot::default();
-    (snapshot.mut_metadata().index, snapshot.mut_metadata().term) = (10, 3);
+    snapshot.mut_metadata().index = 10;
+    snapshot.mut_metadata().term = 3;
     snapshot.mut_metadata().set_conf_state(members(&[1, 2]));
     m.set_snapshot(snapshot);
     node.step(m).unwrap();

@@ -109,13 +109,16 @@ impl Cluster {
     }
 
     fn exchange(&mut self) -> bool {
-        let (mut messages, mut repairs, cut) = (Vec::new(), Vec::new(), self.cut.clone());
+        let mut messages = Vec::new();
+        let mut repairs = Vec::new();
+        let cut = self.cut.clone();
         let busy = self.members.values_mut().map(|member| member.work(&mut messages, &mut repairs));
         let is_busy = busy.filter(|is_busy| *is_busy).count() > 0;
         let arrives = |from, to| !cut.contains(&from) && !cut.contains(&to);
         for message in messages.into_iter().filter(|m| arrives(m.from, m.to)) {
-            let (from, to, is_snapshot) =
-                (message.from, message.to, message.get_msg_type() == MessageType::MsgSnapshot);
+            let from = message.from;
+            let to = message.to;
+            let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
             self.node(to).step(message).ok();
             if is_snapshot {
                 self.snapshots_sent += 1;
@@ -200,7 +203,8 @@ fn intact_disks() -> Vec<SimDisk> {
 #[test]
 fn every_combination_of_corrupt_copies_recovers_or_names_the_lost_entries() {
     let step = if std::env::var_os("SEAWALL_COMBINATIONS").is_some() { 1 } else { 117 };
-    let (intact, mut recovered) = (intact_disks(), 0);
+    let intact = intact_disks();
+    let mut recovered = 0;
     for case in (0..4096).step_by(step) {
         recovered += usize::from(
             experiment(&intact, case, |_, _| {}).unwrap_or_else(|why| panic!("{case:012b}: {why}")),
@@ -485,8 +489,10 @@ fn without_a_possible_leader(loss: Loss) -> [SimDisk; 3] {
         let disk = SimDisk::new();
         let log = open(&disk, id, options());
         create(&log, &[1, 2, 3], &TERMS[..3], 0);
-        let (mut batch, mut hard) = (log.batch(), log.group(GROUP).unwrap().hard_state());
-        (hard.term, hard.commit) = (3, commit);
+        let mut batch = log.batch();
+        let mut hard = log.group(GROUP).unwrap().hard_state();
+        hard.term = 3;
+        hard.commit = commit;
         batch.append(GROUP, &[std::slice::from_ref(&removal), more].concat()).unwrap();
         batch.set_hard_state(GROUP, &hard).unwrap();
         log.commit(batch).unwrap();
@@ -575,7 +581,8 @@ fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
         let mut message = Message { from: 3, to, log_term: 9, request_snapshot: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         let meta = message.mut_snapshot().mut_metadata();
-        (meta.index, meta.term) = (index, term);
+        meta.index = index;
+        meta.term = term;
         meta.set_conf_state(ConfState::from((vec![1, 2], vec![])));
         message
     };
@@ -596,7 +603,8 @@ fn a_transient_read_error_does_not_mark_an_outgoing_snapshot_as_corrupt() {
         let state = encode(&commands(&TERMS));
         let disks = [disk(1, &TERMS, 4, |log| snapshot(log, 4, &state, 4)), disk(2, &[], 0, |_| {})];
         let mut cluster = Cluster::start(&disks);
-        let (mut outgoing, mut messages) = (Vec::new(), Vec::<Message>::new());
+        let mut outgoing = Vec::new();
+        let mut messages = Vec::<Message>::new();
         cluster.node(1).campaign().unwrap();
         for _ in 0..20 {
             for id in [1, 2] {

@@ -8,13 +8,17 @@ use seawall_test_support::node::{GROUP, Group, LARGE, Member, SMALL, SOON, chang
 fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(kind);
-    (m.from, m.to, m.term) = (from, to, term);
+    m.from = from;
+    m.to = to;
+    m.term = term;
     m
 }
 
 fn entry(index: u64, term: u64) -> Entry {
     let mut e = Entry::default();
-    (e.index, e.term, e.data) = (index, term, vec![1].into());
+    e.index = index;
+    e.term = term;
+    e.data = vec![1].into();
     e
 }
 
@@ -96,7 +100,8 @@ fn appends_with_gaps_or_falling_terms_are_refused() {
     let mut two = Member::new(2, &[1, 2, 3], &[]);
     let with = |index, log_term, entries: Vec<Entry>| {
         let mut m = message(MessageType::MsgAppend, 1, 2, 5);
-        (m.index, m.log_term) = (index, log_term);
+        m.index = index;
+        m.log_term = log_term;
         m.set_entries(entries.into());
         m
     };
@@ -368,7 +373,11 @@ fn any_message() -> impl Strategy<Value = Message> {
                 MessageType::MsgRequestPreVoteResponse,
             ][kind as usize];
             let mut m = message(kind, n[0] % 5, if n[1] > 8 { 3 } else { 2 }, n[2]);
-            (m.index, m.log_term, m.commit, m.commit_term, m.reject_hint) = (n[3], n[4], n[5], n[6], n[7]);
+            m.index = n[3];
+            m.log_term = n[4];
+            m.commit = n[5];
+            m.commit_term = n[6];
+            m.reject_hint = n[7];
             m.reject = reject;
             let built = entries.iter().enumerate().map(|(i, (index, term, change))| {
                 let index = if in_order { m.index.saturating_add(1 + i as u64) } else { *index };

@@ -107,9 +107,14 @@ fn lost_snapshot_is_abandoned_after_deadline() {
     let status = group.node(4).status();
     let mut asks = Message::default();
     asks.set_msg_type(MessageType::MsgAppendResponse);
-    (asks.from, asks.to, asks.term, asks.index) = (4, 1, status.term, status.last);
-    (asks.reject, asks.request_snapshot) = (true, 1);
-    (group.unreported, group.cut) = (true, [4].into());
+    asks.from = 4;
+    asks.to = 1;
+    asks.term = status.term;
+    asks.index = status.last;
+    asks.reject = true;
+    asks.request_snapshot = 1;
+    group.unreported = true;
+    group.cut = [4].into();
     group.node(1).step(asks).unwrap();
     group.settle();
     assert_eq!(group.node(1).status().peers[3].state, PeerState::Snapshot);

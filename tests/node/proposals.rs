@@ -282,8 +282,8 @@ fn read_index_needs_quorum() {
     let open = group.propose(1, b"a");
     group.settle();
     let (index, _) = open.position();
-    let (at_leader, at_follower) =
-        (group.node(1).read_index(SOON).unwrap(), group.node(2).read_index(SOON).unwrap());
+    let at_leader = group.node(1).read_index(SOON).unwrap();
+    let at_follower = group.node(2).read_index(SOON).unwrap();
     assert_ne!(at_leader, at_follower);
     group.settle();
     assert_eq!(group.member(1).reads, [(at_leader, index)]);

@@ -263,7 +263,8 @@ fn recoveries_of_identical_logs_differ_in_term() {
 
 fn entry(index: u64, term: u64, change: Option<ConfChangeV2>) -> Entry {
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (index, term);
+    entry.index = index;
+    entry.term = term;
     if let Some(change) = change {
         entry.set_entry_type(EntryType::EntryConfChangeV2);
         entry.data = change.write_to_bytes().unwrap().into();
@@ -277,7 +278,9 @@ fn replica(conf: ConfState, entries: &[Entry]) -> TempDir {
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     log.create_group(GROUP, conf).unwrap();
     let mut hard = HardState::default();
-    (hard.term, hard.vote, hard.commit) = (3, 2, 1);
+    hard.term = 3;
+    hard.vote = 2;
+    hard.commit = 1;
     let mut batch = log.batch();
     batch.append(GROUP, entries).unwrap();
     batch.set_hard_state(GROUP, &hard).unwrap();
@@ -476,7 +479,8 @@ fn every_refusal_is_actionable() {
     let late = replica(conf(&[1, 2, 3], &[]), &[entry(1, 1, None)]);
     let log = RaftLog::open(late.path()).unwrap();
     let mut hard = HardState::default();
-    (hard.term, hard.commit) = (u64::MAX - 5, 1);
+    hard.term = u64::MAX - 5;
+    hard.commit = 1;
     let mut batch = log.batch();
     batch.set_hard_state(GROUP, &hard).unwrap();
     log.commit(batch).unwrap();
@@ -528,7 +532,8 @@ fn every_refusal_is_actionable() {
 fn recovery_can_be_undone() {
     let dir = replica(conf(&[1, 2, 3], &[]), &[entry(1, 1, None), entry(2, 3, None)]);
     let state = || RaftLog::open(dir.path()).unwrap().group(GROUP).unwrap().recovered();
-    let (before, copies) = (state(), TempDir::new().unwrap());
+    let before = state();
+    let copies = TempDir::new().unwrap();
     let survey = survey(dir.path());
     let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([1])).unwrap();
     let done = survey.apply(&[recovery], Some(&disk(copies.path()))).unwrap();
@@ -579,7 +584,8 @@ impl Lcg {
 /// The commands in this member's log.
 fn commands_in_log(group: &Group, id: u64) -> Vec<u8> {
     let storage = group.members[&id].log().group(GROUP).unwrap();
-    let (first, end) = (storage.first_index().unwrap(), storage.last_index().unwrap() + 1);
+    let first = storage.first_index().unwrap();
+    let end = storage.last_index().unwrap() + 1;
     let entries = storage.entries(first, end, None, raft::GetEntriesContext::empty(false)).unwrap();
     let is_command = |e: &&Entry| e.get_entry_type() == EntryType::EntryNormal && e.data.len() == 1;
     entries.iter().filter(is_command).map(|e| e.data[0]).collect()
@@ -588,7 +594,8 @@ fn commands_in_log(group: &Group, id: u64) -> Vec<u8> {
 /// Random partitions and leader changes, after which three random members are destroyed.
 #[test]
 fn any_two_of_five_recover_after_random_load() {
-    let (mut kept, mut uncertain) = (0, 0);
+    let mut kept = 0;
+    let mut uncertain = 0;
     for seed in 0..12 {
         let mut rng = Lcg(seed);
         let all = [1, 2, 3, 4, 5];

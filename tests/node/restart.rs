@@ -188,7 +188,8 @@ fn unapplied_or_older_snapshot_is_refused() {
 fn snapshot_is_saved_in_background() {
     for in_pieces in [false, true] {
         let mut one = one_with(5);
-        let (writer, data) = (one.node().snapshot_writer(5).unwrap(), one.snapshot_data());
+        let writer = one.node().snapshot_writer(5).unwrap();
+        let data = one.snapshot_data();
         let saving = std::thread::spawn(move || {
             if !in_pieces {
                 return writer.save(data);
@@ -276,7 +277,8 @@ fn lagging_node_catches_up_by_snapshot() {
         group.settle();
     }
     for id in [1, 2] {
-        let (applied, data) = (group.node(id).status().applied, group.member(id).snapshot_data());
+        let applied = group.node(id).status().applied;
+        let data = group.member(id).snapshot_data();
         group.node(id).save_snapshot(applied, data).unwrap();
         group.node(id).compact(applied).unwrap();
     }

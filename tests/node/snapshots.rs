@@ -423,7 +423,9 @@ fn settle(services: &mut [Service], away: &[u64]) {
             return;
         }
         for message in messages {
-            let (from, to, kind) = (message.from, message.to, message.get_msg_type());
+            let from = message.from;
+            let to = message.to;
+            let kind = message.get_msg_type();
             drop(services[to as usize - 1].node().step(message));
             if kind == MessageType::MsgSnapshot {
                 services[from as usize - 1].node().report_snapshot(to, true).unwrap();
@@ -477,7 +479,8 @@ fn caught_up(services: &mut [Service]) {
         tick(services, &[]);
     }
     put(services, &[], 100..101);
-    let (first, third) = (services[0].database.lock().clone(), services[2].database.lock().clone());
+    let first = services[0].database.lock().clone();
+    let third = services[2].database.lock().clone();
     assert_eq!(first.commands, third.commands);
     assert_eq!((first.at, first.conf_state), (third.at, third.conf_state));
     for service in services {
@@ -501,9 +504,12 @@ fn state_machine_installs_before_log() {
     // A second snapshot is refused until this one is installed.
     let mut other = Message::default();
     other.set_msg_type(MessageType::MsgSnapshot);
-    (other.from, other.to, other.term) = (1, 3, services[2].node().status().term);
+    other.from = 1;
+    other.to = 3;
+    other.term = services[2].node().status().term;
     let meta = other.mut_snapshot().mut_metadata();
-    (meta.index, meta.term) = (index + 5, 1);
+    meta.index = index + 5;
+    meta.term = 1;
     meta.set_conf_state(members());
     assert!(matches!(services[2].node().step(other), Err(NodeError::NotNow { .. })));
     // `report_applied` alone does not complete the installation.
@@ -529,12 +535,16 @@ fn applied_is_not_stored_during_install() {
     services[2].silent = true;
     put(&mut services, &[], 5..10);
     let three = services[2].node();
-    let (stored, last) = (three.storage().durably_applied(), three.status().handed_out);
+    let stored = three.storage().durably_applied();
+    let last = three.status().handed_out;
     let mut coming = Message::default();
     coming.set_msg_type(MessageType::MsgSnapshot);
-    (coming.from, coming.to, coming.term) = (1, 3, three.status().term);
+    coming.from = 1;
+    coming.to = 3;
+    coming.term = three.status().term;
     let meta = coming.mut_snapshot().mut_metadata();
-    (meta.index, meta.term) = (last + 50, 1);
+    meta.index = last + 50;
+    meta.term = 1;
     meta.set_conf_state(members());
     three.step(coming).unwrap();
     three.report_durably_applied(last).unwrap();

@@ -29,7 +29,8 @@ fn w14_relative_path_survives_chdir() {
     if !alone("directory_moved::w14_relative_path_survives_chdir") {
         return;
     }
-    let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let here = tempfile::tempdir().unwrap();
+    let there = tempfile::tempdir().unwrap();
     std::env::set_current_dir(there.path()).unwrap();
     let bystander = options().open("hello.log").unwrap();
     bystander.append(b"the bystander's").unwrap();
@@ -54,7 +55,8 @@ fn w14_relative_path_survives_chdir() {
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
 fn w14_log_follows_renamed_directory() {
     let above = tempfile::tempdir().unwrap();
-    let (dir, old) = (above.path().join("log"), above.path().join("log.old"));
+    let dir = above.path().join("log");
+    let old = above.path().join("log.old");
     let wal = options().open(&dir).unwrap();
     std::fs::rename(&dir, &old).unwrap();
     std::fs::create_dir(&dir).unwrap();
@@ -87,7 +89,8 @@ fn w14_removed_directory_is_an_error() {
 #[cfg_attr(not(windows), ignore = "other systems let it be moved, and the log goes along")]
 fn w14_windows_refuses_to_move_open_log() {
     let above = tempfile::tempdir().unwrap();
-    let (dir, old) = (above.path().join("log"), above.path().join("log.old"));
+    let dir = above.path().join("log");
+    let old = above.path().join("log.old");
     let wal = options().open(&dir).unwrap();
     std::fs::rename(&dir, &old).unwrap_err();
     append_200(&wal);
@@ -129,7 +132,8 @@ fn w14_snapshots_and_backups_follow_directory() {
     use seawall_test_support::raft::write_applied;
 
     let above = tempfile::tempdir().unwrap();
-    let (dir, old) = (above.path().join("log"), above.path().join("log.old"));
+    let dir = above.path().join("log");
+    let old = above.path().join("log.old");
     let members = ConfState::from((vec![1], vec![]));
     let open = |dir: &Path| RaftOptions::new().node_id(1).wal(options()).open(dir).unwrap();
     let log = open(&dir);

@@ -41,7 +41,8 @@ fn segment(dir: &Path, nth: isize) -> PathBuf {
 }
 
 fn replace(file: &Path) {
-    let (old, new) = (file.with_extension("old"), file.with_extension("new"));
+    let old = file.with_extension("old");
+    let new = file.with_extension("new");
     fs::copy(file, &new).unwrap();
     fs::hard_link(file, old).unwrap();
     fs::rename(new, file).unwrap();
@@ -188,7 +189,8 @@ fn detected_periodically_and_at_close() {
 fn leads_to_compares_file_identity() {
     let dir = tempfile::tempdir().unwrap();
     let disk = open_directory(dir.path()).unwrap();
-    let (file, _other) = (disk.create("new").unwrap(), disk.create("other").unwrap());
+    let file = disk.create("new").unwrap();
+    let _other = disk.create("other").unwrap();
     disk.rename("new", "file").unwrap();
     let leads = ["file", "new", "other"].map(|name| leads_to(&*disk, name, &*file));
     assert_eq!(leads, [true, false, false]);
@@ -200,7 +202,8 @@ fn leads_to_compares_file_identity() {
 #[cfg_attr(windows, ignore = "Windows keeps the directory of an open log in its place")]
 fn restored_files_are_not_modified() {
     let above = tempfile::tempdir().unwrap();
-    let (dir, copy) = (above.path().join("log"), above.path().join("copy"));
+    let dir = above.path().join("log");
+    let copy = above.path().join("copy");
     let wal = filled(&dir, false);
     wal.backup(&copy).unwrap();
     fs::read_dir(&dir).unwrap().for_each(|entry| fs::remove_file(entry.unwrap().path()).unwrap());

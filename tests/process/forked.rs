@@ -76,7 +76,8 @@ fn w13_inherited_handle_refuses_every_call() {
     }
     std::thread::sleep(Duration::from_millis(50));
     let before = contents(dir.path());
-    let (lsn, last) = (lsns[0], lsns[99]);
+    let lsn = lsns[0];
+    let last = lsns[99];
     type Tickets = (seawall::Ticket, seawall::Ticket, seawall::Submitting<Batch>);
     type Handles = (Wal, Tickets, seawall::Reader, seawall::Iter, seawall::Follow, seawall::Capture);
     let child = |(wal, handles, unfinished): (Wal, Handles, seawall::UnfinishedBackup)| {
@@ -181,7 +182,8 @@ fn w13_child_can_open_logs_itself() {
     if !alone("forked::w13_child_can_open_logs_itself") {
         return;
     }
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     // No background threads: a lock that another thread holds at the fork, for example in the
     // allocator, stays held in the child. This child does more than POSIX allows after a
     // multithreaded fork.
@@ -271,7 +273,8 @@ fn w13_death_releases_lock_despite_child() {
 fn w13_reopen_while_spawning_processes() {
     let reopens: usize = std::env::var("SEAWALL_REOPENS").map_or(60, |n| n.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
-    let (stop, started) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let started = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -338,7 +341,8 @@ mod raft_layer {
 
     fn entry(index: u64) -> Entry {
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (index, 1);
+        entry.index = index;
+        entry.term = 1;
         entry
     }
 
@@ -360,7 +364,8 @@ mod raft_layer {
         let mut batch = log.batch();
         batch.append(7, &[entry(1), entry(2)]).unwrap();
         let mut hard = HardState::default();
-        (hard.term, hard.commit) = (1, 2);
+        hard.term = 1;
+        hard.commit = 2;
         batch.set_hard_state(7, &hard).unwrap();
         batch.set_applied(7, 2, 1).unwrap();
         log.commit(batch).unwrap();
@@ -377,7 +382,8 @@ mod raft_layer {
         sink.write_all(b"half").unwrap();
         let source = group.snapshot_source().unwrap().unwrap();
         let batch = log.batch();
-        let (before, files) = (contents_at_rest(dir.path()), contents(&dir.path().join("snapshots")));
+        let before = contents_at_rest(dir.path());
+        let files = contents(&dir.path().join("snapshots"));
         let handles = (log, group, node, proposal, sink, source, batch);
         let handles =
             in_forked_child(handles, |(log, group, mut node, proposal, mut sink, mut source, mut batch)| {

@@ -74,7 +74,8 @@ fn acknowledged_state_survives_kill() {
     // Create the log first, so that there is always one to verify.
     drop(options().open(dir.path()).unwrap());
     let mut known = Known::default();
-    let (mut rewritten, mut segments) = (0u64, 0);
+    let mut rewritten = 0u64;
+    let mut segments = 0;
     for cycle in 0..cycles {
         run_and_kill(dir.path(), cycle, false, &mut known);
         // Sometimes skip the check, so that the next child recovers the killed log itself.

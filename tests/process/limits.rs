@@ -18,7 +18,8 @@ fn signals_without_sa_restart_are_harmless() {
     if !alone("limits::signals_without_sa_restart_are_harmless") {
         return;
     }
-    let (dir, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let copies = tempfile::tempdir().unwrap();
     interrupt_every(1000);
     let began = std::time::Instant::now();
     let mut rounds = 0u8;
@@ -192,7 +193,9 @@ fn oversized_input_is_rejected_without_being_copied() {
     let dir = tempfile::tempdir().unwrap();
     let log = seawall::groups::GroupOptions::new().wal(options()).open(dir.path()).unwrap();
     let streams = seawall::streams::Streams::of(log.clone()).unwrap();
-    let (wal, stream, group) = (log.wal(), streams.stream("s").unwrap(), log.create_group(9, None).unwrap());
+    let wal = log.wal();
+    let stream = streams.stream("s").unwrap();
+    let group = log.create_group(9, None).unwrap();
     let huge = vec![0; 200 << 20];
     let state = State::new().with(Field::ALL[0], Position::default(), &huge);
     let pieces = vec![&huge[..100_000]; 3000];
@@ -214,7 +217,8 @@ fn oversized_input_is_rejected_without_being_copied() {
     pieces.iter().for_each(|piece| batch.append(&stream, piece, 1));
     has_size(&streams.commit(&batch).unwrap_err(), "300120000");
     has_size(&group.write(&[&huge]).unwrap_err(), "209715200");
-    let (name, mut batch) = (std::str::from_utf8(&huge).unwrap(), streams.batch());
+    let name = std::str::from_utf8(&huge).unwrap();
+    let mut batch = streams.batch();
     batch.set_position(&stream, name, 0);
     has_size(&streams.commit(&batch).unwrap_err(), "209715200");
     has_size(&streams.stream(name).unwrap_err(), "209715200");
@@ -247,7 +251,8 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
     conf.voters = vec![1];
     let next = log.create_group(1, conf).unwrap().recovered().last_index + 1;
     let mut entry = raft::eraftpb::Entry::default();
-    (entry.index, entry.term) = (next, 9);
+    entry.index = next;
+    entry.term = 9;
     entry.data = std::iter::repeat_n(0, 200 << 20).collect();
     Limit::AddressSpace.set(address_space() + (100 << 20));
     let mut batch = log.batch();
@@ -259,7 +264,8 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
     assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::RecordTooLarge { .. }))));
 
     // Each entry is within the limit, and the batch is not.
-    (entry.context, entry.data) = (Default::default(), vec![0; 20_000].into());
+    entry.context = Default::default();
+    entry.data = vec![0; 20_000].into();
     Limit::AddressSpace.set(address_space() + (50 << 20));
     let mut batch = log.batch();
     for index in next..next + 10_000 {

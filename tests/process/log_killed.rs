@@ -37,7 +37,8 @@ fn child() {
     let numbers = std::sync::atomic::AtomicU64::new(next);
     std::thread::scope(|scope| {
         for thread in 0..4u64 {
-            let (wal, numbers) = (&wal, &numbers);
+            let wal = &wal;
+            let numbers = &numbers;
             scope.spawn(move || {
                 loop {
                     let n = numbers.fetch_add(1, std::sync::atomic::Ordering::Relaxed);

@@ -46,7 +46,8 @@ fn w8_lock_survives_tampering() {
         return;
     }
     for (case, on) in TAMPERINGS {
-        let (dir, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let copies = tempfile::tempdir().unwrap();
         let wal = options().open(dir.path()).unwrap();
         wal.append(b"first").unwrap();
         on(&dir.path().join("lock"));
@@ -109,7 +110,8 @@ fn unrelated_locks_do_not_conflict() {
 #[cfg_attr(windows, ignore = "Windows refuses to move the directory of an open log")]
 fn w8_lock_follows_renamed_directory() {
     let real = tempfile::tempdir().unwrap();
-    let (top, above) = (SimDisk::new(), RealDisk::open(real.path()).unwrap());
+    let top = SimDisk::new();
+    let above = RealDisk::open(real.path()).unwrap();
     let rename: [(&dyn Disk, &dyn Fn()); 2] = [
         (&top, &|| top.move_directory("log", "old").unwrap()),
         (&above, &|| fs::rename(real.path().join("log"), real.path().join("old")).unwrap()),

@@ -12,7 +12,8 @@ use crate::root;
 fn documents() -> Vec<PathBuf> {
     fn walk(dir: &Path, into: &mut Vec<PathBuf>) {
         for entry in std::fs::read_dir(dir).unwrap().map(|e| e.unwrap()) {
-            let (path, name) = (entry.path(), entry.file_name());
+            let path = entry.path();
+            let name = entry.file_name();
             let is_real_dir = entry.file_type().unwrap().is_dir();
             if is_real_dir && name != "target" && name != ".git" {
                 walk(&path, into);
@@ -38,7 +39,8 @@ struct Linked {
 
 impl Linked {
     fn read(text: &str) -> Self {
-        let (mut linked, mut heading) = (Linked::default(), None::<String>);
+        let mut linked = Linked::default();
+        let mut heading = None::<String>;
         for event in Parser::new_ext(text, Options::ENABLE_TABLES) {
             match event {
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {

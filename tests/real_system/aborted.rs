@@ -142,7 +142,8 @@ impl Drop for Ext4 {
 
 fn aborts(setup: Setup) -> Result<(), Failed> {
     let rounds = std::env::var("SEAWALL_ABORTS").map_or(Ok(3), |rounds| rounds.parse())?;
-    let (mut failures, mut rng) = (Vec::new(), Rng::new(1));
+    let mut failures = Vec::new();
+    let mut rng = Rng::new(1);
     let record: Vec<u8> = (0..3750).flat_map(|_| rng.draw().to_le_bytes()).collect();
     for round in 0..rounds {
         let ext4 = Ext4::new(setup).ok_or("cannot mount")?;
@@ -150,7 +151,8 @@ fn aborts(setup: Setup) -> Result<(), Failed> {
         if setup == Setup::Standby {
             options = options.standby(ext4.dir.path().join("standby"));
         }
-        let (wal, acknowledged) = (options.open(ext4.log())?, AtomicUsize::new(0));
+        let wal = options.open(ext4.log())?;
+        let acknowledged = AtomicUsize::new(0);
         let is_aborted = std::thread::scope(|threads| {
             threads.spawn(|| {
                 let is_done = |n| n == RECORDS || wal.stats().failovers > 0;

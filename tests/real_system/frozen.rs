@@ -37,7 +37,8 @@ fn run(command: &str, args: &[&str], at: &Path) -> bool {
 impl Frozen {
     fn new() -> Option<Self> {
         let dir = tempfile::tempdir().ok()?;
-        let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
+        let image = dir.path().join("image");
+        let at = dir.path().join("mounted");
         std::fs::create_dir(&at).ok()?;
         let made = run("truncate", &["-s", "128M"], &image)
             && run("mkfs.ext4", &["-q", "-F"], &image)
@@ -94,8 +95,11 @@ fn number(payload: &[u8]) -> u64 {
 fn killed() -> Result<(), Failed> {
     let kills = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(8);
     let frozen = Frozen::new().ok_or("mounting failed, although it worked earlier")?;
-    let (first, second) = (frozen.at.join("log"), tempfile::tempdir()?);
-    let (mut rng, acknowledged, mut failovers) = (Rng::new(19), AtomicU64::new(0), 0);
+    let first = frozen.at.join("log");
+    let second = tempfile::tempdir()?;
+    let mut rng = Rng::new(19);
+    let acknowledged = AtomicU64::new(0);
+    let mut failovers = 0;
     for kill in 0..kills {
         let mut child = Command::new(std::env::current_exe()?)
             .env(FIRST, &first)
@@ -113,7 +117,8 @@ fn killed() -> Result<(), Failed> {
                 }
             });
             // The child is running once it acknowledges a new record.
-            let (begun, before) = (std::time::Instant::now(), acknowledged.load(Ordering::SeqCst));
+            let begun = std::time::Instant::now();
+            let before = acknowledged.load(Ordering::SeqCst);
             while acknowledged.load(Ordering::SeqCst) <= before && begun.elapsed() < Duration::from_secs(60) {
                 std::thread::sleep(Duration::from_millis(1));
             }

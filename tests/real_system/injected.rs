@@ -180,7 +180,8 @@ pub fn can_inject() -> bool {
 
 fn try_case(case: &Case) -> Result<(), Failed> {
     let places: &[u32] = if all() { &[1, 2, 3, 4, 5, 6, 8, 10, 13, 17, 23] } else { &[1, 2, 5] };
-    let (mut runs, mut with_errors) = (0, 0);
+    let mut runs = 0;
+    let mut with_errors = 0;
     for (error, how) in case.errors {
         if *how == AnyLong && !all() {
             continue;
@@ -318,7 +319,8 @@ fn strace(dir: &Path, inject: &str, call: &str, single: bool) -> Result<String, 
     }
     let mut running =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(|e| e.to_string())?;
-    let (stdout, stderr) = (running.stdout.take(), running.stderr.take());
+    let stdout = running.stdout.take();
+    let stderr = running.stderr.take();
     let reading = std::thread::spawn(move || {
         let mut text = String::new();
         stdout.map(|mut out| out.read_to_string(&mut text));

@@ -13,7 +13,10 @@ use seawall_test_support::process::{alone, drop_privileges, give_to_nobody, in_f
 
 pub fn trials() -> Vec<Trial> {
     let mounts = |kind| Mounted::new(kind).is_some();
-    let (ext4, xfs, btrfs, tmpfs) = (mounts("ext4"), mounts("xfs"), mounts("btrfs"), mounts("tmpfs"));
+    let ext4 = mounts("ext4");
+    let xfs = mounts("xfs");
+    let btrfs = mounts("btrfs");
+    let tmpfs = mounts("tmpfs");
     let trial = |name: &str, possible: bool, test: fn() -> Result<(), Failed>| {
         Trial::test(name, test).with_kind("needs mount").with_ignored_flag(!possible)
     };
@@ -64,9 +67,11 @@ impl Mounted {
     /// Returns `None` if this process cannot mount.
     pub fn new(kind: &str) -> Option<Mounted> {
         let dir = tempfile::tempdir().ok()?;
-        let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
+        let image = dir.path().join("image");
+        let at = dir.path().join("mounted");
         std::fs::create_dir(&at).ok()?;
-        let (from, target) = (image.to_str()?, at.to_str()?);
+        let from = image.to_str()?;
+        let target = at.to_str()?;
         let mounted = match kind {
             "ext4" => {
                 run("truncate", &["-s", "8M", from])
@@ -99,9 +104,11 @@ impl Mounted {
     /// device, like the disk after a power failure.
     pub fn after_power_failure(&self) -> Option<Mounted> {
         let dir = tempfile::tempdir().ok()?;
-        let (image, at) = (dir.path().join("image"), dir.path().join("mounted"));
+        let image = dir.path().join("image");
+        let at = dir.path().join("mounted");
         std::fs::create_dir(&at).ok()?;
-        let (from, target) = (image.to_str()?, at.to_str()?);
+        let from = image.to_str()?;
+        let target = at.to_str()?;
         run("cp", &[self.dir.path().join("image").to_str()?, from]).then_some(())?;
         if self.kind == "ext4" {
             // Without a journal the bitmaps need a repair. The exit status is not 0 after one.

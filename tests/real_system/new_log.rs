@@ -54,8 +54,10 @@ pub fn run_child(kind: &str) -> ! {
         _ => {
             let log = RaftOptions::new().wal(options).node_id(1).open(dir).unwrap();
             log.create_group(1, ConfState::from((vec![1], vec![]))).unwrap();
-            let (mut batch, mut entry) = (log.batch(), Entry::default());
-            (entry.index, entry.term) = (1, 1);
+            let mut batch = log.batch();
+            let mut entry = Entry::default();
+            entry.index = 1;
+            entry.term = 1;
             batch.append(1, &[entry]).unwrap();
             log.commit(batch).unwrap();
             log.close().unwrap();
@@ -69,7 +71,8 @@ fn count_syncs(file_system: &str) -> Result<(), Failed> {
     for (kind, expected) in [("wal", 9), ("groups", 10), ("raft", 10)] {
         // The log's directory exists, or the log creates it, or it and its parent.
         for missing in 0..3 {
-            let (top, dir) = (mounted.path().join("a"), mounted.path().join(DEEP));
+            let top = mounted.path().join("a");
+            let dir = mounted.path().join(DEEP);
             std::fs::create_dir_all(dir.ancestors().nth(missing).ok_or("too few ancestors")?)?;
             let calls = traced_syncs(kind, &dir)?;
             assert_eq!(calls.len(), expected, "{kind} with {missing} missing directories: {calls:#?}");

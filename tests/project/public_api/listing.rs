@@ -96,15 +96,15 @@ impl Lister<'_> {
         let exhaustive = all_public && !has(&item.attrs, "non_exhaustive");
         // Only a constructor reveals whether the fields are named.
         let shape = if exhaustive { shape(&item.fields) } else { "" };
-        let (parameters, bounds) =
-            (printer.parameters(&item.generics), printer.where_clause(&item.generics, None));
+        let parameters = printer.parameters(&item.generics);
+        let bounds = printer.where_clause(&item.generics, None);
         self.add(place, format!("struct{parameters}{shape}{bounds}"), &[(EXHAUSTIVE, exhaustive)]);
         self.derived(place, printer, &item.attrs, &item.generics, item.fields.iter().collect());
     }
 
     fn enumeration(&mut self, place: &Place, printer: &Printer<'_>, item: &ItemEnum) {
-        let (parameters, bounds) =
-            (printer.parameters(&item.generics), printer.where_clause(&item.generics, None));
+        let parameters = printer.parameters(&item.generics);
+        let bounds = printer.where_clause(&item.generics, None);
         let exhaustive = !has(&item.attrs, "non_exhaustive");
         self.add(place, format!("enum{parameters}{bounds}"), &[(EXHAUSTIVE, exhaustive)]);
         for variant in &item.variants {
@@ -221,8 +221,8 @@ impl Lister<'_> {
         }
         let Some(path) = owner else { return };
         let place = Place { path: path.clone(), marks };
-        let (parameters, bounds) =
-            (printer.parameters(&block.generics), printer.where_clause(&block.generics, None));
+        let parameters = printer.parameters(&block.generics);
+        let bounds = printer.where_clause(&block.generics, None);
         match of_trait {
             // Applications cannot call it, so it may come and go.
             Some(name) if name == "Drop" => {}

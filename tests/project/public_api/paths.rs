@@ -80,7 +80,8 @@ fn crate_of(path: &str) -> &str {
 /// `stack` holds the modules that `path` passes through.
 fn walk(crates: &Crates, stack: &mut Vec<ModuleId>, path: &str, marks: &Marks, into: &mut Vec<Export>) {
     for (name, found) in crates.exports(*stack.last().unwrap()) {
-        let (path, marks) = (format!("{path}::{name}"), marks.and(&found.marks));
+        let path = format!("{path}::{name}");
+        let marks = marks.and(&found.marks);
         if let Target::Module(child) = found.target
             && crates.root_of(child) == stack[0]
             && !stack.contains(&child)

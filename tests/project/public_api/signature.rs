@@ -205,7 +205,8 @@ impl<'a> Printer<'a> {
     fn expand(&self, module: ModuleId, alias: &ItemType, arguments: Vec<String>) -> String {
         let mut inner = Printer::new(self.crates, self.paths, module);
         let (lifetimes, types): (Vec<_>, Vec<_>) = arguments.into_iter().partition(|a| a.starts_with('\''));
-        let (mut lifetimes, mut types) = (lifetimes.into_iter(), types.into_iter());
+        let mut lifetimes = lifetimes.into_iter();
+        let mut types = types.into_iter();
         for parameter in &alias.generics.params {
             let value = match parameter {
                 GenericParam::Lifetime(_) => lifetimes.next().unwrap_or_else(|| "'_".to_owned()),

@@ -22,7 +22,8 @@ pub fn open(disk: &SimDisk, id: u64, options: Options) -> RaftLog {
 /// An entry whose data occurs nowhere else.
 pub fn entry(index: u64, term: u64) -> Entry {
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (index, term);
+    entry.index = index;
+    entry.term = term;
     entry.data = format!("<the command at index {index:04} of term {term:04}>").into_bytes().into();
     entry
 }
@@ -31,8 +32,10 @@ pub fn entry(index: u64, term: u64) -> Entry {
 pub fn create(log: &RaftLog, voters: &[u64], terms: &[u64], commit: u64) {
     log.create_group(GROUP, ConfState::from((voters.to_vec(), vec![]))).unwrap();
     let entries: Vec<Entry> = terms.iter().zip(1..).map(|(term, index)| entry(index, *term)).collect();
-    let (mut batch, mut hard) = (log.batch(), HardState::default());
-    (hard.term, hard.commit) = (terms.last().copied().unwrap_or(1), commit);
+    let mut batch = log.batch();
+    let mut hard = HardState::default();
+    hard.term = terms.last().copied().unwrap_or(1);
+    hard.commit = commit;
     batch.append(GROUP, &entries).unwrap();
     batch.set_hard_state(GROUP, &hard).unwrap();
     log.commit(batch).unwrap();
@@ -43,7 +46,8 @@ pub fn seal(log: &RaftLog) {
     let active = log.wal().segments().last().unwrap().id;
     log.create_group(FILLER, ConfState::default()).unwrap();
     for index in (1..).take_while(|_| log.wal().summary(active).unwrap().is_none()) {
-        let (mut batch, mut filler) = (log.batch(), entry(index, 1));
+        let mut batch = log.batch();
+        let mut filler = entry(index, 1);
         filler.data = vec![0; 6000].into();
         batch.append(FILLER, &[filler]).unwrap();
         log.commit(batch).unwrap();
@@ -53,7 +57,8 @@ pub fn seal(log: &RaftLog) {
 
 /// Saves a snapshot with this data at `index`, and compacts up to `compact`.
 pub fn snapshot(log: &RaftLog, index: u64, data: &[u8], compact: u64) {
-    let (group, mut batch) = (log.group(GROUP).unwrap(), log.batch());
+    let group = log.group(GROUP).unwrap();
+    let mut batch = log.batch();
     batch.set_applied(GROUP, index, raft::Storage::term(&group, index).unwrap()).unwrap();
     log.commit(batch).unwrap();
     group.save_snapshot(index, group.conf_state(), data).unwrap();
@@ -76,7 +81,8 @@ pub fn find(disk: &SimDisk, needle: &[u8]) -> (String, usize) {
 
 /// Flips the `bits` of the byte at `offset`, even if the file is open.
 pub fn flip(disk: &SimDisk, name: &str, offset: usize, bits: u8) {
-    let (file, mut byte) = (disk.open(name, Access::ReadWrite).unwrap(), [0]);
+    let file = disk.open(name, Access::ReadWrite).unwrap();
+    let mut byte = [0];
     assert_eq!(file.read_at(&mut byte, offset as u64).unwrap(), 1);
     assert_eq!(file.write_at(&[byte[0] ^ bits], offset as u64).unwrap(), 1);
     file.sync_data().unwrap();

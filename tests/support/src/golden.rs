@@ -76,7 +76,8 @@ pub fn copy_of(name: &str) -> TempDir {
 pub fn check(name: &str, found: &str) {
     let path = golden_file(&format!("{name}.txt"));
     let expected = std::fs::read_to_string(&path).unwrap();
-    let (mut found, mut expected) = (found.lines(), expected.lines());
+    let mut found = found.lines();
+    let mut expected = expected.lines();
     for line in 1.. {
         match (found.next(), expected.next()) {
             (None, None) => return,

@@ -193,13 +193,16 @@ impl Member {
     }
 
     pub fn with_segments(id: u64, voters: &[u64], learners: &[u64], segment: u64) -> Self {
-        let (dir, gate) = (TempDir::new().unwrap(), Arc::new(Gate::default()));
+        let dir = TempDir::new().unwrap();
+        let gate = Arc::new(Gate::default());
         let log = open_log(id, dir.path(), &gate, segment);
         let state = ConfState::from((voters.to_vec(), learners.to_vec()));
         let storage = log.create_group(GROUP, state).unwrap();
         let node = Node::new(NodeConfig::new(id), storage).unwrap();
         let mut member = Member::stopped(id, dir.path().to_owned(), gate, segment);
-        (member.log, member.node, member.made) = (Some(log), Some(node), Some(dir));
+        member.log = Some(log);
+        member.node = Some(node);
+        member.made = Some(dir);
         member
     }
 
@@ -434,7 +437,8 @@ impl Group {
             if self.cut.contains(&message.from) || self.cut.contains(&message.to) {
                 continue;
             }
-            let (from, to) = (message.from, message.to);
+            let from = message.from;
+            let to = message.to;
             let delivered = match self.members.get_mut(&to) {
                 Some(member) if member.node.is_some() => {
                     let _lost_is_lost = member.node().step(message);

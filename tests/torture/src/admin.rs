@@ -80,7 +80,8 @@ impl Operator {
 
     fn order_one(&mut self, group: u64, words: &str, end: Instant) -> Fallible<()> {
         let request = Request::Order { group, words: words.to_owned() };
-        let (mut at, mut last) = (self.members.next(0), String::new());
+        let mut at = self.members.next(0);
+        let mut last = String::new();
         while Instant::now() < end {
             let answer = self.client.ask(at, &request, ANSWER_WITHIN);
             match answer {

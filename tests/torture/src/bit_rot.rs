@@ -17,7 +17,8 @@ const RECORD_HEADER: u64 = 40;
 const ENTRIES_PER_NODE: usize = 4;
 
 fn flip(path: &Path, offset: u64, random: &mut Rng) -> Fallible<()> {
-    let (file, mut byte) = (File::options().read(true).write(true).open(path)?, [0]);
+    let file = File::options().read(true).write(true).open(path)?;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, offset)?;
     Ok(file.write_all_at(&[byte[0] ^ random.u8(1..)], offset)?)
 }

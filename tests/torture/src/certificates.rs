@@ -15,7 +15,8 @@ pub(crate) fn issue(dir: &Path, members: &[u64]) -> Fallible<()> {
     fs::create_dir_all(dir)?;
     fs::write(dir.join("ca.pem"), authority.pem())?;
     for id in members {
-        let (name, key) = (format!("member-{id}"), KeyPair::generate()?);
+        let name = format!("member-{id}");
+        let key = KeyPair::generate()?;
         let certificate = CertificateParams::new([name.clone()])?.signed_by(&key, &authority)?;
         fs::write(dir.join(format!("{name}.pem")), certificate.pem())?;
         fs::write(dir.join(format!("{name}.key")), key.serialize_pem())?;

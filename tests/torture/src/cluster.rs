@@ -223,7 +223,8 @@ impl Cluster {
     /// Starts a new cluster whose only member has the id and the certificate of `twin`, and knows
     /// the address of `victim`.
     pub(crate) fn start_stranger(&self, twin: u64, victim: u64) -> Fallible<Stranger> {
-        let (listen, data) = (self.network.spare_address()?, self.dir.join("stranger"));
+        let listen = self.network.spare_address()?;
+        let data = self.dir.join("stranger");
         if data.exists() {
             fs::remove_dir_all(&data)?;
         }

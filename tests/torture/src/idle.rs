@@ -17,7 +17,8 @@ pub(crate) const REACT_WITHIN: Duration = Duration::from_secs(20);
 /// Waits until, on each of `nodes`, the status line of every group satisfies `condition`. The error
 /// has the last status.
 fn await_all_groups(cluster: &Cluster, nodes: &[u64], condition: impl Fn(&str) -> bool) -> Fallible<()> {
-    let (mut client, end) = (Client::new(cluster.network.nodes()), Instant::now() + REACT_WITHIN);
+    let mut client = Client::new(cluster.network.nodes());
+    let end = Instant::now() + REACT_WITHIN;
     for node in nodes {
         loop {
             let answer = client.ask(*node, &Request::Status, ANSWER_WITHIN);

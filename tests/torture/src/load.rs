@@ -112,11 +112,15 @@ impl Load {
 
     /// Reads every key one last time. Returns the keys that no node could serve.
     pub(crate) fn read_all(&self, network: &Network) -> Vec<String> {
-        let (keys, next, unread) = (self.keys(), AtomicUsize::new(0), Mutex::new(Vec::new()));
+        let keys = self.keys();
+        let next = AtomicUsize::new(0);
+        let unread = Mutex::new(Vec::new());
         let end = Instant::now() + SETTLE_WITHIN;
         thread::scope(|scope| {
             for id in 0..CLIENTS {
-                let (keys, next, unread) = (&keys, &next, &unread);
+                let keys = &keys;
+                let next = &next;
+                let unread = &unread;
                 scope.spawn(move || {
                     let client = Client::new(network.nodes());
                     let random = fastrand::Rng::with_seed(id as u64);

@@ -95,7 +95,8 @@ fn rounds(args: &Args) -> Fallible<bool> {
         let disks =
             Disks { are_small: are_small(seed), have_standbys: args.standbys, compress: args.compress };
         let links = if kind.form() == Form::Replica { links(seed, args.tls) } else { Links::default() };
-        let (think_time, fault) = (Duration::from_millis(args.think_time), args.fault.clone());
+        let think_time = Duration::from_millis(args.think_time);
+        let fault = args.fault.clone();
         let round = Round { kind: *kind, program, seed, time, think_time, fault, disks, links };
         let outcome = round.run(dir.path())?;
         if !report.add(&round, outcome, dir)? {

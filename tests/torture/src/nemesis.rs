@@ -153,7 +153,9 @@ impl<'a> Nemesis<'a> {
             self.steps = STEPS.to_vec();
             self.random.shuffle(&mut self.steps);
         }
-        let (step, victim, kind) = (self.steps.pop(), self.victim(), self.cluster.kind);
+        let step = self.steps.pop();
+        let victim = self.victim();
+        let kind = self.cluster.kind;
         let is_replica = kind.form() == Form::Replica;
         match step {
             // These steps need protocol 2 on all members.
@@ -236,8 +238,10 @@ impl<'a> Nemesis<'a> {
     /// Corrupts different entries on each member, and waits until all logs verify again. Either the
     /// members keep running, or all are restarted and the victim also loses a snapshot.
     fn rot(&mut self, victim: u64) -> Fallible<String> {
-        let (members, restarts) = (self.cluster.members.all(), self.random.bool());
-        let (mut entries, mut snapshots) = (0, 0);
+        let members = self.cluster.members.all();
+        let restarts = self.random.bool();
+        let mut entries = 0;
+        let mut snapshots = 0;
         for (id, turn) in members.iter().copied().zip(0..) {
             if restarts { self.cluster.kill(id) } else { self.cluster.pause(id, true) }?;
             let log = self.cluster.log_of(id);
@@ -313,7 +317,8 @@ impl<'a> Nemesis<'a> {
 
     fn overload(&mut self, victim: u64) -> String {
         let flood = Flood::run(&self.cluster.network, victim, &format!("flood {}", self.episodes.len()));
-        let (answered, refused) = (flood.answered.into_inner(), flood.refused.into_inner());
+        let answered = flood.answered.into_inner();
+        let refused = flood.refused.into_inner();
         self.count("floods", 1);
         self.count("writes answered in floods", answered);
         self.count("writes refused in floods", refused);

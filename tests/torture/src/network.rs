@@ -96,15 +96,19 @@ impl Network {
 
     fn serve(&self, listener: TcpListener, from: u64, to: u64) -> Fallible<()> {
         let target = *self.nodes.get(&to).ok_or("no such node")?;
-        let (there, back) = (self.link(from, to)?, self.link(to, from)?);
-        let (form, is_over) = (self.form, Arc::clone(&self.is_over));
+        let there = self.link(from, to)?;
+        let back = self.link(to, from)?;
+        let form = self.form;
+        let is_over = Arc::clone(&self.is_over);
         thread::Builder::new().name(format!("{from}-{to}")).spawn(move || {
             // The last connection comes from `drop`.
             for stream in listener.incoming().flatten() {
                 if is_over.load(Ordering::Relaxed) {
                     return;
                 }
-                let (there, back, is_over) = (Arc::clone(&there), Arc::clone(&back), Arc::clone(&is_over));
+                let there = Arc::clone(&there);
+                let back = Arc::clone(&back);
+                let is_over = Arc::clone(&is_over);
                 let serve = move || connect(stream, target, form, [&there, &back], &is_over);
                 // If no thread can be spawned, the connection is closed.
                 drop(thread::Builder::new().spawn(serve));
@@ -243,7 +247,9 @@ impl Direction<'_> {
         from.set_nonblocking(false)?;
         from.set_read_timeout(Some(PROMPT * 10))?;
         to.set_nodelay(true)?;
-        let (mut buffer, mut received, mut greeting) = (vec![0; 1 << 16], Vec::new(), Vec::new());
+        let mut buffer = vec![0; 1 << 16];
+        let mut received = Vec::new();
+        let mut greeting = Vec::new();
         // The stream is parsed as messages until something else appears, such as snapshot data.
         let mut has_messages = self.form != Form::Encrypted;
         while !is_over() {
@@ -262,7 +268,8 @@ impl Direction<'_> {
             if self.form == Form::Encrypted && is_unreliable && fastrand::u8(..20) == 0 {
                 return Ok(());
             }
-            let (mut rest, mut delivered) = (received.as_slice(), Vec::new());
+            let mut rest = received.as_slice();
+            let mut delivered = Vec::new();
             while has_messages && let Some((frame, behind)) = split_frame(rest) {
                 let arrives = match self.form.part(&greeting, frame) {
                     Part::Greeting => {
@@ -304,7 +311,8 @@ impl Direction<'_> {
         if matches!(fate, Fate::Late | Fate::Doubled)
             && let Some(target) = self.target
         {
-            let (message, link) = ([greeting, message].concat(), Arc::clone(self.link));
+            let message = [greeting, message].concat();
+            let link = Arc::clone(self.link);
             // If no thread can be spawned, the message is lost.
             drop(thread::Builder::new().spawn(move || deliver_late(&message, target, &link)));
         }

@@ -118,7 +118,8 @@ impl Trials {
         thread::scope(|scope| {
             for (n, pulse) in pulses.iter().enumerate() {
                 for node in cluster.members.all() {
-                    let (network, is_over) = (&network, &is_over);
+                    let network = &network;
+                    let is_over = &is_over;
                     scope.spawn(move || write(network, n, node, || pulse.beat(begun.elapsed()), is_over));
                 }
             }

@@ -30,7 +30,8 @@ pub(crate) struct Flood {
 impl Flood {
     /// Floods a node. No key that starts with `prefix` may exist yet.
     pub(crate) fn run(network: &Network, node: u64, prefix: &str) -> Flood {
-        let (flood, end) = (Flood::default(), Instant::now() + DURATION);
+        let flood = Flood::default();
+        let end = Instant::now() + DURATION;
         thread::scope(|scope| {
             for id in 0..CONNECTIONS {
                 let flood = &flood;
@@ -42,7 +43,8 @@ impl Flood {
 
     /// Replaces the value of a key again and again. If a refused swap takes effect, the next fails.
     fn swap_until(&self, end: Instant, network: &Network, node: u64, key: &str) {
-        let (mut client, mut current) = (Client::new(network.nodes()), Vec::new());
+        let mut client = Client::new(network.nodes());
+        let mut current = Vec::new();
         for number in (0_u64..).take_while(|_| Instant::now() < end) {
             let value = number.to_le_bytes().repeat(VALUE_BYTES / 8);
             let swap = Request::Swap { key: key.to_owned(), old: current.clone(), value: value.clone() };

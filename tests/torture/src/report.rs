@@ -93,7 +93,8 @@ impl Report {
 
     /// Adds a round; returns whether nothing was wrong in it.
     pub(crate) fn add(&mut self, round: &Round, outcome: Outcome, dir: TempDir) -> Fallible<bool> {
-        let (name, sums) = (round.kind.name(), Sums::of(&outcome));
+        let name = round.kind.name();
+        let sums = Sums::of(&outcome);
         let all = self.kinds.entry(name).or_default();
         *all = all.and(sums);
         println!(

@@ -60,11 +60,14 @@ impl Round {
     pub(crate) fn run(&self, dir: &Path) -> Fallible<Outcome> {
         let mut cluster =
             Cluster::new(self.kind, self.program.clone(), dir, self.fault.clone(), self.disks, self.links)?;
-        let (begun, watch) = (Instant::now(), Watch::default());
+        let begun = Instant::now();
+        let watch = Watch::default();
         let load = Load::new(begun, &cluster.members);
         let network = Arc::clone(&cluster.network);
         let mut outcome = thread::scope(|scope| {
-            let (load, watch, network) = (&load, &watch, &network);
+            let load = &load;
+            let watch = &watch;
+            let network = &network;
             scope.spawn(move || watch.run(network, || load.is_over()));
             for id in 0..CLIENTS {
                 let seed = self.seed.wrapping_mul(1000).wrapping_add(id as u64);
@@ -97,7 +100,8 @@ impl Round {
     fn not_settled(&self, load: &Load, cluster: &Cluster) -> Vec<String> {
         let unread = load.read_all(&cluster.network);
         let keys = unread.first().map(|key| {
-            let (count, all) = (unread.len(), load.keys().len());
+            let count = unread.len();
+            let all = load.keys().len();
             format!("{count} of {all} keys could not be read in the end: {key:?} and others")
         });
         let lagging = laggards(self.kind, &cluster.network, &cluster.members.all());

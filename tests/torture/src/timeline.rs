@@ -40,7 +40,8 @@ pub(crate) fn draw(title: &str, operations: &[Operation], episodes: &[Episode]) 
     );
     let mut y = TOP;
     for episode in around {
-        let (from, to) = (episode.begun.max(first), episode.ended.min(last));
+        let from = episode.begun.max(first);
+        let to = episode.ended.min(last);
         bar(&mut out, &scale, y, (from, Some(to)), "#d9822b", &episode.what);
         y += ROW;
     }
@@ -51,7 +52,8 @@ pub(crate) fn draw(title: &str, operations: &[Operation], episodes: &[Episode]) 
         bar(&mut out, &scale, y, (operation.begun, operation.ended), color, &what);
         y += ROW;
     }
-    let (from, to) = (first.as_secs_f64(), last.as_secs_f64());
+    let from = first.as_secs_f64();
+    let to = last.as_secs_f64();
     out += &format!(
         "<text x=\"{LEFT}\" y=\"{0}\">{from:.3} s</text><text x=\"{1}\" y=\"{0}\">{to:.3} s</text>\n</svg>\n",
         y + ROW / 2.0,

@@ -49,7 +49,8 @@ fn run(what: &str, times: usize) -> Option<()> {
         "batch" => batches(dir.path(), times),
         "tickets" => {
             let wal = options().open(dir.path()).unwrap();
-            let (mut batch, mut ahead) = (Batch::new(), VecDeque::new());
+            let mut batch = Batch::new();
+            let mut ahead = VecDeque::new();
             batch.push(RECORD);
             for _ in 0..times {
                 ahead.push_back(wal.submit(&batch).unwrap());

@@ -168,7 +168,8 @@ fn on_all_cores<I: Sync, O: Send>(
     items: &[I],
     work: impl Fn(&I) -> Result<O, String> + Sync,
 ) -> Result<Vec<O>, String> {
-    let (next, done) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let next = AtomicUsize::new(0);
+    let done = Mutex::new(BTreeMap::new());
     let worker = || {
         while let Some((n, item)) = items.iter().enumerate().nth(next.fetch_add(1, Ordering::Relaxed)) {
             let output = work(item)?;
@@ -186,7 +187,8 @@ fn on_all_cores<I: Sync, O: Send>(
 
 fn try_all(faults: &[Fault]) -> Result<Vec<Seen>, String> {
     let suites: BTreeSet<&Suite> = faults.iter().map(|f| &f.suite).collect();
-    let (ordinary, model) = (build(&suites)?, build_model(&suites)?);
+    let ordinary = build(&suites)?;
+    let model = build_model(&suites)?;
     let suites: Vec<&Suite> = suites.into_iter().collect();
     on_all_cores(&suites, |suite| match run(program(suite, &ordinary, &model)?, suite.filters, None)? {
         Seen::Passed => Ok(()),

@@ -61,7 +61,8 @@ impl Outcome {
 
 /// Seeds are handed out one by one; the first finding ends the run.
 fn run(args: &Args, bar: &ProgressBar) -> Outcome {
-    let (next, begun) = (AtomicU64::new(args.seed), AtomicU64::new(0));
+    let next = AtomicU64::new(args.seed);
+    let begun = AtomicU64::new(0);
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let worker = || {
         let mut outcome = Outcome::default();

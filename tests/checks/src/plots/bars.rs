@@ -23,14 +23,16 @@ pub(crate) fn throughput(figures: &Figures) -> String {
     };
     let all = SETTINGS.iter().flat_map(|(setting, _)| SUBJECTS.map(|(name, ..)| of(setting, name)));
     let most = all.flatten().fold(1.0, f64::max);
-    let (mut body, mut y) = (String::new(), 78.0);
+    let mut body = String::new();
+    let mut y = 78.0;
     for (setting, title) in SETTINGS {
         body += &format!("<text x=\"16\" y=\"{y}\" font-weight=\"bold\">{title}</text>\n");
         y += 8.0;
         for (name, shown, class) in SUBJECTS {
             let Some(value) = of(setting, name) else { continue };
             let length = value / most * (WIDTH - LEFT - 76.0);
-            let (text, end) = (y + 14.0, LEFT + length + 6.0);
+            let text = y + 14.0;
+            let end = LEFT + length + 6.0;
             body += &format!(
                 "<text x=\"{}\" y=\"{text}\" text-anchor=\"end\">{shown}</text>\
                  <rect class=\"bar {class}\" x=\"{LEFT}\" y=\"{}\" width=\"{length:.1}\" height=\"{}\"/>\

@@ -17,7 +17,8 @@ impl Figures {
         let mut rounds: Vec<f64> =
             row["rounds"][subject].as_array()?.iter().filter_map(Value::as_f64).collect();
         rounds.sort_by(f64::total_cmp);
-        let (low, high) = (rounds.get(rounds.len().checked_sub(1)? / 2)?, rounds.get(rounds.len() / 2)?);
+        let low = rounds.get(rounds.len().checked_sub(1)? / 2)?;
+        let high = rounds.get(rounds.len() / 2)?;
         Some(f64::midpoint(*low, *high))
     }
 

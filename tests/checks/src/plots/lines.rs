@@ -29,7 +29,8 @@ pub(crate) fn latency(figures: &Figures) -> String {
     let below = TOP + HEIGHT + 48.0;
     let shown = SUBJECTS.into_iter().filter(|(_, _, class)| body.contains(&format!("line {class}")));
     for (n, (_, shown, class)) in shown.collect::<Vec<_>>().into_iter().enumerate() {
-        let (x, y) = (16.0 + (n % 3) as f64 * 150.0, below + (n / 3) as f64 * 22.0);
+        let x = 16.0 + (n % 3) as f64 * 150.0;
+        let y = below + (n / 3) as f64 * 22.0;
         body += &format!(
             "<path class=\"line {class}\" d=\"M{x} {}h22\"/><text x=\"{}\" y=\"{y}\">{shown}</text>\n",
             y - 5.0,
@@ -63,7 +64,8 @@ fn grid(left: f64) -> String {
         }
     }
     for (n, share) in SHARES.into_iter().enumerate() {
-        let (x, y) = (x(left, n), TOP + HEIGHT + 20.0);
+        let x = x(left, n);
+        let y = TOP + HEIGHT + 20.0;
         out += &format!("<text x=\"{x:.1}\" y=\"{y}\" text-anchor=\"middle\">{share}</text>\n");
     }
     out
@@ -71,7 +73,8 @@ fn grid(left: f64) -> String {
 
 fn line(left: f64, class: &str, values: &[Option<f64>]) -> String {
     let places = values.iter().enumerate().filter_map(|(n, value)| Some((x(left, n), y((*value)?))));
-    let (mut path, mut points) = (String::new(), String::new());
+    let mut path = String::new();
+    let mut points = String::new();
     for (x, y) in places {
         path += &format!("{}{x:.1} {y:.1}", if path.is_empty() { 'M' } else { 'L' });
         points += &format!("<circle class=\"point {class}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>");

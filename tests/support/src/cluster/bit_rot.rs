@@ -30,7 +30,9 @@ pub enum Rot {
 pub fn wrap(repair: &RepairMessage) -> Message {
     let mut message = Message::default();
     message.set_msg_type(MessageType::MsgHup);
-    (message.from, message.to, message.context) = (repair.sender(), repair.to(), repair.encode().into());
+    message.from = repair.sender();
+    message.to = repair.to();
+    message.context = repair.encode().into();
     message
 }
 
@@ -43,10 +45,12 @@ impl Cluster {
             return Ok(());
         }
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
-        let (status, storage) = (replica.node.status(), replica.node.storage().clone());
+        let status = replica.node.status();
+        let storage = replica.node.storage().clone();
         // A snapshot that is about to be loaded is left alone.
         let snapshot = storage.recovered().snapshot.filter(|(index, _)| *index <= replica.machine.index);
-        let (process, log) = (&self.processes[&id], storage.log());
+        let process = &self.processes[&id];
+        let log = storage.log();
         let mut places = Vec::new();
         if let Some((index, _)) = snapshot.filter(|_| rng.below(4) == 0) {
             let files =
@@ -160,7 +164,8 @@ fn is_proven_durable(disk: &SimDisk, name: &str, offset: u64) -> bool {
 
 /// Whether `peer` is another member that has everything which `node` has compacted.
 fn can_supply(peer: &Node, node: &Node) -> bool {
-    let (conf, compacted) = (node.conf_state(), node.status().first - 1);
+    let conf = node.conf_state();
+    let compacted = node.status().first - 1;
     let is_member = [conf.voters, conf.learners, conf.voters_outgoing].concat().contains(&peer.id());
     let has_entry =
         peer.status().first > compacted || peer.storage().term(compacted) == node.storage().term(compacted);

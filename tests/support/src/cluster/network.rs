@@ -47,7 +47,8 @@ pub struct Network {
 
 impl Network {
     pub fn new(rates: FaultRates) -> Self {
-        let (cut, waiting) = (BTreeSet::new(), BTreeMap::new());
+        let cut = BTreeSet::new();
+        let waiting = BTreeMap::new();
         Network { rates, cut, waiting, sent: 0, delivered: 0, lost: 0, duplicated: 0 }
     }
 

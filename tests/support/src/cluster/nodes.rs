@@ -176,7 +176,8 @@ impl Cluster {
     pub(super) fn check_start(&mut self, id: u64, group: u64) -> Checked {
         self.oracle.forget_log(id, group);
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
-        let (storage, machine) = (replica.node.storage().clone(), replica.machine);
+        let storage = replica.node.storage().clone();
+        let machine = replica.machine;
         let read_faults = Arc::clone(&self.processes[&id].read_faults);
         match read_faults.without(|| self.oracle.check_log(id, &storage)) {
             // This read may itself have triggered the planned power failure.
@@ -242,7 +243,8 @@ impl Cluster {
         let end = running.log.wal().next_lsn();
         let mut committed = Vec::new();
         for (group, replica) in &running.replicas {
-            let (status, storage) = (replica.node.status(), replica.node.storage());
+            let status = replica.node.status();
+            let storage = replica.node.storage();
             if status.failed || matches!(which, Drive::One(g) | Drive::Wait(g) if g != *group) {
                 continue;
             }
@@ -254,7 +256,8 @@ impl Cluster {
             }
             if news.committed > 0 {
                 self.tally.entries_committed += news.committed;
-                let (index, term) = (status.commit, status.term);
+                let index = status.commit;
+                let term = status.term;
                 self.events.note(self.now, Event::Committed { group: *group, node: id, index, term });
                 committed.push(*group);
             }
@@ -350,7 +353,8 @@ impl Cluster {
     pub(super) fn deliver(&mut self) -> Checked<bool> {
         let Some((envelope, arrives)) = self.network.next(self.now, &mut self.rng) else { return Ok(false) };
         let Envelope { group, message } = envelope;
-        let (from, to) = (message.from, message.to);
+        let from = message.from;
+        let to = message.to;
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
         let heard_of = self.rng.below(4) == 0;
         if arrives {

@@ -108,8 +108,8 @@ impl Oracle {
         let mirror = self.mirrors.entry((node, group)).or_default();
         let unreadable =
             |e: raft::Error| Violation::new(Kind::Unexplained, format!("node {node}, group {group}: {e}"));
-        let (first, last) =
-            (storage.first_index().map_err(unreadable)?, storage.last_index().map_err(unreadable)?);
+        let first = storage.first_index().map_err(unreadable)?;
+        let last = storage.last_index().map_err(unreadable)?;
         let mut same = mirror.last().min(last);
         while same >= first && mirror.term(same) != storage.term(same).ok() {
             same -= 1;
@@ -272,7 +272,8 @@ impl Facts {
 
     /// Checks that nodes with the same applied index have the same configuration.
     pub fn configured(&mut self, node: &Node) -> Checked {
-        let (status, stored) = (node.status(), node.storage().recovered());
+        let status = node.status();
+        let stored = node.storage().recovered();
         // After a snapshot or a restart, the stored configuration may be ahead of the applied
         // index.
         if status.failed || status.first > status.applied + 1 || stored.conf_state_index > status.applied {

@@ -78,7 +78,8 @@ impl Setup {
     pub fn of(rng: &mut Rng) -> Self {
         let segment = [24, 32, 64, 128][rng.below(4) as usize] << 10;
         let relocate = [0, 8 << 10, 8 << 20][rng.below(3) as usize];
-        let (pre_vote, check_quorum) = (rng.below(4) > 0, rng.below(4) > 0);
+        let pre_vote = rng.below(4) > 0;
+        let check_quorum = rng.below(4) > 0;
         Setup { segment, turn: rng.below(5), relocate, pre_vote, check_quorum, repairs: false }
     }
 

@@ -39,7 +39,9 @@ impl Promises {
 
     fn speaks_in(&mut self, term: u64) -> bool {
         if term > self.term {
-            (self.term, self.vote, self.acked) = (term, 0, 0);
+            self.term = term;
+            self.vote = 0;
+            self.acked = 0;
         }
         term == self.term
     }

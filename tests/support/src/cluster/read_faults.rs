@@ -158,7 +158,8 @@ struct ReadFaultFile {
 impl File for ReadFaultFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let n = self.file.read_at(buf, offset)?;
-        let (rot, is_paused) = (self.read_faults.rot.lock(), *self.read_faults.paused.lock());
+        let rot = self.read_faults.rot.lock();
+        let is_paused = *self.read_faults.paused.lock();
         for (_, at) in rot.iter().filter(|(name, _)| *name == self.name && !is_paused) {
             // Two bits, because one in a header would be corrected.
             if let Some(byte) = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize)) {

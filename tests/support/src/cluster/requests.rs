@@ -59,7 +59,8 @@ impl Requests {
     /// Checks the outcomes of proposals made at this node; returns the number of configuration
     /// changes that took effect.
     pub fn look(&mut self, node: u64, group: u64, facts: &Facts) -> Checked<u64> {
-        let (mut changes, mut wrong) = (0, None);
+        let mut changes = 0;
+        let mut wrong = None;
         self.open.retain(|open| {
             if (open.node, open.group) != (node, group) {
                 return true;

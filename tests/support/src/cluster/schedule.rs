@@ -326,7 +326,8 @@ impl Cluster {
         {
             return Ok(());
         }
-        let (machine, members) = (replica.machine, replica.node.conf_state());
+        let machine = replica.machine;
+        let members = replica.node.conf_state();
         self.processes.get_mut(&id).unwrap().sync(group, Database { machine, members });
         self.tally.databases_synced += 1;
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
@@ -372,7 +373,8 @@ impl Cluster {
         let begun = match replica.writer.take() {
             Some(begun) => Ok(begun),
             None => {
-                let (index, data) = (replica.machine.index, replica.machine.encode(&mut rng));
+                let index = replica.machine.index;
+                let data = replica.machine.encode(&mut rng);
                 replica.node.snapshot_writer(index).map(|writer| (writer, data))
             }
         };
@@ -422,7 +424,8 @@ impl Cluster {
         match running.log.purge() {
             Ok(report) => {
                 self.tally.purges_that_freed += u64::from(report.segments_freed > 0);
-                let (freed, relocated) = (report.segments_freed, report.entries_relocated);
+                let freed = report.segments_freed;
+                let relocated = report.entries_relocated;
                 self.note(Event::Purged { node: id, freed, relocated });
                 Ok(())
             }

@@ -102,7 +102,8 @@ impl Cluster {
         let highest = nodes.iter().map(|n| n.status().term).chain(promised).max().unwrap_or(0);
         let leaders: Vec<_> = nodes.iter().filter(|n| n.is_leader()).collect();
         let [leader] = leaders.as_slice() else { return false };
-        let (status, members) = (leader.status(), leader.conf_state());
+        let status = leader.status();
+        let members = leader.conf_state();
         status.id != id
             && status.term == highest
             && status.visible == status.last

@@ -144,7 +144,8 @@ pub fn report<S: Subject>(subject: &S, finding: &Finding) -> String {
 
 /// Describes a case: the calls of each run, how it ended, and which unsynced writes survived.
 fn words<S: Subject>(subject: &S, case: &Case) -> Vec<String> {
-    let (mut lines, mut number) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut number = 0;
     let show = |run: &Run, disk: &SimDisk| {
         number += 1;
         lines.push(format!("  run {number}: {} steps {:x?}, {:?}", run.steps.len(), run.steps, run.end));

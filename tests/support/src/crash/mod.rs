@@ -289,7 +289,8 @@ pub fn replay_with<S: Subject>(
     case: &Case,
     mut show: impl FnMut(&Run, &SimDisk),
 ) -> Option<Wrong> {
-    let (mut disk, mut oracle) = (SimDisk::new(), S::Oracle::default());
+    let mut disk = SimDisk::new();
+    let mut oracle = S::Oracle::default();
     for run in &case.runs {
         let fault = match run.end {
             End::Fault(call, fault) => Some((call, fault)),
@@ -308,7 +309,8 @@ pub fn replay_with<S: Subject>(
             return Some(wrong);
         }
         let (left, known) = alive.recorded.ended(run.end);
-        (disk, oracle) = (run.found.of(&left), known);
+        disk = run.found.of(&left);
+        oracle = known;
     }
     Alive::begin(subject, &disk, oracle, None).err()
 }

@@ -16,7 +16,9 @@ pub fn run<S: Subject>(
     first: u64,
     enough: impl Fn(u64) -> bool + Sync,
 ) -> (Tally, Option<Finding>) {
-    let (next, seen, stop) = (AtomicU64::new(first), AtomicU64::new(0), AtomicBool::new(false));
+    let next = AtomicU64::new(first);
+    let seen = AtomicU64::new(0);
+    let stop = AtomicBool::new(false);
     let result = Mutex::new((Tally::default(), None));
     let worker = || {
         while !stop.load(Ordering::Relaxed) && !enough(seen.load(Ordering::Relaxed)) {

@@ -49,8 +49,9 @@ pub fn bits(sample: &Sample) -> Vec<Damage> {
 pub fn blocks(name: &str, bytes: &[u8]) -> Vec<Range<usize>> {
     let Some((_, first)) = parse_file_name(name) else { return Vec::new() };
     let Ok(generation) = Generation::decode(bytes.first_chunk::<PAGE>().unwrap()) else { return Vec::new() };
-    let (identity, mut at, mut all) =
-        (generation.identity(), usize::try_from(DATA_START).unwrap(), Vec::new());
+    let identity = generation.identity();
+    let mut at = usize::try_from(DATA_START).unwrap();
+    let mut all = Vec::new();
     while let Some(head) = bytes.get(at..).and_then(|b| b.first_chunk::<BLOCK_HEADER>()) {
         let lsn = first.plus(at as u64 - DATA_START);
         let Ok(header) = BlockHeader::decode(head, &identity, lsn) else { break };
@@ -94,7 +95,8 @@ pub fn sectors(sample: &Sample) -> Vec<Damage> {
             for s in 0..count {
                 one_sector(files, name, size, s, &mut all);
                 for t in (0..count).filter(|t| *t != s) {
-                    let (a, b) = (s * size, t * size);
+                    let a = s * size;
+                    let b = t * size;
                     let what = format!("sector {s} of {size} copied over {t}");
                     all.push(changed(files, name, what, |bytes| bytes.copy_within(a..a + size, b)));
                     if s < t {
@@ -174,7 +176,8 @@ fn swapped_blocks(
     if (name, at.start) > (other, from.start) || at.len() != from.len() {
         return None;
     }
-    let (mine, theirs) = (files[name][at.clone()].to_vec(), files[other][from.clone()].to_vec());
+    let mine = files[name][at.clone()].to_vec();
+    let theirs = files[other][from.clone()].to_vec();
     let what = format!("{name} {at:?} and {other} {from:?} swapped");
     let mut first = files[name].clone();
     first[at.clone()].copy_from_slice(&theirs);

@@ -68,7 +68,8 @@ impl Sample {
 
 fn build(left: Left) -> (Files, Records, Vec<Files>) {
     let mut disk = SimDisk::new();
-    let (mut records, mut older) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut older = Vec::new();
     for run in 0..4u64 {
         let wal = open(&tight(), &disk).unwrap();
         for n in 0..3 {
@@ -184,7 +185,8 @@ fn opened(options: &Options, disk: &SimDisk, records: &Records) -> Result<Outcom
         Ok(wal) => wal,
         Err(e) => return refused(&e, &damaged, disk),
     };
-    let (mut found, mut missing) = (false, Vec::new());
+    let mut found = false;
+    let mut missing = Vec::new();
     for (lsn, payload) in records {
         match wal.read(*lsn) {
             Ok(record) if record.payload() == &payload[..] => {}

@@ -101,7 +101,8 @@ fn from_twin(input: &mut Cursor<'_>, log: &RealLog, name: &str, files: &mut File
 
 fn swap_files(input: &mut Cursor<'_>, names: &[String], name: &str, files: &mut Files) {
     let other = &names[input.index(names.len())];
-    let (mine, theirs) = (files.get(name).cloned(), files.get(other).cloned());
+    let mine = files.get(name).cloned();
+    let theirs = files.get(other).cloned();
     if let (Some(mine), Some(theirs)) = (mine, theirs) {
         files.insert(other.clone(), mine);
         // Sometimes a copy instead of a swap.
@@ -117,7 +118,8 @@ fn swap_sectors(input: &mut Cursor<'_>, bytes: &mut [u8]) {
     if sectors == 0 {
         return;
     }
-    let (a, b) = (input.index(sectors) * size, input.index(sectors) * size);
+    let a = input.index(sectors) * size;
+    let b = input.index(sectors) * size;
     for i in 0..size {
         bytes.swap(a + i, b + i);
     }

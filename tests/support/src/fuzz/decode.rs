@@ -19,7 +19,8 @@ const UUID: LogUuid = LogUuid::from_bytes([7; 16]);
 /// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
     let mut input = Cursor::new(input);
-    let (kind, signed) = (input.below(7), input.below(4) > 0);
+    let kind = input.below(7);
+    let signed = input.below(4) > 0;
     match kind {
         0 => block(&mut input, signed),
         1 => record(&mut input, signed),
@@ -49,7 +50,8 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 }
 
 fn block(input: &mut Cursor<'_>, signed: bool) {
-    let (identity, lsn) = (Identity::new(UUID, 1), Lsn::new(input.u64()));
+    let identity = Identity::new(UUID, 1);
+    let lsn = Lsn::new(input.u64());
     let mut b: [u8; BLOCK_HEADER] = bytes(input);
     if signed {
         b[4..6].copy_from_slice(b"SB");
@@ -66,7 +68,8 @@ fn block(input: &mut Cursor<'_>, signed: bool) {
 
 /// Round-trips a record, and decodes arbitrary bytes as one.
 fn record(input: &mut Cursor<'_>, signed: bool) {
-    let (identity, lsn) = (Identity::new(UUID, 1), Lsn::new(input.u64()));
+    let identity = Identity::new(UUID, 1);
+    let lsn = Lsn::new(input.u64());
     let mut raw = input.take(64).to_vec();
     let covered = if matches!(raw.get(12), Some(2 | 3)) { 40 } else { PLAIN_HEADER };
     if signed && raw.len() >= covered {
@@ -126,7 +129,8 @@ fn segment_header(input: &mut Cursor<'_>, signed: bool) {
 fn footer(input: &mut Cursor<'_>, signed: bool) {
     let identity = Identity::new(UUID, 1);
     let mut b: [u8; FOOTER_HEADER] = bytes(input);
-    let (id, end) = (SegmentId::new(u64_at(&b, 8)), Lsn::new(u64_at(&b, 16)));
+    let id = SegmentId::new(u64_at(&b, 8));
+    let end = Lsn::new(u64_at(&b, 16));
     if signed {
         b[4..8].copy_from_slice(b"SWFT");
         sign(&mut b, FOOTER_HEADER, identity.mask(end));
@@ -155,7 +159,8 @@ fn superblock(input: &mut Cursor<'_>, signed: bool) {
 
 /// Checks that a valid file name has only one spelling, and that every segment name round-trips.
 fn name(input: &mut Cursor<'_>) {
-    let (id, lsn) = (SegmentId::new(input.u64() | 1), Lsn::new(input.u64()));
+    let id = SegmentId::new(input.u64() | 1);
+    let lsn = Lsn::new(input.u64());
     assert_eq!(parse_file_name(&file_name(id, lsn)), Some((id, lsn)));
     let text = String::from_utf8_lossy(input.take(64)).into_owned();
     for name in [text.clone(), format!("{text}.seg")] {

@@ -66,7 +66,8 @@ pub fn arbitrary(input: &mut Cursor<'_>) -> Files {
             0 => (any_name(input), input.blob()),
             1 => (FILE_NAME.to_owned(), input.blob()),
             2 => {
-                let (id, lsn) = (u64::from(input.below(4)) + 1, u64::from(input.below(8)) * 4096);
+                let id = u64::from(input.below(4)) + 1;
+                let lsn = u64::from(input.below(8)) * 4096;
                 (file_name(SegmentId::new(id), Lsn::new(lsn)), input.blob())
             }
             3 => (format!("{}.tmp", input.below(3)), input.blob()),

@@ -224,7 +224,8 @@ impl Open {
     }
 
     fn footer(&self, input: &mut Cursor<'_>, bytes: &mut Vec<u8>) {
-        let (head, body) = (input.blob(), input.blob());
+        let head = input.blob();
+        let body = input.blob();
         let footer = Footer {
             id: self.generation.id,
             end: input.or_any(self.end, |i| Lsn::new(i.u64())),

@@ -38,7 +38,9 @@ pub fn conf(voters: u64) -> ConfState {
 
 fn hard((term, vote, commit): (u64, u64, u64)) -> HardState {
     let mut hs = HardState::default();
-    (hs.term, hs.vote, hs.commit) = (term, vote, commit);
+    hs.term = term;
+    hs.vote = vote;
+    hs.commit = commit;
     hs
 }
 
@@ -96,7 +98,8 @@ pub fn observe(log: &RaftLog) -> Groups {
 
 fn observe_group(log: &RaftLog, id: u64) -> Model {
     let group = log.group(id).expect("a listed group is there");
-    let (first, last) = (group.first_index().expect("first"), group.last_index().expect("last"));
+    let first = group.first_index().expect("first");
+    let last = group.last_index().expect("last");
     let all = GetEntriesContext::empty(false);
     let entries = group.entries(first, last + 1, None, all).unwrap_or_else(|e| panic!("group {id}: {e}"));
     let term = |index| group.term(index).unwrap_or_else(|e| panic!("group {id}, term of {index}: {e}"));
@@ -142,13 +145,16 @@ pub fn stage(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Mo
 }
 
 fn append(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Model) -> Taken {
-    let (back, count) = (u64::from(input.below(8)).saturating_sub(3), u64::from(input.below(24)) + 1);
-    let (rise, size) = (u64::from(input.below(2)), usize::from(input.u8()) * 2);
+    let back = u64::from(input.below(8)).saturating_sub(3);
+    let count = u64::from(input.below(24)) + 1;
+    let rise = u64::from(input.below(2));
+    let size = usize::from(input.u8()) * 2;
     let first = (m.last().0 + 1).saturating_sub(back);
     let term = m.hard.0.max(m.last().1) + rise;
     let entry = |index: u64| {
         let mut e = Entry::default();
-        (e.index, e.term) = (index, term);
+        e.index = index;
+        e.term = term;
         e.data = vec![index.to_le_bytes()[0]; size].into();
         e.context = vec![7; size % 3].into();
         e
@@ -166,8 +172,9 @@ fn append(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Model
 }
 
 fn hard_state(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Model) -> Taken {
-    let (rise, vote, ahead) =
-        (u64::from(input.below(2)), u64::from(input.below(3)), u64::from(input.below(16)));
+    let rise = u64::from(input.below(2));
+    let vote = u64::from(input.below(3));
+    let ahead = u64::from(input.below(16));
     let hs = (m.hard.0 + rise, vote, m.hard.2 + ahead);
     let fits = hs.2 <= m.last().0 && (rise > 0 || m.hard.1 == 0 || vote == m.hard.1);
     if judge("hard state", fits, batch.set_hard_state(id, &hard(hs)))? {
@@ -206,7 +213,8 @@ fn compact(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Mode
 }
 
 fn install(input: &mut Cursor<'_>, batch: &mut WriteBatch, id: u64, m: &mut Model) -> Taken {
-    let (ahead, rise) = (u64::from(input.below(32)), u64::from(input.below(2)));
+    let ahead = u64::from(input.below(32));
+    let rise = u64::from(input.below(2));
     let at = (m.hard.2 + ahead, m.term(m.hard.2) + rise);
     let snap = snapshot(at, u64::from(input.below(4)) + 1, vec![input.u8(); usize::from(input.u8()) * 20]);
     // At the commit index, only a snapshot that matches the existing entry is accepted.
@@ -232,7 +240,8 @@ pub fn save(input: &mut Cursor<'_>, log: &RaftLog, id: u64, m: &mut Model) -> Ta
     // entry.
     let from = m.snapshot_index().max(m.compacted.0.saturating_sub(2));
     let index = from + u64::from(input.below(32));
-    let (voters, data) = (u64::from(input.below(4)) + 1, vec![input.u8(); usize::from(input.u8()) * 20]);
+    let voters = u64::from(input.below(4)) + 1;
+    let data = vec![input.u8(); usize::from(input.u8()) * 20];
     let fits = index > m.snapshot_index() && index <= m.applied.0 && index >= m.compacted.0;
     let term = m.term(index);
     let Some(group) = log.group(id) else { panic!("group {id} is gone") };

@@ -104,12 +104,14 @@ impl Worker<'_> {
     /// Picks a valid next operation for this group.
     fn choose(&mut self, view: &View) -> Op {
         let rng = &mut self.rng;
-        let (last, saved) = (view.last(), view.snapshot.map_or(0, |(index, _)| index));
+        let last = view.last();
+        let saved = view.snapshot.map_or(0, |(index, _)| index);
         let long = view.terms.len() > LONG;
         match rng.below(20) {
             0 if rng.below(4) == 0 => return Op::Remove,
             1 if rng.below(2) == 0 => {
-                let (index, more) = (last + 1 + rng.below(20), rng.below(4));
+                let index = last + 1 + rng.below(20);
+                let more = rng.below(4);
                 return Op::Install { index, term: view.term + 1, more };
             }
             2..=4 if view.applied > saved => return Op::Save { index: view.applied },

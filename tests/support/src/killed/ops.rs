@@ -98,11 +98,16 @@ impl Op {
                     view.terms.truncate((from + 1 - view.first) as usize);
                     view.terms.extend((from..=to).map(|_| term));
                 }
-                (view.term, view.vote, view.commit, view.applied) = (term, vote, commit, applied);
+                view.term = term;
+                view.vote = vote;
+                view.commit = commit;
+                view.applied = applied;
             }
             Op::Install { index, term, more } => {
                 let terms = vec![term; more as usize + 1];
-                let (commit, applied, snapshot) = (index, index, Some((index, term)));
+                let commit = index;
+                let applied = index;
+                let snapshot = Some((index, term));
                 view = View { first: index + 1, terms, term, vote: 2, commit, applied, snapshot };
             }
             Op::Save { index } => view.snapshot = Some((index, view.at(index))),

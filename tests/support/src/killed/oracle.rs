@@ -89,7 +89,8 @@ impl Known {
     /// Checks the recovered groups, given as digests of their views. A group that is absent from
     /// `found` did not exist.
     fn found(&mut self, found: &BTreeMap<u64, u64>) {
-        let (mut done, mut undone) = (BTreeSet::new(), BTreeSet::new());
+        let mut done = BTreeSet::new();
+        let mut undone = BTreeSet::new();
         assert!(found.keys().all(|id| self.groups.contains_key(id)), "a group that nobody made: {found:?}");
         for (id, group) in &mut self.groups {
             let is = found.get(id).copied().unwrap_or_else(|| digest(None));

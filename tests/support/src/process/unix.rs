@@ -106,7 +106,8 @@ impl Limit {
             if to > limit.rlim_max {
                 let hard = std::mem::replace(&mut limit.rlim_max, to);
                 if libc::setrlimit(number, &raw const limit) != 0 {
-                    (limit.rlim_cur, limit.rlim_max) = (hard, hard);
+                    limit.rlim_cur = hard;
+                    limit.rlim_max = hard;
                 }
             }
             assert_eq!(libc::setrlimit(number, &raw const limit), 0);

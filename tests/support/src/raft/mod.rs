@@ -169,7 +169,8 @@ pub fn entries(
 
 /// First index, last index, and the term of each index from the one before the first.
 pub fn shape(group: &GroupStorage) -> (u64, u64, Vec<u64>) {
-    let (first, last) = (group.first_index().unwrap(), group.last_index().unwrap());
+    let first = group.first_index().unwrap();
+    let last = group.last_index().unwrap();
     (first, last, (first - 1..=last).map(|index| group.term(index).unwrap()).collect())
 }
 
@@ -221,7 +222,8 @@ pub fn recount(log: &RaftLog) -> seawall::raft::Space {
 
 /// Asserts that the log's space accounting agrees with a recount from the record headers.
 pub fn check_recount(log: &RaftLog) {
-    let (space, recounted) = (log.space().unwrap(), recount(log));
+    let space = log.space().unwrap();
+    let recounted = recount(log);
     // Compare only live bytes: dead bytes can grow between the two counts, because an idle log
     // writes an empty (marker) block.
     let live = |s: &seawall::raft::Space| s.segments.iter().map(|s| s.live_bytes).collect::<Vec<_>>();

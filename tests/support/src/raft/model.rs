@@ -198,7 +198,8 @@ pub fn take(batch: &mut WriteBatch, id: u64, m: &mut Model, step: &Step) -> Resu
 
 fn take_append(batch: &mut WriteBatch, id: u64, m: &mut Model, step: &Step) -> Result<()> {
     let Step::Append { back, count, rise, size, commit: ahead } = *step else { return Ok(()) };
-    let ((last, last_term), commit) = (m.last(), m.hard.2);
+    let (last, last_term) = m.last();
+    let commit = m.hard.2;
     let first = last + 1 - back.min(last + 1);
     let term = m.hard.0.max(last_term) + rise;
     let list: Vec<Entry> = (first..first + count)
@@ -283,7 +284,8 @@ pub fn see(log: &RaftLog) -> raft::Result<Models> {
 /// Reads the visible state of one group.
 pub fn see_one(log: &RaftLog, id: u64) -> raft::Result<Model> {
     let group = log.group(id).unwrap();
-    let (first, last) = (group.first_index()?, group.last_index()?);
+    let first = group.first_index()?;
+    let last = group.last_index()?;
     let recovered = group.recovered();
     let hs = group.hard_state();
     let snapshot = group

@@ -54,7 +54,8 @@ impl Watched {
             let entries: Vec<Entry> = (from..from + count)
                 .map(|index| {
                     let mut e = Entry::default();
-                    (e.index, e.term) = (index, term);
+                    e.index = index;
+                    e.term = term;
                     e.data = vec![id as u8; 200].into();
                     e
                 })

@@ -138,7 +138,9 @@ impl Worker {
 
     /// Saves a snapshot, in one call or streamed, and compacts to a few entries before it.
     fn compact_if_due(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
-        let (in_pieces, large, keep) = (self.random.below(3), self.random.below(50), self.random.below(6));
+        let in_pieces = self.random.below(3);
+        let large = self.random.below(50);
+        let keep = self.random.below(6);
         let compact_after = compact_after(self.members[at].id, &mut self.random);
         let member = &mut self.members[at];
         let newest = member.snapshot.map_or(0, |(index, _)| index);
@@ -179,13 +181,15 @@ impl Worker {
     fn install(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
         let ahead = 1 + self.random.below(500);
         let member = &mut self.members[at];
-        let (index, length) = (member.last + ahead, 2000);
+        let index = member.last + ahead;
+        let length = 2000;
         let mut data = vec![0; length as usize];
         member.state_at(index).fill(&mut data);
         let mut snapshot = Snapshot::default();
         snapshot.data = data.into();
         let meta = snapshot.mut_metadata();
-        (meta.index, meta.term) = (index, member.term);
+        meta.index = index;
+        meta.term = member.term;
         meta.set_conf_state(members());
         let mut batch = log.batch();
         batch.install_snapshot(member.id, &snapshot)?;
@@ -200,7 +204,8 @@ impl Worker {
     }
 
     fn recreate(&mut self, log: &RaftLog, at: usize) -> Fallible<()> {
-        let (id, incarnation) = (self.members[at].id, self.members[at].incarnation + 1);
+        let id = self.members[at].id;
+        let incarnation = self.members[at].incarnation + 1;
         log.remove_group(id)?;
         create(log, id)?;
         self.members[at] = Member::new(id, incarnation, compact_after(id, &mut self.random));

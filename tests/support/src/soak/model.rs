@@ -52,7 +52,9 @@ impl Member {
 
     pub fn hard_state(&self) -> HardState {
         let mut hs = HardState::default();
-        (hs.term, hs.vote, hs.commit) = (self.term, 1, self.commit);
+        hs.term = self.term;
+        hs.vote = 1;
+        hs.commit = self.commit;
         hs
     }
 
@@ -79,8 +81,11 @@ impl Member {
 
     /// A snapshot of a leader replaces the whole log.
     pub fn install(&mut self, index: u64, length: u64) {
-        (self.compacted, self.last) = ((index, self.term), index);
-        (self.commit, self.applied, self.snapshot) = (index, index, Some((index, length)));
+        self.compacted = (index, self.term);
+        self.last = index;
+        self.commit = index;
+        self.applied = index;
+        self.snapshot = Some((index, length));
         self.terms.clear();
     }
 
@@ -96,7 +101,8 @@ impl Member {
         let mut data = vec![0; length as usize];
         stream.fill(&mut data);
         let mut entry = Entry::default();
-        (entry.index, entry.term) = (index, term);
+        entry.index = index;
+        entry.term = term;
         entry.data = data.into();
         entry
     }

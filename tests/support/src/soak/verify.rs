@@ -70,7 +70,8 @@ pub fn compare_snapshot(group: &GroupStorage, member: &Member) -> Fallible<()> {
     }
     let Some(mut source) = source else { return Ok(()) };
     let mut expected: Stream = member.state_at(source.index());
-    let (mut seen, mut piece) = (vec![0; 64 << 10], vec![0; 64 << 10]);
+    let mut seen = vec![0; 64 << 10];
+    let mut piece = vec![0; 64 << 10];
     while source.remaining() > 0 {
         let length = source.remaining().min(seen.len() as u64) as usize;
         source.read_exact(&mut seen[..length])?;

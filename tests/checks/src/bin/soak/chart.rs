@@ -102,7 +102,8 @@ impl Chart {
         );
         let mut put = |piece: String| out += &piece;
         for value in (0..).map(|n| f64::from(n) * step).take_while(|value| *value <= most * 1.001) {
-            let (y, right) = (y(value), WIDTH - RIGHT);
+            let y = y(value);
+            let right = WIDTH - RIGHT;
             put(format!("<path d=\"M{LEFT} {y:.1}H{right}\" stroke=\"#ddd\"/>\n"));
             put(format!(
                 "<text x=\"{}\" y=\"{:.1}\" text-anchor=\"end\">{value}</text>\n",
@@ -112,7 +113,8 @@ impl Chart {
         }
         let every = tick(end / 6.0);
         for seconds in (0..).map(|n| f64::from(n) * every).take_while(|t| *t <= end * 1.001) {
-            let (x, under) = (x(seconds), top + HEIGHT + 16.0);
+            let x = x(seconds);
+            let under = top + HEIGHT + 16.0;
             put(format!("<text x=\"{x:.1}\" y=\"{under:.1}\" text-anchor=\"middle\">{seconds} s</text>\n"));
         }
         for (n, line) in self.lines.iter().enumerate() {
@@ -124,7 +126,8 @@ impl Chart {
             let dashes = if line.dashed { " stroke-dasharray=\"5 3\"" } else { "" };
             let stroke = format!("fill=\"none\" stroke=\"{}\" stroke-width=\"1.5\"{dashes}", line.color);
             put(format!("<path d=\"{path}\" {stroke}/>\n"));
-            let (at, from) = (top + 12.0 + 18.0 * n as f64, WIDTH - RIGHT + 12.0);
+            let at = top + 12.0 + 18.0 * n as f64;
+            let from = WIDTH - RIGHT + 12.0;
             put(format!("<path d=\"M{from} {at}h18\" {stroke}/>\n"));
             put(format!("<text x=\"{}\" y=\"{}\">{}</text>\n", from + 24.0, at + 4.0, line.name));
         }

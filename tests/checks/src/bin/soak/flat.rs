@@ -50,7 +50,8 @@ pub(crate) fn judge(quantity: &Quantity, samples: &[Sample]) -> (String, bool) {
     let at =
         |percent: usize| values.get((n * percent / 100).min(n.saturating_sub(1))).copied().unwrap_or(0.0);
     let most = values.iter().copied().fold(0.0, f64::max);
-    let (middle, last) = (median(&values[n / 3..n * 2 / 3]), median(&values[n * 2 / 3..]));
+    let middle = median(&values[n / 3..n * 2 / 3]);
+    let last = median(&values[n * 2 / 3..]);
     let flat = last <= middle * 1.1 + quantity.allowance;
     let line = format!(
         "{:<16} {:>8.1} {:>8.1} {:>8.1} {most:>8.1} {middle:>14.1} {last:>12.1}  {:<4}{}",

@@ -57,7 +57,8 @@ struct Record<'a> {
 impl Record<'_> {
     /// Measures at regular intervals until the load ends or the run is over.
     fn watch(&mut self, log: &RaftLog, shared: &Shared, until: Instant) -> Fallible<()> {
-        let (mut before, mut since) = (0, Instant::now());
+        let mut before = 0;
+        let mut since = Instant::now();
         while Instant::now() < until && !shared.stop.load(Ordering::Acquire) {
             std::thread::sleep(Duration::from_secs(1).min(until.saturating_duration_since(Instant::now())));
             let quiet = shared.going.write();
@@ -65,7 +66,8 @@ impl Record<'_> {
             let rate = (done - before) as f64 / since.elapsed().as_secs_f64();
             let now = sample(log, self.dir, self.start.elapsed().as_secs_f64(), rate)?;
             drop(quiet);
-            (before, since) = (done, Instant::now());
+            before = done;
+            since = Instant::now();
             self.bar.set_position(now.seconds as u64);
             self.bar.set_message(format!("{rate:.0} operations/s, {} MiB on disk", now.directory >> 20));
             self.samples.push(now);
@@ -84,7 +86,8 @@ fn soak(args: &Args, dir: &Path) -> Fallible<Vec<Sample>> {
         Record { dir, start: Instant::now(), samples: Vec::new(), restarts: 0, operations: 0, bar };
     let end = record.start + Duration::from_secs_f64(args.seconds);
     while Instant::now() < end {
-        let (shared, until) = (Shared::default(), end.min(Instant::now() + RUN));
+        let shared = Shared::default();
+        let until = end.min(Instant::now() + RUN);
         live(&log, &mut workers, &shared, || record.watch(&log, &shared, until))?;
         if record.restarts.is_multiple_of(2) {
             log.close()?;
