@@ -39,6 +39,8 @@ pub(in crate::groups) struct KnownCorruption {
     free_below: AtomicU64,
     found: Counter,
     pub(in crate::groups) replaced: Counter,
+    /// Registered with the log, so that it is exported as zero before the scrubber's first pass.
+    pub(in crate::groups) scrub_errors: Counter,
 }
 
 impl Default for KnownCorruption {
@@ -50,6 +52,7 @@ impl Default for KnownCorruption {
             free_below: AtomicU64::new(0),
             found: Counter::named("seawall_groups_corruptions_total"),
             replaced: Counter::named("seawall_groups_replaced_entries_total"),
+            scrub_errors: Counter::named("seawall_scrub_errors_total"),
         }
     }
 }

@@ -48,7 +48,6 @@ pub(super) fn pass(
     let bytes = Arc::new(AtomicU64::new(0));
     let is_stopped = Arc::new(AtomicBool::new(false));
     let scrubbed = Counter::named("seawall_scrubbed_bytes_total");
-    let errors = Counter::named("seawall_scrub_errors_total");
     let read = Arc::clone(&bytes);
     let stop = Arc::clone(&is_stopped);
     let pace: Pace = Arc::new(move |len| {
@@ -74,7 +73,7 @@ pub(super) fn pass(
     let mut problems = Vec::new();
     for problem in in_segments.chain(in_files) {
         event!(warn, target: "seawall::groups", error = problem.to_string(), "the scrubber found corruption");
-        errors.add(1);
+        store.groups.corrupt.scrub_errors.add(1);
         store.wal.log().notify(|observer| observer.corruption(&problem));
         problems.push(problem);
     }

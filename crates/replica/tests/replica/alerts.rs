@@ -70,9 +70,7 @@ async fn a_host_exports_every_metric_that_an_alert_or_a_panel_names_with_a_help_
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         words.filter(|word| word.starts_with("seawall_")).map(str::to_owned).collect()
     };
-    let mut exported: BTreeSet<_> = samples(&recorder).keys().flat_map(|series| names(series)).collect();
-    // The scrubber registers it at its first pass, and a log without threads has no scrubber.
-    exported.insert("seawall_scrub_errors_total".to_owned());
+    let exported: BTreeSet<_> = samples(&recorder).keys().flat_map(|series| names(series)).collect();
     for path in [RULES.to_owned(), RULES.replace("alerts.yml", "dashboard.json")] {
         let used = names(&std::fs::read_to_string(&path).unwrap());
         let missing: Vec<_> = used.difference(&exported).collect();
