@@ -93,8 +93,8 @@ impl Group {
                 Ok(()) => next = next.saturating_add(1),
                 Err(Error::Log(e)) if is_unreadable(&e) => {
                     self.record_unreadable(next, e)?;
-                    next = next + 1;
-                    bytes = bytes + 1024;
+                    next += 1;
+                    bytes += 1024;
                 }
                 Err(Error::BelowFirst { first, .. }) => next = first,
                 Err(Error::Gap { .. }) => break,

@@ -89,8 +89,8 @@ impl SplitBlock {
         while records < header.records && header.lsn.plus(len as u64) < below {
             let record =
                 RecordHeader::decode(block.get(len..)?, &identity, header.lsn.plus(len as u64)).ok()?;
-            len = len + in_memory(record.padded_len());
-            records = records + 1;
+            len += in_memory(record.padded_len());
+            records += 1;
         }
         let kept = BlockHeader { body_len: in_header(len - BLOCK_HEADER), records, ..*header };
         block.truncate(len);

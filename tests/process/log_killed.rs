@@ -51,7 +51,7 @@ fn child() {
                     };
                     // One write per line: a killed process leaves no partial lines.
                     println!("ack {n} {lsn}");
-                    if n % 50 == 0 {
+                    if n.is_multiple_of(50) {
                         let keep = Lsn::new(lsn.get().saturating_sub(300_000));
                         wal.release(keep).unwrap();
                     }

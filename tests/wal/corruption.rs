@@ -302,8 +302,8 @@ fn w4_chain_skipping_recorded_segment_is_refused() {
         let (mut files, superblock, name) = three_segments();
         let mut sb = Superblock::decode(superblock.first_chunk::<PAGE>().unwrap()).unwrap();
         let id = |n| segment::parse_file_name(&name(n)).unwrap().0;
-        sb.oldest = id(1);
         sb.newest = newest.map(id);
+        sb.oldest = id(1);
         sb.durable = Lsn::ZERO;
         sb.ready = None;
         files.insert("superblock".into(), [sb.encode(), sb.encode()].concat());

@@ -150,8 +150,8 @@ fn cut_keeps_prefix_and_can_be_undone() {
             .collect();
         let kept: Vec<Lsn> = records.iter().map(|r| r.0).filter(|l| *l < loss.lsns.start).collect();
         assert_eq!(remaining, kept);
-        cuts = cuts + 1;
-        lost = lost + loss.records;
+        cuts += 1;
+        lost += loss.records;
         plan.apply(None).unwrap();
         check_cut(&disk, &records, loss.lsns.start);
         undo_first(&disk).unwrap();

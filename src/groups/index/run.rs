@@ -263,8 +263,8 @@ impl Run {
             && distances.len() < CHUNK
         {
             distances.push(distance);
-            next = next + u64::from(*size);
-            count = count + 1;
+            next += u64::from(*size);
+            count += 1;
             sizes = rest;
         }
         if count > 0 {

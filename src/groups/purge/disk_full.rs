@@ -30,8 +30,8 @@ pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, 
     let mut live = 0;
     let mut all = 0;
     segments.take_while(|(segment, _)| segment.sealed).any(|(segment, bytes)| {
-        live = live + bytes;
-        all = all + span(segment);
+        live += bytes;
+        all += span(segment);
         live <= all / 2
     })
 }

@@ -86,7 +86,7 @@ impl<'a> Effects<'a> {
             pass_effect(&mut ahead)?;
             self.cursor = ahead;
             self.last = Some(group);
-            self.left = self.left - 1;
+            self.left -= 1;
         }
         Ok(None)
     }

@@ -99,7 +99,7 @@ impl Pages {
                 None => now.fill(0),
             }
             rest = later;
-            start = start + n;
+            start += n;
         }
         wanted
     }
@@ -116,7 +116,7 @@ impl Pages {
                 write_into(place, within, now);
             }
             rest = later;
-            start = start + now.len();
+            start += now.len();
         }
     }
 

@@ -139,7 +139,7 @@ impl Reserve {
         while bytes > DATA_START {
             let piece = self.piece_of(bytes, 0);
             capacity = capacity + piece - DATA_START;
-            bytes = bytes - piece;
+            bytes -= piece;
         }
         capacity
     }

@@ -111,16 +111,16 @@ pub(crate) fn rebuild(
         let before = predecessor.map(|p| p.id).filter(|id| *id >= first);
         superblock.newest = if is_proven { Some(newest) } else { before };
     }
-    match Catalog::read(disk, &superblock, Access::Read, false) {
-        Err(Error::Corruption(c)) => {
-            Err(Error::Repair { path: c.file, problem: RepairProblem::UnknownBefore })
-        }
-        Err(e) => Err(e),
-        Ok(catalog) => {
-            superblock.codec = is_encrypted(&catalog).then_some(encrypted::CODEC);
-            Ok(Rebuilt { superblock, before })
-        }
-    }
+    superblock.codec = is_encrypted(&read_catalog(disk, &superblock)?).then_some(encrypted::CODEC);
+    Ok(Rebuilt { superblock, before })
+}
+
+/// Reads the segments as an open would with the rebuilt superblock.
+fn read_catalog(disk: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Catalog> {
+    Catalog::read(disk, superblock, Access::Read, false).map_err(|error| match error {
+        Error::Corruption(c) => Error::Repair { path: c.file, problem: RepairProblem::UnknownBefore },
+        other => other,
+    })
 }
 
 /// Whether any record is encrypted. Without that fact in the superblock, the log would open without

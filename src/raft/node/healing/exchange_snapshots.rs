@@ -96,7 +96,7 @@ impl Node {
             }
         }
         if let Some(to) = in_turn(holders, requests.sent).filter(|_| now >= requests.next_at) {
-            requests.sent = requests.sent + 1;
+            requests.sent += 1;
             requests.next_at = now + period;
             let committed_in = if at.index <= self.raft.raft_log.committed { self.raft.term } else { 0 };
             let items = vec![(at, Item::SnapshotWanted { committed_in })];

@@ -269,8 +269,8 @@ fn longer(pause: u64) -> u64 {
 impl Throughput {
     fn add(&mut self, bytes: u64, nanos: u64) {
         if self.nanos > 4 * TRIAL {
-            self.nanos = self.nanos / 2;
-            self.bytes = self.bytes / 2;
+            self.nanos /= 2;
+            self.bytes /= 2;
         }
         self.nanos = self.nanos.saturating_add(nanos);
         self.bytes = self.bytes.saturating_add(bytes);
