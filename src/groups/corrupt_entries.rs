@@ -4,11 +4,11 @@ use std::ops::{ControlFlow, Range};
 
 use super::error::{Error, Result};
 use super::group::Group;
-use super::index::known_corruption::{FileReference, KnownCorruption};
 use super::log::GroupLog;
 use super::purge::replace_corrupt_entry::{Rewrite, rewrite};
 use super::read::is_unreadable;
 use super::state::{EntryKind, Position};
+use super::table::known_corruption::{FileReference, KnownCorruption};
 use crate::Batch;
 use crate::util::trace::event;
 

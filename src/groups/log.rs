@@ -10,20 +10,20 @@ use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::group::Group;
 use super::index::Accuracy;
-use super::index::in_memory_group::SharedGroup;
-use super::index::table::Groups;
 use super::options::GroupOptions;
 use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
 use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
-use super::scrub::worker::Schedule;
 use super::scrub::{ScrubFiles, ScrubReport, pass};
+use super::scrubber::Schedule;
 use super::shared::{AfterPurge, Shared};
-use super::shared_store::{Accept, Store};
 use super::state::{Position, State};
-use super::submit_async::Submitting;
+use super::store::{Accept, Store};
+use super::submitting::Submitting;
+use super::table::GroupTable;
+use super::table::shared_group::SharedGroup;
 use crate::error::{Error as LogError, KeyId};
 use crate::io::Disk;
 use crate::wal::codec::cipher::KeyUsage;
@@ -294,14 +294,14 @@ impl GroupLog {
     /// before any record is changed, and must reject those that violate the protocol's rules.
     pub(crate) fn open_for<E: From<Error> + From<LogError> + fmt::Display>(
         options: &GroupOptions,
-        accept: impl FnOnce(&Groups, &FoundLog) -> Result<Option<AfterPurge>, E>,
+        accept: impl FnOnce(&GroupTable, &FoundLog) -> Result<Option<AfterPurge>, E>,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<GroupLog, E> {
         options.scrubbing().map_or(Ok(()), Schedule::check)?;
         let limits = options.limits().check()?;
         let below = options.below();
         let mut after_purge = None;
-        let accept = |groups: &Groups, found: &FoundLog| {
+        let accept = |groups: &GroupTable, found: &FoundLog| {
             after_purge = accept(groups, found)?;
             Ok(())
         };
@@ -310,7 +310,7 @@ impl GroupLog {
     }
 
     /// The table of all groups. Each group is locked separately, so a scan is not a snapshot.
-    pub(crate) fn all_groups(&self) -> &Groups {
+    pub(crate) fn all_groups(&self) -> &GroupTable {
         &self.shared.store().groups
     }
 
@@ -344,7 +344,7 @@ impl GroupLog {
         self.handles(|groups| groups.names.with_prefix(prefix))
     }
 
-    fn handles(&self, find: impl FnOnce(&Groups) -> Vec<Arc<SharedGroup>>) -> Vec<Group> {
+    fn handles(&self, find: impl FnOnce(&GroupTable) -> Vec<Arc<SharedGroup>>) -> Vec<Group> {
         let found = if self.is_here() { find(self.all_groups()) } else { Vec::new() };
         found.into_iter().map(|group| Group::new(self.shared.clone(), group)).collect()
     }
@@ -406,7 +406,7 @@ impl GroupOptions {
     /// # Errors
     /// As [`GroupOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<GroupLog> {
-        let accept = |_: &Groups, _: &FoundLog| Ok(None);
+        let accept = |_: &GroupTable, _: &FoundLog| Ok(None);
         let log = GroupLog::open_for::<Error>(&self, accept, |below, summarizer, accept| {
             below.open_if(disk, summarizer, accept)
         })?;

@@ -73,7 +73,7 @@
 //! | `codec` | the encoding of records |
 //! | `index`, `summary`, `entry_waiters` | groups in memory; segment footers; async readers |
 //! | `replay` | rebuilding the groups at open |
-//! | `shared_store`, `batch`, `read` | the WAL with its groups; writing; reading |
+//! | `store`, `batch`, `read` | the WAL with its groups; writing; reading |
 //! | `purge`, `gauges` | space accounting, relocation and freeing segments |
 //! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `log`, `submit_async` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
@@ -87,13 +87,14 @@ mod codec;
 mod corrupt_entries;
 mod entry_waiters;
 mod error;
-#[cfg(feature = "metrics")]
-mod gauges;
 mod group;
 mod id_map;
 mod index;
+#[cfg(feature = "metrics")]
+mod largest_groups;
 mod log;
 mod options;
+mod primitives;
 mod purge;
 #[cfg(feature = "raft")]
 pub(crate) mod raft_interface;
@@ -102,29 +103,32 @@ pub mod repair;
 mod replay;
 mod retention_lookup;
 mod scrub;
+mod scrubber;
 mod shared;
-mod shared_store;
+mod staged;
 mod state;
+mod store;
 pub(crate) mod stream_owner;
 pub(crate) mod stream_tag;
-mod submit_async;
+mod submitting;
 mod summary;
+mod table;
 mod verify;
 mod view;
 
 pub use batch::{Appender, WriteBatch};
 pub use codec::LABEL_KINDS;
 pub use error::{ContentProblem, Error, Missing, Result, StreamProblem};
-#[cfg(feature = "metrics")]
-pub use gauges::LargestGroups;
 pub use group::{Entry, Group};
+#[cfg(feature = "metrics")]
+pub use largest_groups::LargestGroups;
 pub use log::GroupLog;
 pub use options::GroupOptions;
 pub use purge::space::{GroupSpace, SegmentSpace, Space};
 pub use purge::{Pin, PurgeReport};
 pub use scrub::ScrubReport;
 pub use state::{EntryKind, Field, Position, State};
-pub use submit_async::Submitting;
+pub use submitting::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};
 pub use view::GroupView;
 #[doc(hidden)]
@@ -132,9 +136,9 @@ pub use view::ReadableGroups;
 
 // For the streams layer.
 pub(crate) use batch::ReserveUse;
-pub(crate) use index::in_memory_group::Contents;
 pub(crate) use purge::space::Sizes;
 pub(crate) use retention_lookup::Cutoff;
+pub(crate) use table::shared_group::Contents;
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::scrub::worker::Schedule;
+use super::scrubber::Schedule;
 use crate::Options;
 
 /// Default limit on the bytes relocated by one purge.

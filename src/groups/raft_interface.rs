@@ -16,16 +16,16 @@
 //! | report an incomplete group | `incomplete` |
 
 pub(crate) use super::codec::Kind;
-pub(crate) use super::codec::primitives::{Cursor, Put};
 pub(crate) use super::error::incomplete;
-pub(crate) use super::index::in_memory_group::{Contents, Versions};
-pub(crate) use super::index::table::Groups;
 pub(crate) use super::index::terms::Terms;
+pub(crate) use super::primitives::{Cursor, Put};
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
 pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::Damage;
 pub(crate) use super::scrub::ScrubFiles;
-pub(crate) use super::scrub::worker::Schedule;
+pub(crate) use super::scrubber::Schedule;
 pub(crate) use super::shared::AfterPurge;
-pub(crate) use super::shared_store::Accept;
+pub(crate) use super::store::Accept;
+pub(crate) use super::table::GroupTable;
+pub(crate) use super::table::shared_group::{Contents, Versions};
 pub(crate) use super::verify::{Problem, verify_for};

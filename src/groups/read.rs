@@ -7,11 +7,11 @@
 use std::ops::{ControlFlow, Range};
 
 use super::codec::Kind;
-use super::codec::unreadable_entry_record::Tombstone;
+use super::codec::tombstone::Tombstone;
 use super::error::{Error, Result};
-use super::index::in_memory_group::{Contents, SharedGroup};
-use super::shared_store::Store;
 use super::state::EntryKind;
+use super::store::Store;
+use super::table::shared_group::{Contents, SharedGroup};
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
 

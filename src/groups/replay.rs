@@ -25,10 +25,10 @@ use std::sync::Arc;
 
 use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
-use super::index::in_memory_group::{Contents, SharedGroup};
-use super::index::table::Groups;
 use super::summary::builder::States;
 use super::summary::{Before, Effect, Effects, Suffix, builder};
+use super::table::GroupTable;
+use super::table::shared_group::{Contents, SharedGroup};
 use crate::error::Error as LogError;
 use crate::util::trace::event;
 use crate::wal::inner::FoundLog;
@@ -45,7 +45,7 @@ const MIN_GROUPS: usize = 500;
 const ALL_IDS: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// Fills `groups` with the contents of the log.
-pub(super) fn replay(log: &FoundLog, groups: &Groups, cores: Cores) -> Result<()> {
+pub(super) fn replay(log: &FoundLog, groups: &GroupTable, cores: Cores) -> Result<()> {
     let mut parts = parts_of(log.segments(), cores)?;
     let by_cores = |parts: &[Part]| merge_by(parts, &ranges_for(parts, cores, MIN_GROUPS), cores);
     let merged = merge_with_fallback(&mut parts, by_cores, Part::of_records)?;
@@ -63,7 +63,7 @@ pub(super) fn replay(log: &FoundLog, groups: &Groups, cores: Cores) -> Result<()
 }
 
 /// Lists the corrupt entries that recovery has found, and asks purges to free their segments.
-fn note_corruption(log: &FoundLog, groups: &Groups) {
+fn note_corruption(log: &FoundLog, groups: &GroupTable) {
     for block in log.corrupt_blocks() {
         event!(warn, target: "seawall::groups", lsn = block.lsn.get(), entries = block.records.len(), "opened with a corrupt block");
         groups.corrupt.free_segments_below(block.lsn.plus(1));
@@ -422,13 +422,13 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::index::location::Stored;
+    use crate::groups::index::location::RecordLocation;
     use crate::groups::state::{EntryKind, Field, Position, Root, State};
     use crate::groups::{GroupLog, GroupOptions};
     use crate::{Options, Wal};
 
     /// The result of replay for one group: its State, the State's location, terms and LSNs.
-    type Shape = (u64, Root, Option<Stored>, Vec<(u64, u64)>, Option<u64>, Vec<Lsn>);
+    type Shape = (u64, Root, Option<RecordLocation>, Vec<(u64, u64)>, Option<u64>, Vec<Lsn>);
 
     fn shapes(merged: Merged) -> Vec<Shape> {
         let shape = |(id, group): (u64, Contents)| {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
-use super::purge::worker::Purger;
+use super::purge::purger::Purger;
 use super::purge::{Purged, purge};
 use super::scrub::ScrubFiles;
-use super::scrub::worker::{Schedule, Scrubber};
-use super::shared_store::Store;
+use super::scrubber::{Schedule, Scrubber};
 use super::state::State;
+use super::store::Store;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
 /// Owned by every public handle. Clones refer to the same log.

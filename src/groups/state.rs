@@ -12,8 +12,8 @@ use std::fmt;
 
 use thin_vec::ThinVec;
 
-use super::codec::primitives::{Cursor, Put};
 use super::error::ContentProblem;
+use super::primitives::{Cursor, Put};
 use super::stream_tag::{self, Tag};
 
 /// An entry's position in its group: its index, and the term of the leader that created it.

@@ -10,10 +10,10 @@ use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
 use super::error::{ContentProblem, Error, Result};
-use super::index::in_memory_group::Contents;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::{Position, State};
 use super::summary::builder::States;
+use super::table::shared_group::Contents;
 use super::verify::Problem as _;
 use crate::error::{Corruption, Error as LogError};
 use crate::{Label, LogView, RecordHead};

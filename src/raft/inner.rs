@@ -16,7 +16,7 @@ use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
 use super::state::SnapshotRef;
 use super::validate_batch;
-use crate::groups::raft_interface::{Accept, AfterPurge, Groups};
+use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable};
 use crate::groups::{self, Group, GroupLog};
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
@@ -80,7 +80,7 @@ impl RaftShared {
         let chunk = options.checked_chunk()?;
         let mut found = None;
         let mut referred = Vec::new();
-        let accept = |all: &Groups, log: &FoundLog| {
+        let accept = |all: &GroupTable, log: &FoundLog| {
             if let Some(e) =
                 all.find(|id, group| validate_batch::verify_complete(id, group).err()).into_iter().next()
             {
@@ -249,6 +249,6 @@ impl RaftShared {
 }
 
 /// The snapshots that groups refer to.
-pub(crate) fn references(groups: &Groups) -> Vec<(u64, SnapshotRef)> {
+pub(crate) fn references(groups: &GroupTable) -> Vec<(u64, SnapshotRef)> {
     groups.find(|id, group| Some((id, state_fields::fixed_of(group.state()).snapshot()?)))
 }

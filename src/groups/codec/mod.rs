@@ -20,9 +20,8 @@
 //! A State record holds everything about a group except its entries. Field, purge and truncation
 //! records are deltas to it.
 
-pub(super) mod primitives;
 pub(super) mod state_record;
-pub(super) mod unreadable_entry_record;
+pub(super) mod tombstone;
 
 use std::ops::RangeInclusive;
 

@@ -6,8 +6,8 @@
 //! | = 1 u8   |
 //! ```
 
-use super::primitives::{Cursor, Put};
 use crate::groups::error::ContentProblem;
+use crate::groups::primitives::{Cursor, Put};
 use crate::groups::state::{Root, Start, State};
 
 const VERSION: u8 = 1;

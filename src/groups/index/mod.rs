@@ -388,14 +388,9 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
         .for_each(|run| run.copy_size_from(&array));
 }
 
-pub(super) mod in_memory_group;
-pub(super) mod known_corruption;
 pub(super) mod location;
-pub(super) mod names;
 pub(super) mod run;
-pub(super) mod table;
 pub(super) mod terms;
 #[cfg(test)]
 #[allow(clippy::cast_possible_truncation)]
 mod tests;
-mod tombstones;

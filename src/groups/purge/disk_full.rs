@@ -10,8 +10,8 @@ use crate::format::PAGE;
 use crate::groups::error::Result;
 use crate::groups::id_map::ById;
 use crate::groups::index::Accuracy;
-use crate::groups::index::in_memory_group::SharedGroup;
-use crate::groups::shared_store::Store;
+use crate::groups::store::Store;
+use crate::groups::table::shared_group::SharedGroup;
 
 /// Whether the last attempt to create a segment found the disk full.
 pub(super) fn is_full(store: &Store) -> bool {

@@ -37,21 +37,21 @@
 //! everything submitted before the decision is durable.
 
 pub(super) mod disk_full;
+pub(super) mod purger;
 pub(super) mod recount;
 pub(super) mod reencrypt;
 pub(super) mod relocate;
 pub(super) mod replace_corrupt_entry;
 mod salvage;
 pub(super) mod space;
-pub(super) mod worker;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::error::{Error, Result};
 use super::index::Accuracy;
-use super::index::in_memory_group::SharedGroup;
-use super::shared_store::Store;
+use super::store::Store;
+use super::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::space::{Account, GroupLive};
 use crate::groups::error::{Error, Result};
-use crate::groups::index::in_memory_group::{Contents, SharedGroup};
-use crate::groups::shared_store::Store;
+use crate::groups::store::Store;
+use crate::groups::table::shared_group::{Contents, SharedGroup};
 use crate::{Batch, Lsn, SubmitOptions};
 
 /// A point-in-time copy of a group's in-memory contents.

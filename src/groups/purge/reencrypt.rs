@@ -13,7 +13,7 @@ use super::replace_corrupt_entry::seal;
 use super::space::account;
 use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
-use crate::groups::shared_store::Store;
+use crate::groups::store::Store;
 use crate::{Batch, SegmentId};
 
 pub(in crate::groups) fn reencrypt(store: &Store) -> Result<()> {

@@ -61,17 +61,17 @@ use crate::Error as LogError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::DATE;
-use crate::groups::batch::staged_changes::push_state;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::index::Written;
-use crate::groups::index::in_memory_group::SharedGroup;
-use crate::groups::index::location::Stored;
+use crate::groups::index::location::RecordLocation;
 use crate::groups::read::{entry_kind, read_original};
-use crate::groups::shared_store::Store;
+use crate::groups::staged::push_state;
 use crate::groups::state::{EntryKind, Position, Root};
+use crate::groups::store::Store;
 use crate::groups::summary::changes::{Change, Changes};
+use crate::groups::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::LastBlock;
@@ -398,7 +398,7 @@ impl<'a> Relocation<'a> {
             pieces.retain(is_current);
             let mut batch = self.store.wal.batch();
             let mut changes = Changes::default();
-            let records: Vec<Stored> =
+            let records: Vec<RecordLocation> =
                 pieces.iter().map(|piece| frame(&mut batch, &mut changes, piece)).collect();
             let restated: Vec<Restated<'_>> =
                 states.iter().filter_map(|state| restate(&mut batch, &mut changes, state)).collect();
@@ -497,7 +497,7 @@ struct Restated<'s> {
     /// The LSN of the group's newest State record when the State was framed.
     from: Lsn,
     root: Arc<Root>,
-    record: Stored,
+    record: RecordLocation,
 }
 
 /// Frames the group's State, unless it has a newer State record. The record adds no information, so
@@ -541,7 +541,7 @@ fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<(u64, u64, Lsn)> 
     found.filter_map(|(index, lsn)| Some((index, contents.terms.get(index)?, lsn))).collect()
 }
 
-fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> Stored {
+fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> RecordLocation {
     let group = piece.group.id;
     let entry = Position { index: piece.index, term: piece.term };
     let label = label(Kind::Relocated(piece.kind), group, entry);
@@ -553,7 +553,7 @@ fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> Stored {
             batch.push_stored(label, &StoredRecord::tombstone(piece.from, &body.encode()), date)
         }
     };
-    let record = Stored::last_of(batch, at);
+    let record = RecordLocation::last_of(batch, at);
     changes.push(group, &Change::Relocate(entry, record, piece.content.tombstone().map(Arc::new)));
     record
 }
@@ -564,13 +564,13 @@ fn is_current(piece: &Piece) -> bool {
 }
 
 /// Updates the groups' indexes after the batch has been assigned its LSN.
-fn note(pieces: &[Piece], records: &[Stored], at: &Placement) {
+fn note(pieces: &[Piece], records: &[RecordLocation], at: &Placement) {
     let mut rest = pieces.iter().zip(records).peekable();
     while let Some((first, _)) = rest.peek().copied() {
         let mut written = Vec::new();
         let mut contents = first.group.contents.write();
         while let Some((piece, record)) = rest.next_if(|(piece, _)| Arc::ptr_eq(&piece.group, &first.group)) {
-            let Stored { lsn, bytes } = record.placed(at.lsn());
+            let RecordLocation { lsn, bytes } = record.placed(at.lsn());
             written.push(Written { index: piece.index, lsn, size: bytes });
             if let Some(body) = piece.content.tombstone() {
                 contents.tombstones.insert(piece.index, lsn, body);

@@ -22,11 +22,11 @@ use std::collections::{BTreeSet, HashMap};
 
 use super::disk_full::is_full;
 use crate::groups::codec::Kind;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::Result;
 use crate::groups::read::{entry_kind, is_unreadable, misplaced};
-use crate::groups::shared_store::Store;
 use crate::groups::state::{EntryKind, Position};
+use crate::groups::store::Store;
 use crate::groups::summary::Effects;
 use crate::wal::segment::Remains;
 use crate::{Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord};

@@ -21,9 +21,9 @@ use std::sync::Arc;
 
 use crate::groups::codec::state_record::encode_root;
 use crate::groups::error::Result;
-use crate::groups::index::in_memory_group::{Contents, SharedGroup};
 use crate::groups::index::{Accuracy, Counted};
 use crate::groups::read::is_unreadable;
+use crate::groups::table::shared_group::{Contents, SharedGroup};
 use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 

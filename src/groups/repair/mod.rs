@@ -30,7 +30,7 @@
 
 mod affected_groups;
 mod copy;
-mod losses;
+mod lost_entries;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -39,9 +39,9 @@ use std::sync::Arc;
 
 use super::codec::{Kind, label};
 use super::error::Result;
-use super::index::in_memory_group::Contents;
-use super::index::table::{GroupSummarizer, Groups};
 use super::state::Position;
+use super::table::shared_group::Contents;
+use super::table::{GroupSummarizer, GroupTable};
 use super::view::tombstones;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;
@@ -49,7 +49,7 @@ use crate::repair::{Layer, OfflineLog, Repaired};
 use crate::{Batch, LogView, Lsn, Options, SegmentReader, verify_on};
 
 pub use copy::{CopyPlan, Wanted};
-pub use losses::LostEntries;
+pub use lost_entries::LostEntries;
 
 /// A plan for dropping groups. Creating it changes nothing.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ impl Damage {
         // Without its key, a footer would count as missing, and its corruption as unattributable.
         view.iter().try_for_each(LogView::check_keys)?;
         let (view, damaged) = affected_groups::damaged_segments(disk, view, &problems)?;
-        let groups = losses::groups_of(&view)?;
+        let groups = lost_entries::groups_of(&view)?;
         let tombstones: Vec<Corruption> =
             groups.iter().flat_map(|(id, contents)| tombstones(&view, *id, contents)).collect();
         let is_affected = |s: &&SegmentReader| {
@@ -172,7 +172,7 @@ impl Damage {
         problems.extend(tombstones);
         let mut lost = BTreeMap::new();
         for (id, contents) in &groups {
-            let entries = losses::lost_entries(*id, contents, &affected)?;
+            let entries = lost_entries::lost_entries(*id, contents, &affected)?;
             if !entries.is_empty() {
                 lost.insert(*id, entries);
             }
@@ -233,7 +233,7 @@ impl Damage {
     /// Writes the removal records. The WAL is opened with an empty group table, so pending footers
     /// are built from the records, and nothing is purged.
     fn remove(&self, log: OfflineLog, groups: impl Iterator<Item = u64>) -> Result<()> {
-        let summarizer = GroupSummarizer::new(Arc::<Groups>::default());
+        let summarizer = GroupSummarizer::new(Arc::<GroupTable>::default());
         let wal = log.open(&self.options, &self.view, Arc::new(summarizer), |_| Ok::<_, LogError>(()))?;
         let mut batch = wal.batch();
         for group in groups {

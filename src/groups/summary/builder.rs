@@ -11,11 +11,11 @@ use super::changes::{Change, Changes};
 use super::{Before, Effect, EntryRange, SegmentSummary, Suffix};
 use crate::error::Error as LogError;
 use crate::groups::codec::state_record::decode_root;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{ContentProblem, Error, Result};
 use crate::groups::id_map::ById;
-use crate::groups::index::location::Stored;
+use crate::groups::index::location::RecordLocation;
 use crate::groups::index::terms::Terms;
 use crate::groups::index::{Adjacent, SegmentPositions, Slice, Width};
 use crate::groups::state::{Position, Root, Start, State};
@@ -141,7 +141,8 @@ fn add(
         if has_payload(kind) && states == States::Decoded { Some(segment.read(head.lsn)?) } else { None };
     let payload = read.as_ref().map_or(&[][..], |record| record.payload());
     let bytes = u32::try_from(Batch::record_size(u64::from(head.payload_len), true));
-    let record = Stored { lsn: head.lsn, bytes: bytes.map_err(|_| content(ContentProblem::Trailing))? };
+    let record =
+        RecordLocation { lsn: head.lsn, bytes: bytes.map_err(|_| content(ContentProblem::Trailing))? };
     let group = groups.entry(label.stream).or_default();
     if matches!(kind, Kind::Relocated(_))
         && head.codec == Some(TOMBSTONE)
@@ -212,9 +213,9 @@ struct EffectBuilder {
     cut: Option<u64>,
     /// Terms of the appended entries.
     terms: Terms,
-    appended: Vec<Stored>,
+    appended: Vec<RecordLocation>,
     /// The entries that were relocated, with their terms.
-    relocated: BTreeMap<u64, (Stored, u64)>,
+    relocated: BTreeMap<u64, (RecordLocation, u64)>,
     /// The index and LSN of each tombstone, even if its entry has been removed since.
     tombstones: Vec<(u64, Lsn, Tombstone)>,
 }
@@ -225,7 +226,7 @@ impl EffectBuilder {
         &mut self,
         kind: Kind,
         label: Label,
-        record: Stored,
+        record: RecordLocation,
         payload: &[u8],
     ) -> Result<(), ContentProblem> {
         let at = Position { index: label.sequence, term: label.extra };
@@ -282,7 +283,7 @@ impl EffectBuilder {
         self.appended.extend(sizes.iter().map(|bytes| {
             let lsn = next;
             next = lsn.plus(u64::from(*bytes));
-            Stored { lsn, bytes: *bytes }
+            RecordLocation { lsn, bytes: *bytes }
         }));
         self.terms.push(first, term);
         Ok(())
@@ -326,7 +327,7 @@ impl EffectBuilder {
 
     /// A relocated entry comes from an older segment, so it was neither appended in this one nor
     /// already relocated into it, except as a tombstone.
-    fn relocate(&mut self, at: Position, record: Stored) -> Result<(), ContentProblem> {
+    fn relocate(&mut self, at: Position, record: RecordLocation) -> Result<(), ContentProblem> {
         check_index(at.index)?;
         let replaced = self.cut.is_some_and(|first| at.index >= first);
         let is_tombstone = |old: Lsn| self.tombstones.iter().rev().any(|(_, lsn, _)| *lsn == old);
@@ -341,7 +342,7 @@ impl EffectBuilder {
         Ok(())
     }
 
-    fn state(&mut self, kind: StateKind, record: Stored, root: &Root) {
+    fn state(&mut self, kind: StateKind, record: RecordLocation, root: &Root) {
         let before = match kind {
             StateKind::Restated => self.effect.before,
             StateKind::Created => Before::Gone,
@@ -420,7 +421,7 @@ mod tests {
     ) -> Result<(), ContentProblem> {
         let label = Label { kind: kind.to_u8(), stream: 1, sequence: index, extra: term };
         let payload = if matches!(kind, Kind::State(_)) { encode_root(&Root::default()) } else { Vec::new() };
-        group.add_record(kind, label, Stored { lsn: Lsn::new(lsn), bytes: 48 }, &payload)
+        group.add_record(kind, label, RecordLocation { lsn: Lsn::new(lsn), bytes: 48 }, &payload)
     }
 
     fn entries(group: &EffectBuilder) -> Vec<(u64, u64, u64)> {

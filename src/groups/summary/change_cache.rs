@@ -21,7 +21,7 @@ const MAX_PIECES: usize = 64;
 /// **Invariant.** A segment's cache holds the changes of all its records, in order, or it is not
 /// used. Records from other users of the log are detected by comparing the record count.
 #[derive(Debug, Default)]
-pub(in crate::groups) struct Recent(Mutex<BTreeMap<SegmentId, Cached>>);
+pub(in crate::groups) struct ChangeCache(Mutex<BTreeMap<SegmentId, Cached>>);
 
 #[derive(Debug)]
 enum Cached {
@@ -30,7 +30,7 @@ enum Cached {
     Nothing,
 }
 
-impl Recent {
+impl ChangeCache {
     /// Adds the changes of a batch that was assigned the LSNs `at`. The caller must hold the commit
     /// lock, so that batches arrive in order.
     pub(in crate::groups) fn add(&self, at: &Placement, batch: &Changes) {
@@ -75,8 +75,8 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use crate::groups::shared_store::Store;
     use crate::groups::state::{EntryKind, Field, Position, State};
+    use crate::groups::store::Store;
     use crate::groups::summary::changes::Change;
     use crate::io::sim::SimDisk;
     use crate::{Flush, Options, SubmitOptions, Wait};

@@ -13,9 +13,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::groups::codec::StateKind;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::index::Adjacent;
-use crate::groups::index::location::Stored;
+use crate::groups::index::location::RecordLocation;
 use crate::groups::state::{Field, Position, Root};
 use crate::util::prefetch::prefetch_spare;
 use crate::{Lsn, Placement};
@@ -32,12 +32,12 @@ pub(in crate::groups) enum ChangeWith<S, B> {
         sizes: S,
     },
     /// An entry from an older segment was rewritten here, possibly as a tombstone.
-    Relocate(Position, Stored, Option<Arc<Tombstone>>),
+    Relocate(Position, RecordLocation, Option<Arc<Tombstone>>),
     Truncate(u64),
     Purge(Position),
     Set(Field, Position, B),
     /// The `Arc` avoids copying the State under the commit lock.
-    State(StateKind, Stored, Arc<Root>),
+    State(StateKind, RecordLocation, Arc<Root>),
     Remove,
 }
 
@@ -131,7 +131,7 @@ impl Changes {
     /// Adds an entry whose record directly follows the previous one. Returns `false` if it was
     /// merged into the last change, and `true` if it started a new one.
     #[inline]
-    pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, record: Stored) -> bool {
+    pub(in crate::groups) fn append(&mut self, group: u64, entry: Position, record: RecordLocation) -> bool {
         let is_new = !self.lengthen(group, entry, 1);
         if is_new {
             let Position { index: first, term } = entry;

@@ -11,12 +11,12 @@ use super::{
     ALL_FLAGS, Before, CUT, Effect, EntryRange, FIELDS, FRESH, PURGED, RANGE_CUTS, RANGE_SIZED, REMOVED,
     RESET, ROOT, SegmentSummary, Suffix, TOMBSTONES, VERSION, WITH_TOMBSTONES,
 };
-use crate::groups::codec::primitives::Cursor;
 use crate::groups::codec::state_record::decode_root;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::ContentProblem;
-use crate::groups::index::location::Stored;
+use crate::groups::index::location::RecordLocation;
 use crate::groups::index::{SegmentPositions, Slice, Width};
+use crate::groups::primitives::Cursor;
 use crate::groups::state::{Position, State};
 use crate::{Lsn, SegmentId, Summary};
 
@@ -179,7 +179,7 @@ fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, Cont
     }
     let mut effect = Effect { before, removed: flags & REMOVED != 0, ..Effect::default() };
     if flags & ROOT != 0 {
-        let record = Stored { lsn: Lsn::new(cursor.u64()?), bytes: cursor.u32()? };
+        let record = RecordLocation { lsn: Lsn::new(cursor.u64()?), bytes: cursor.u32()? };
         effect.root = Some((record, decode_root(sized(cursor)?)?));
     }
     if flags & CUT != 0 {

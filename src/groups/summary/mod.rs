@@ -44,11 +44,11 @@ mod decode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::codec::primitives::Put;
 use super::codec::state_record::encode_root;
-use super::codec::unreadable_entry_record::Tombstone;
-use super::index::location::Stored;
+use super::codec::tombstone::Tombstone;
+use super::index::location::RecordLocation;
 use super::index::{SegmentPositions, Slice, Width};
+use super::primitives::Put;
 use super::state::{Position, Root, State};
 use crate::{Lsn, Summary};
 
@@ -102,7 +102,7 @@ pub(super) struct Effect {
     pub(super) before: Before,
     /// The group does not exist after this segment; nothing else is set then.
     pub(super) removed: bool,
-    pub(super) root: Option<(Stored, Root)>,
+    pub(super) root: Option<(RecordLocation, Root)>,
     pub(super) purged: Option<Position>,
     /// The fields that changed.
     pub(super) state: State,
@@ -251,7 +251,7 @@ mod tests {
         let root = Root { start: Start { first: 1, term_before: 0 }, state: State::new() };
         let full = Effect {
             before: Before::EntriesGone,
-            root: Some((Stored { lsn: Lsn::new(70), bytes: 80 }, root)),
+            root: Some((RecordLocation { lsn: Lsn::new(70), bytes: 80 }, root)),
             state: State::new().with(Field::ALL[0], Position { index: 9, term: 3 }, &[1]),
             purged: Some(Position { index: 4, term: 2 }),
             relocated: vec![range(1, 1, 4, Some(56), vec![(1, 1)]), range(3, 2, 5, Some(120), vec![(3, 2)])],

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use super::in_memory_group::SharedGroup;
+use super::shared_group::SharedGroup;
 use crate::groups::stream_tag::{Role, Tag};
 
 /// The groups registered under one key, by ascending id. There is only one, except that streams

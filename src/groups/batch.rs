@@ -3,11 +3,6 @@
 //! Records are framed while operations are staged, outside any lock. Submitting then only checks
 //! for conflicts, assigns the LSN and updates the groups in memory.
 
-pub(super) mod cpu_prefetch;
-pub(super) mod pending_group_state;
-pub(super) mod staged_changes;
-mod stream_rewind;
-
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -15,19 +10,19 @@ use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result, StreamProblem};
-use super::index::in_memory_group::{ConflictSet, Contents, SharedGroup, Touched};
-use super::shared_store::Store;
+use super::staged::draft::{Draft, check_start};
+use super::staged::stream_rewind::StreamRewind;
+use super::staged::{InBatch, Replaces, Staged, push_state};
 use super::state::{EntryKind, Field, Position, Root, Start, State};
+use super::store::Store;
 use super::stream_owner::Owner;
 use super::stream_tag::{self, Role, Tag, end_offset};
 use super::summary::changes::Change;
+use super::table::shared_group::{ConflictSet, Contents, SharedGroup, Touched};
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
-use pending_group_state::{Draft, check_start};
-use staged_changes::{InBatch, Replaces, Staged, push_state};
-use stream_rewind::StreamRewind;
 
 /// The largest field value, in bytes, that a batch may set and still use the reserve (the disk
 /// space that the log sets aside so that it can free segments on a full disk).

@@ -9,22 +9,26 @@
 //! thousand groups would allocate thousands of times, and the kernel would zero fresh pages for
 //! every batch.
 
+pub(super) mod draft;
+pub(super) mod prefetcher;
+pub(super) mod stream_rewind;
+
 use std::sync::Arc;
 
-use super::cpu_prefetch::{GroupAddresses, Prefetcher};
-use super::pending_group_state::Draft;
-use super::stream_rewind::StreamRewind;
 use crate::groups::codec::state_record::encode_header;
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::id_map::ById;
-use crate::groups::index::in_memory_group::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
-use crate::groups::index::location::Stored;
+use crate::groups::index::location::RecordLocation;
 use crate::groups::state::{Position, Root, State};
 use crate::groups::stream_tag::Role;
 use crate::groups::summary::changes::{Change, Changes};
+use crate::groups::table::shared_group::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::util::prefetch::prefetch_spare;
 use crate::{Batch, Placement, RecordOffset};
+use draft::Draft;
+use prefetcher::{GroupAddresses, Prefetcher};
+use stream_rewind::StreamRewind;
 
 /// The contents of a batch.
 #[derive(Debug, Default)]
@@ -227,7 +231,7 @@ impl Staged {
     #[inline]
     pub(in crate::groups) fn append(&mut self, nth: usize, entry: Position, at: RecordOffset) -> Result<()> {
         let group = self.at(nth)?.id();
-        let record = Stored::last_of(&self.records, at);
+        let record = RecordLocation::last_of(&self.records, at);
         if self.changes.append(group, entry, record) {
             let log = Touched::only(ConflictSet::Log);
             self.link(nth, log, log)?;
@@ -300,7 +304,12 @@ fn look_at(group: &Arc<SharedGroup>) -> (Seen, GroupAddresses) {
 }
 
 /// Adds the State record of a group to a batch.
-pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u64, root: &Root) -> Stored {
+pub(in crate::groups) fn push_state(
+    batch: &mut Batch,
+    kind: StateKind,
+    group: u64,
+    root: &Root,
+) -> RecordLocation {
     let label = label(Kind::State(kind), group, root.start.as_position());
     let header = encode_header(root);
     let fields = root.state.as_bytes();
@@ -310,7 +319,7 @@ pub(in crate::groups) fn push_state(batch: &mut Batch, kind: StateKind, group: u
         // the record size limit.
         StateKind::Restated => batch.push_restated(label, &[&header, fields]),
     };
-    Stored::last_of(batch, at)
+    RecordLocation::last_of(batch, at)
 }
 
 fn no_such_number() -> Error {

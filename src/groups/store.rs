@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::LABEL_KINDS;
-use super::batch::staged_changes::Staged;
 use super::error::{Error, Result};
-use super::index::table::{GroupSummarizer, Groups};
 use super::options::PurgeLimits;
 use super::replay::replay;
+use super::staged::Staged;
+use super::table::{GroupSummarizer, GroupTable};
 use crate::util::counter::Counter;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
@@ -23,7 +23,7 @@ use crate::{Error as LogError, Lsn, Options, SegmentReader, Summarizer, Wal};
 #[derive(Debug)]
 pub(super) struct Store {
     pub(super) wal: Wal,
-    pub(super) groups: Arc<Groups>,
+    pub(super) groups: Arc<GroupTable>,
     pub(super) limits: PurgeLimits,
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
@@ -102,10 +102,10 @@ impl Store {
     pub(super) fn open<E: From<Error> + From<LogError> + fmt::Display>(
         limits: PurgeLimits,
         options: &Options,
-        accept: impl FnOnce(&Groups, &FoundLog) -> Result<(), E>,
+        accept: impl FnOnce(&GroupTable, &FoundLog) -> Result<(), E>,
         open: impl FnOnce(Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<Arc<Store>, E> {
-        let groups = Arc::new(Groups::default());
+        let groups = Arc::new(GroupTable::default());
         let summarizer = Arc::new(GroupSummarizer::new(Arc::clone(&groups)));
         let wal = open(
             summarizer,

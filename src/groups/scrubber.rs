@@ -1,4 +1,4 @@
-//! The scrubber's thread. Like the [purge thread](crate::groups::purge::worker), it does not keep
+//! The scrubber's thread. Like the [purge thread](crate::groups::purge::purger), it does not keep
 //! the log open, and exits before the last handle closes the log.
 
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{ScrubFiles, pass};
+use super::scrub::{ScrubFiles, pass};
 use crate::groups::error::Result;
 use crate::groups::shared::Shared;
 use crate::io::Opener;

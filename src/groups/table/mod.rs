@@ -5,14 +5,16 @@
 //! and a segment is sealed only after all its batches were assigned. So the groups already reflect
 //! everything in a summary when it arrives.
 
+pub(super) mod known_corruption;
+mod names;
+pub(super) mod shared_group;
+mod tombstones;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use super::in_memory_group::{Contents, SharedGroup};
-use super::known_corruption::KnownCorruption;
-use super::names::Names;
 use crate::Label;
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;
@@ -20,16 +22,19 @@ use crate::groups::codec::Kind;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::stream_tag::{self, Role};
-use crate::groups::summary::change_cache::Recent;
+use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::util::yielding::yielding;
 use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use known_corruption::KnownCorruption;
+use names::Names;
+use shared_group::{Contents, SharedGroup};
 
 /// The groups of one log.
 #[derive(Debug, Default)]
-pub(crate) struct Groups {
+pub(crate) struct GroupTable {
     by_id: RwLock<ById<Arc<SharedGroup>>>,
-    pub(in crate::groups) recent: Recent,
+    pub(in crate::groups) recent: ChangeCache,
     /// The number of batches that have been applied to groups.
     applied: AtomicU64,
     pub(in crate::groups) names: Names,
@@ -43,7 +48,7 @@ pub(crate) struct Groups {
     pub(in crate::groups) corrupt: KnownCorruption,
 }
 
-impl Groups {
+impl GroupTable {
     /// The number of applied batches. If it is unchanged under the commit lock, no batch has
     /// changed a group. A thread that reads a count sees the effects of all batches up to it.
     pub(in crate::groups) fn applied(&self) -> u64 {
@@ -191,11 +196,11 @@ impl Groups {
 /// those in each summary.
 #[derive(Debug)]
 pub(in crate::groups) struct GroupSummarizer {
-    groups: Arc<Groups>,
+    groups: Arc<GroupTable>,
 }
 
 impl GroupSummarizer {
-    pub(in crate::groups) fn new(groups: Arc<Groups>) -> Self {
+    pub(in crate::groups) fn new(groups: Arc<GroupTable>) -> Self {
         GroupSummarizer { groups }
     }
 }

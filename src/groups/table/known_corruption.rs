@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::in_memory_group::SharedGroup;
-use super::table::Groups;
+use super::GroupTable;
+use super::shared_group::SharedGroup;
 use crate::groups::state::{Field, Position};
 use crate::util::counter::Counter;
 use crate::{Lsn, StreamRange};
@@ -112,7 +112,7 @@ impl KnownCorruption {
     }
 
     /// Adds the corrupt entries and files to `ranges`, for `Health::unreadable`.
-    pub(in crate::groups) fn list(&self, groups: &Groups, ranges: &mut Vec<StreamRange>) {
+    pub(in crate::groups) fn list(&self, groups: &GroupTable, ranges: &mut Vec<StreamRange>) {
         let mut ids: Vec<u64> = self.entries.lock().keys().map(|(group, _)| *group).collect();
         ids.extend(self.files.lock().keys());
         ids.sort_unstable();

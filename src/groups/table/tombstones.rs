@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Positions;
 use crate::Lsn;
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::index::Positions;
 
 /// The LSN and body of tombstones by index, live or not.
 #[derive(Clone, Debug, Default)]

@@ -4,8 +4,6 @@
 //! entries there are read one by one, and the unreadable ones are recorded. Those that are still
 //! intact in the page cache are rewritten at once. Purges then free the segment.
 
-pub(super) mod worker;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-use super::location::Stored;
-use super::terms::Terms;
 use super::tombstones::Tombstones;
-use super::{Adjacent, Positions, SegmentPositions, Slice, Written};
-use crate::groups::codec::unreadable_entry_record::Tombstone;
+use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::entry_waiters::EntryWaiters;
 use crate::groups::error::{Error, Missing, Result};
+use crate::groups::index::location::RecordLocation;
+use crate::groups::index::terms::Terms;
+use crate::groups::index::{Adjacent, Positions, SegmentPositions, Slice, Written};
 use crate::groups::state::{Field, Position, Root, Start, State};
 use crate::groups::stream_tag::end_offset;
 use crate::groups::summary::EntryRange;
@@ -129,7 +129,7 @@ pub(crate) struct Contents {
     pub(in crate::groups) positions: Positions,
     pub(in crate::groups) tombstones: Tombstones,
     /// The newest State record; `None` while replay has seen only later records.
-    pub(in crate::groups) record: Option<Stored>,
+    pub(in crate::groups) record: Option<RecordLocation>,
     /// The LSN of the group's creation or last reset, if that happened since the log was opened.
     pub(in crate::groups) reset_lsn: Option<Lsn>,
     /// Entries below this index were durable before they were relocated. Their new record may not
@@ -161,7 +161,7 @@ impl Contents {
     }
 
     /// A group that begins with this State.
-    pub(in crate::groups) fn created(root: Root, record: Stored) -> Contents {
+    pub(in crate::groups) fn created(root: Root, record: RecordLocation) -> Contents {
         Contents { root, record: Some(record), reset_lsn: Some(record.lsn), ..Contents::default() }
     }
 
@@ -203,14 +203,14 @@ impl Contents {
     }
 
     /// Applies a State record that repeats the current state.
-    pub(in crate::groups) fn restate(&mut self, root: Root, record: Stored) {
+    pub(in crate::groups) fn restate(&mut self, root: Root, record: RecordLocation) {
         self.root = root;
         self.record = Some(record);
         self.trim();
     }
 
     /// Discards all entries and restarts the group with this State.
-    pub(in crate::groups) fn reset(&mut self, root: Root, record: Stored) {
+    pub(in crate::groups) fn reset(&mut self, root: Root, record: RecordLocation) {
         self.terms.clear();
         self.positions.clear();
         self.cuts += 1;
@@ -479,8 +479,8 @@ mod tests {
         Written { index, lsn: Lsn::new(lsn), size: 48 }
     }
 
-    fn stored(lsn: u64) -> Stored {
-        Stored { lsn: Lsn::new(lsn), bytes: 64 }
+    fn stored(lsn: u64) -> RecordLocation {
+        RecordLocation { lsn: Lsn::new(lsn), bytes: 64 }
     }
 
     fn root(first: u64) -> Root {

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 
 use crate::groups::error::{Error, Result, StreamProblem};
-use crate::groups::index::in_memory_group::{Seen, SharedGroup};
 use crate::groups::index::terms::Terms;
 use crate::groups::state::{Position, Start};
 use crate::groups::stream_tag::end_offset;
+use crate::groups::table::shared_group::{Seen, SharedGroup};
 use crate::util::mutant::mutant;
 
-/// The subset of [`Contents`](crate::groups::index::in_memory_group::Contents) that validation
+/// The subset of [`Contents`](crate::groups::table::shared_group::Contents) that validation
 /// needs. Copying the whole group would cost time proportional to its length.
 #[derive(Debug)]
 pub(in crate::groups) struct Draft {

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use crate::error::Error as LogError;
 use crate::groups::codec::Kind;
 use crate::groups::error::{Error, Result};
-use crate::groups::index::in_memory_group::Contents;
 use crate::groups::replay::of_segments;
+use crate::groups::table::shared_group::Contents;
 use crate::{LogView, Lsn, SegmentReader, StoredRecord};
 
 /// Consecutive entries of one term that cannot be read.

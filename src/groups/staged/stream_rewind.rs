@@ -10,12 +10,12 @@
 
 use std::sync::Arc;
 
-use super::WriteBatch;
+use crate::groups::batch::WriteBatch;
 use crate::groups::error::{Error, Result};
-use crate::groups::index::in_memory_group::SharedGroup;
-use crate::groups::index::table::Groups;
 use crate::groups::state::Position;
 use crate::groups::stream_owner::{Owner, POSITION, VALUE, new_state, number_in, random_id};
+use crate::groups::table::GroupTable;
+use crate::groups::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 
 /// A rewind that a batch has staged.
@@ -31,7 +31,7 @@ pub(in crate::groups) struct StreamRewind {
 impl StreamRewind {
     /// Stages the consequences of discarding a stream's offsets from `from` on. `earlier` has the
     /// batch's previous rewinds. Returns `None` if one of those covers this one.
-    pub(super) fn stage(
+    pub(in crate::groups) fn stage(
         batch: &mut WriteBatch,
         earlier: &[StreamRewind],
         owner: Owner,
@@ -57,12 +57,12 @@ impl StreamRewind {
         Ok(Some(StreamRewind { owner, from, moved }))
     }
 
-    pub(super) fn group(&self) -> u64 {
+    pub(in crate::groups) fn group(&self) -> u64 {
         self.owner.group
     }
 
     /// Fails if another batch has stored a position that this rewind should have moved back.
-    pub(super) fn admit(&self, groups: &Groups) -> Result<()> {
+    pub(in crate::groups) fn admit(&self, groups: &GroupTable) -> Result<()> {
         let is_moved = |group: u64| self.moved.binary_search(&group).is_ok();
         if positions_beyond(groups, self.owner, self.from).all(is_moved) {
             return Ok(());
@@ -71,7 +71,7 @@ impl StreamRewind {
     }
 }
 
-fn change_id(batch: &mut WriteBatch, groups: &Groups, owner: Owner) -> Result<()> {
+fn change_id(batch: &mut WriteBatch, groups: &GroupTable, owner: Owner) -> Result<()> {
     let key = owner.rewind_key();
     let number = Position { index: random_id(), term: 0 };
     match groups.names.get(&key).pop().map(|group| batch.set(group.id, VALUE, number, &[])) {
@@ -83,7 +83,7 @@ fn change_id(batch: &mut WriteBatch, groups: &Groups, owner: Owner) -> Result<()
 }
 
 /// The groups that store a position beyond `offset`.
-fn positions_beyond(groups: &Groups, owner: Owner, offset: u64) -> impl Iterator<Item = u64> {
+fn positions_beyond(groups: &GroupTable, owner: Owner, offset: u64) -> impl Iterator<Item = u64> {
     let is_beyond = move |group: &Arc<SharedGroup>| {
         number_in(group.contents.read().state()).is_some_and(|position| position > offset)
     };

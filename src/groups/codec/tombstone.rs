@@ -14,9 +14,9 @@
 
 use std::num::NonZeroU16;
 
-use super::primitives::{Cursor, Put};
 use crate::format::record::RecordHeader;
 use crate::groups::error::ContentProblem;
+use crate::groups::primitives::{Cursor, Put};
 use crate::{Lsn, SegmentId};
 
 const VERSION: u8 = 1;

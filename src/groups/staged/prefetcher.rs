@@ -14,7 +14,7 @@
 //! **Addresses are only hints.** They are never dereferenced, so a stale one costs only a useless
 //! prefetch.
 
-use crate::groups::index::in_memory_group::SharedGroup;
+use crate::groups::table::shared_group::SharedGroup;
 use crate::util::prefetch::{LINE, prefetch, prefetch_spare};
 
 /// Prefetch distance: processing this many groups takes longer than a cache miss.
