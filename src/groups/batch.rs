@@ -10,12 +10,14 @@ use parking_lot::RwLockReadGuard;
 
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result, StreamProblem};
+use super::field::Field;
+use super::position::Position;
 use super::staged::draft::{Draft, check_start};
 use super::staged::stream_rewind::StreamRewind;
 use super::staged::{InBatch, Replaces, Staged, push_state};
-use super::state::{EntryKind, Field, Position, Root, Start, State};
+use super::state::{EntryKind, Root, Start, State};
 use super::store::Store;
-use super::stream_owner::Owner;
+use super::stream_owner::{Owner, VALUE, new_state, random_id};
 use super::stream_tag::{self, Role, Tag, end_offset};
 use super::summary::changes::Change;
 use super::table::shared_group::{ConflictSet, Contents, SharedGroup, Touched};
@@ -200,10 +202,41 @@ impl WriteBatch {
         drop(contents);
         let Some(owner) = owner.filter(|_| was_visible) else { return Ok(()) };
         self.staged.at_mut(nth)?.touched.add(Touched::only(ConflictSet::Rest));
-        let mut rewinds = std::mem::take(&mut self.staged.rewinds);
-        let staged = StreamRewind::stage(self, &rewinds, owner, from).map(|rewind| rewinds.extend(rewind));
-        self.staged.rewinds = rewinds;
-        staged
+        self.stage_rewind(owner, from)
+    }
+
+    /// Stages the consequences of discarding a stream's offsets from `from` on, unless an earlier
+    /// rewind of this batch covers them.
+    fn stage_rewind(&mut self, owner: Owner, from: u64) -> Result<()> {
+        match StreamRewind::latest_offset(&self.staged.rewinds, owner) {
+            Some(earlier) if earlier <= from => return Ok(()),
+            Some(_) => {}
+            None => {
+                mutant!(self.change_stream_id(owner)?, RewindKeepsId => ());
+                // Clock marks refer to indexes, which new entries will take.
+                for marks in self.store.groups.names.get(&owner.clock_marks_key()) {
+                    unless_removed(self.remove_group(marks.id))?;
+                }
+            }
+        }
+        let rewind = StreamRewind::new(&self.store.groups, owner, from);
+        for group in rewind.moved() {
+            unless_removed(self.set(*group, VALUE, Position { index: from, term: 0 }, &[]))?;
+        }
+        self.staged.rewinds.push(rewind);
+        Ok(())
+    }
+
+    fn change_stream_id(&mut self, owner: Owner) -> Result<()> {
+        let key = owner.rewind_key();
+        let number = Position { index: random_id(), term: 0 };
+        let group = self.store.groups.names.get(&key).pop();
+        match group.map(|group| self.set(group.id, VALUE, number, &[])) {
+            None | Some(Err(Error::NoSuchGroup { .. })) => {
+                self.create_group(random_id(), None, new_state(&key, number, &[]))
+            }
+            Some(set) => set,
+        }
     }
 
     /// Stages the removal of all entries up to and including `to`. If `to` is beyond the last
@@ -620,5 +653,13 @@ impl Appender<'_> {
     #[must_use]
     pub fn next_index(&self) -> u64 {
         self.next
+    }
+}
+
+/// An auxiliary group that was removed meanwhile needs no change.
+fn unless_removed(staged: Result<()>) -> Result<()> {
+    match staged {
+        Err(Error::NoSuchGroup { .. }) => Ok(()),
+        staged => staged,
     }
 }

@@ -4,10 +4,10 @@ use std::ops::{ControlFlow, Range};
 
 use super::error::{Error, Result};
 use super::group::Group;
-use super::log::GroupLog;
+use super::position::Position;
 use super::purge::replace_corrupt_entry::{Rewrite, rewrite};
 use super::read::is_unreadable;
-use super::state::{EntryKind, Position};
+use super::state::EntryKind;
 use super::table::known_corruption::{FileReference, KnownCorruption};
 use crate::Batch;
 use crate::util::trace::event;
@@ -129,14 +129,5 @@ impl Group {
     /// snapshot, while that field is unchanged.
     pub(crate) fn corrupt_file(&self) -> Option<Position> {
         self.corruption().file(self.contents())
-    }
-}
-
-impl GroupLog {
-    /// Whether the log still has a segment with corrupt bytes that purges are to free. Each purge
-    /// relocates a limited number of bytes, so freeing the segment may take several purges.
-    #[must_use]
-    pub fn has_corrupt_segment(&self) -> bool {
-        self.all_groups().corrupt.should_free(self.wal().first_lsn())
     }
 }

@@ -11,9 +11,10 @@ use parking_lot::RwLockReadGuard;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
+use super::position::Position;
 use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
-use super::state::{EntryKind, Position, State};
+use super::state::{EntryKind, State};
 use super::table::shared_group::{Contents, SharedGroup};
 use crate::wal::commit::Subscriber;
 use crate::{Batch, Flush, Lsn, Ticket, Wait};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use metrics::gauge;
 
-use super::Space;
+use super::purge::space::Space;
 
 /// Exports the space usage of a log's largest groups through the [`metrics`] facade.
 ///

@@ -10,16 +10,16 @@ use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::group::Group;
 use super::index::Accuracy;
-use super::options::GroupOptions;
+use super::options::{GroupOptions, ScrubSchedule};
+use super::position::Position;
 use super::purge::disk_full::{Forecast, forecast};
 use super::purge::recount::recount;
 use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
-use super::scrub::{ScrubFiles, ScrubReport, pass};
-use super::scrubber::Schedule;
+use super::scrub::{self, ScrubFiles, ScrubReport};
 use super::shared::{AfterPurge, Shared};
-use super::state::{Position, State};
+use super::state::State;
 use super::store::{Accept, Store};
 use super::submitting::Submitting;
 use super::table::GroupTable;
@@ -283,11 +283,11 @@ impl GroupLog {
     }
 
     pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {
-        pass(&self.shared, files, |_| true)
+        scrub::pass(&self.shared, files, |_| true)
     }
 
-    pub(crate) fn start_scrubber(&self, schedule: Schedule, files: Option<ScrubFiles>) -> Result<()> {
-        self.shared.start_scrubber(schedule, files)
+    pub(crate) fn start_scrubber(&self, schedule: ScrubSchedule, files: Option<ScrubFiles>) -> Result<()> {
+        scrub::start(&self.shared, schedule, files)
     }
 
     /// Opens a log for a protocol layer. `open` opens the WAL. `accept` sees the replayed groups
@@ -297,7 +297,7 @@ impl GroupLog {
         accept: impl FnOnce(&GroupTable, &FoundLog) -> Result<Option<AfterPurge>, E>,
         open: impl FnOnce(&Options, Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<GroupLog, E> {
-        options.scrubbing().map_or(Ok(()), Schedule::check)?;
+        options.scrubbing().map_or(Ok(()), ScrubSchedule::check)?;
         let limits = options.limits().check()?;
         let below = options.below();
         let mut after_purge = None;
@@ -307,6 +307,13 @@ impl GroupLog {
         };
         let store = Store::open(limits, below, accept, |summarizer, accept| open(below, summarizer, accept))?;
         Ok(GroupLog { shared: Shared::of(store, below.has_threads(), after_purge)? })
+    }
+
+    /// Whether the log still has a segment with corrupt bytes that purges are to free. Each purge
+    /// relocates a limited number of bytes, so freeing the segment may take several purges.
+    #[must_use]
+    pub fn has_corrupt_segment(&self) -> bool {
+        self.all_groups().corrupt.should_free(self.wal().first_lsn())
     }
 
     /// The table of all groups. Each group is locked separately, so a scan is not a snapshot.
@@ -380,7 +387,9 @@ impl GroupLog {
     pub fn close(&self) -> Result<()> {
         self.shared.store().check_opener()?;
         self.shared.store().wal.opener().may_close()?;
-        self.shared.stop_scrubber();
+        if let Some(scrubber) = self.shared.scrubber() {
+            scrubber.stop();
+        }
         if let Some(purger) = self.shared.purger() {
             purger.stop();
         }

@@ -64,18 +64,18 @@
 //!
 //! # Modules
 //!
-//! Each row depends only on the rows above it:
+//! A module imports only from those before it in this table:
 //!
 //! | module | contents |
 //! |---|---|
-//! | `error`, `id_map`, `options` | errors; maps by group id; options |
-//! | `state`, `stream_tag`, `stream_owner` | positions and fields; the tag that makes a group a stream; the keys of its auxiliary groups |
+//! | `error`, `problem`, `id_map`, `options`, `worker` | errors; maps by group id; options; background threads |
+//! | `primitives`, `position`, `field`, `stream_tag`, `state`, `stream_owner` | a group's state; the tag that makes a group a stream; the keys of its auxiliary groups |
 //! | `codec` | the encoding of records |
-//! | `index`, `summary`, `entry_waiters` | groups in memory; segment footers; async readers |
-//! | `replay` | rebuilding the groups at open |
-//! | `store`, `batch`, `read` | the WAL with its groups; writing; reading |
-//! | `purge`, `gauges` | space accounting, relocation and freeing segments |
-//! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `log`, `submit_async` | the public handles |
+//! | `index`, `summary` | the locations of a group's entries; segment footers |
+//! | `entry_waiters`, `table`, `replay` | async readers; groups in memory; rebuilding them at open |
+//! | `staged`, `store`, `batch`, `read` | the contents of a batch; the WAL with its groups; writing; reading |
+//! | `purge`, `largest_groups`, `scrubber` | space accounting, relocation and freeing segments; the scrubber's thread |
+//! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `submitting`, `log` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
 //! | `raft_interface` | crate-private API for the Raft layer |
 
@@ -87,6 +87,7 @@ mod codec;
 mod corrupt_entries;
 mod entry_waiters;
 mod error;
+mod field;
 mod group;
 mod id_map;
 mod index;
@@ -94,7 +95,9 @@ mod index;
 mod largest_groups;
 mod log;
 mod options;
+mod position;
 mod primitives;
+mod problem;
 mod purge;
 #[cfg(feature = "raft")]
 pub(crate) mod raft_interface;
@@ -115,19 +118,22 @@ mod summary;
 mod table;
 mod verify;
 mod view;
+mod worker;
 
 pub use batch::{Appender, WriteBatch};
 pub use codec::LABEL_KINDS;
 pub use error::{ContentProblem, Error, Missing, Result, StreamProblem};
+pub use field::Field;
 pub use group::{Entry, Group};
 #[cfg(feature = "metrics")]
 pub use largest_groups::LargestGroups;
 pub use log::GroupLog;
 pub use options::GroupOptions;
+pub use position::Position;
 pub use purge::space::{GroupSpace, SegmentSpace, Space};
 pub use purge::{Pin, PurgeReport};
 pub use scrub::ScrubReport;
-pub use state::{EntryKind, Field, Position, State};
+pub use state::{EntryKind, State};
 pub use submitting::Submitting;
 pub use verify::{GroupVerifyReport, verify, verify_on};
 pub use view::GroupView;

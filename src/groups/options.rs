@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::scrubber::Schedule;
 use crate::Options;
 
 /// Default limit on the bytes relocated by one purge.
@@ -43,12 +42,29 @@ impl Default for PurgeLimits {
     }
 }
 
+/// The rate and frequency of background scrubbing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ScrubSchedule {
+    pub(crate) bytes_per_second: u64,
+    pub(crate) interval: Duration,
+}
+
+impl ScrubSchedule {
+    pub(crate) fn check(self) -> crate::Result<()> {
+        if self.bytes_per_second > 0 && !self.interval.is_zero() {
+            return Ok(());
+        }
+        let what = "scrub needs a rate and an interval above 0; leave it out for no scrubber".to_owned();
+        Err(crate::Error::InvalidOptions { what })
+    }
+}
+
 /// Options for opening a [`GroupLog`](super::GroupLog).
 #[derive(Clone, Debug, Default)]
 pub struct GroupOptions {
     wal: Options,
     purge: PurgeLimits,
-    scrub: Option<Schedule>,
+    scrub: Option<ScrubSchedule>,
 }
 
 impl GroupOptions {
@@ -103,11 +119,11 @@ impl GroupOptions {
     /// without effect on a log that runs without threads.
     #[must_use]
     pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
-        self.scrub = Some(Schedule { bytes_per_second, interval });
+        self.scrub = Some(ScrubSchedule { bytes_per_second, interval });
         self
     }
 
-    pub(crate) fn scrubbing(&self) -> Option<Schedule> {
+    pub(crate) fn scrubbing(&self) -> Option<ScrubSchedule> {
         self.scrub
     }
 

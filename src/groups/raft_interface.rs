@@ -10,7 +10,7 @@
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind` |
 //! | extend verification and repair | `verify_for`, `Damage` |
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
-//! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `Schedule` |
+//! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
 //! | encode its fields and files | `Cursor`, `Put` |
 //! | report an incomplete group | `incomplete` |
@@ -18,14 +18,17 @@
 pub(crate) use super::codec::Kind;
 pub(crate) use super::error::incomplete;
 pub(crate) use super::index::terms::Terms;
+pub(crate) use super::options::ScrubSchedule;
 pub(crate) use super::primitives::{Cursor, Put};
+pub(crate) use super::problem::Problem;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
 pub(crate) use super::read::is_unreadable;
-pub(crate) use super::repair::Damage;
+pub(crate) use super::repair::damage::Damage;
 pub(crate) use super::scrub::ScrubFiles;
-pub(crate) use super::scrubber::Schedule;
 pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::store::Accept;
 pub(crate) use super::table::GroupTable;
+pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{Contents, Versions};
-pub(crate) use super::verify::{Problem, verify_for};
+pub(crate) use super::verify::verify_for;
+pub(crate) use super::worker::{Stop, Worker};

@@ -26,7 +26,8 @@ use std::sync::Arc;
 use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
 use super::summary::builder::States;
-use super::summary::{Before, Effect, Effects, Suffix, builder};
+use super::summary::decode::Effects;
+use super::summary::{Before, Effect, Suffix, builder};
 use super::table::GroupTable;
 use super::table::shared_group::{Contents, SharedGroup};
 use crate::error::Error as LogError;
@@ -422,8 +423,10 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::field::Field;
     use crate::groups::index::location::RecordLocation;
-    use crate::groups::state::{EntryKind, Field, Position, Root, State};
+    use crate::groups::position::Position;
+    use crate::groups::state::{EntryKind, Root, State};
     use crate::groups::{GroupLog, GroupOptions};
     use crate::{Options, Wal};
 

@@ -9,10 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::error::Result;
 use super::group::Group;
+use super::options::ScrubSchedule;
+use super::position::Position;
 use super::purge::replace_corrupt_entry::seal;
 use super::read::entry_kind;
 use super::shared::Shared;
-use super::state::Position;
 use crate::io::Access;
 use crate::io::uncached::{Pace, Uncached};
 use crate::util::counter::Counter;
@@ -34,6 +35,18 @@ pub struct ScrubReport {
 /// records and returns any corruption, unless the `AtomicBool` is set: the scrubber has then been
 /// stopped, which makes every read fail.
 pub(crate) type ScrubFiles = Arc<dyn Fn(&Group, &Pace, &AtomicBool) -> Option<LogError> + Send + Sync>;
+
+/// Starts scrubbing in the background, unless the log runs without threads.
+pub(super) fn start(shared: &Shared, schedule: ScrubSchedule, files: Option<ScrubFiles>) -> Result<()> {
+    shared.store().check_opener()?;
+    let Some(scrubber) = shared.scrubber() else { return Ok(()) };
+    let of_thread = shared.without_scrubber();
+    let started = scrubber.start(schedule, move |throttle| {
+        // The result is not needed: `pass` has already logged each problem and told the observer.
+        drop(pass(&of_thread, files.as_ref(), move |bytes| throttle.wait(bytes)));
+    });
+    Ok(started.map_err(LogError::at("start a thread for", shared.store().wal.disk().path()))?)
+}
 
 /// Scrubs the log once. `wait` is called before each read, and ends the pass by returning `false`.
 pub(super) fn pass(

@@ -6,8 +6,7 @@ use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::purge::purger::Purger;
 use super::purge::{Purged, purge};
-use super::scrub::ScrubFiles;
-use super::scrubber::{Schedule, Scrubber};
+use super::scrubber::Scrubber;
 use super::state::State;
 use super::store::Store;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
@@ -51,16 +50,13 @@ impl Shared {
         Ok(shared)
     }
 
-    pub(super) fn start_scrubber(&self, schedule: Schedule, files: Option<ScrubFiles>) -> Result<()> {
-        self.store.check_opener()?;
-        let of_thread = Shared { scrubber: None, ..self.clone() };
-        self.scrubber.as_ref().map_or(Ok(()), |scrubber| scrubber.start(of_thread, schedule, files))
+    pub(super) fn scrubber(&self) -> Option<&Scrubber> {
+        self.scrubber.as_deref()
     }
 
-    pub(super) fn stop_scrubber(&self) {
-        if let Some(scrubber) = &self.scrubber {
-            scrubber.stop();
-        }
+    /// A handle for the scrubber's thread, which must not own that thread.
+    pub(super) fn without_scrubber(&self) -> Shared {
+        Shared { scrubber: None, ..self.clone() }
     }
 
     pub(super) fn purge(&self) -> Result<Purged> {

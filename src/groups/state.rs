@@ -13,17 +13,10 @@ use std::fmt;
 use thin_vec::ThinVec;
 
 use super::error::ContentProblem;
+use super::field::Field;
+use super::position::Position;
 use super::primitives::{Cursor, Put};
 use super::stream_tag::{self, Tag};
-
-/// An entry's position in its group: its index, and the term of the leader that created it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position {
-    /// The index.
-    pub index: u64,
-    /// The term; always 0 in a protocol that has none.
-    pub term: u64,
-}
 
 /// The kind of an entry: a number from 0 to 31 defined by the protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,51 +41,6 @@ impl EntryKind {
     /// The number.
     #[must_use]
     pub const fn get(self) -> u8 {
-        self.0
-    }
-}
-
-/// A field of a group's state.
-///
-/// There are twelve fields in three sets of four. Two concurrently built batches conflict if both
-/// write to the same set. Fields 0 to 3 share their set with the entries (append, truncate), fields
-/// 4 to 7 with the purge position, and fields 8 to 11 form a set of their own. Threads that work on
-/// different sets never conflict.
-///
-/// A [stream](crate::streams) keeps its name in field 11. Other groups may use that field, except
-/// for the terms whose big-endian bytes begin with `SW-tag-` or spell `SWescape`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Field(u8);
-
-const FIELDS: u8 = 12;
-
-impl Field {
-    /// All fields. 0 to 3 conflict with appends, 4 to 7 with purges, and 8 to 11 only with each
-    /// other.
-    pub const ALL: [Field; FIELDS as usize] = [
-        Field(0),
-        Field(1),
-        Field(2),
-        Field(3),
-        Field(4),
-        Field(5),
-        Field(6),
-        Field(7),
-        Field(8),
-        Field(9),
-        Field(10),
-        Field(11),
-    ];
-
-    /// The field with this number, if it is below 12.
-    #[must_use]
-    pub const fn new(number: u8) -> Option<Field> {
-        if number < FIELDS { Some(Field(number)) } else { None }
-    }
-
-    /// The number.
-    #[must_use]
-    pub const fn number(self) -> u8 {
         self.0
     }
 }
@@ -275,7 +223,7 @@ impl Head {
 
     fn of(field: Field, at: Position, len: usize) -> Head {
         let mut head = Head { buffer: [0; Head::MAX], len: 0 };
-        head.put(&[field.0]);
+        head.put(&[field.number()]);
         head.put_varint(at.index);
         head.put_varint(at.term);
         head.put_varint(len as u64);
@@ -365,7 +313,7 @@ mod tests {
         #[test]
         fn fields_keep_their_last_value(
             sets in proptest::collection::vec(
-                (0u8..FIELDS, any::<u64>(), 0u64..300, proptest::collection::vec(any::<u8>(), 0..200)), 0..40),
+                (0u8..12, any::<u64>(), 0u64..300, proptest::collection::vec(any::<u8>(), 0..200)), 0..40),
         ) {
             let mut state = State::new();
             let mut model = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use super::LABEL_KINDS;
+use super::codec::LABEL_KINDS;
 use super::error::{Error, Result};
 use super::options::PurgeLimits;
 use super::replay::replay;

@@ -11,7 +11,9 @@
 //! The key is the group's tag. It is never valid UTF-8, so it cannot collide with a stream's name,
 //! and it contains the tag's id, so a later stream with the same name does not inherit the data.
 
-use super::state::{Field, Position, State};
+use super::field::Field;
+use super::position::Position;
+use super::state::State;
 use super::stream_tag::{self, Tag};
 use crate::util::mutant::mutant;
 use crate::wal::manager::random_salt;

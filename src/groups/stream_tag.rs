@@ -15,7 +15,8 @@
 //! use the field. In an older log they are the same bytes, and only the application knows which is
 //! meant.
 
-use super::state::{Field, Position};
+use super::field::Field;
+use super::position::Position;
 use crate::util::mutant::mutant;
 
 /// The field that holds the tag, which marks a group as part of a stream.

@@ -9,8 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::{ContentProblem, Error, Result};
+use super::problem::Problem;
 use super::view::{GroupView, ReadableGroups};
-use crate::error::{Corruption, CorruptionReason, Error as LogError};
+use crate::error::{Corruption, Error as LogError};
 use crate::inspect::read_retry::{Fault, Location, Outcome, unsettled, until_certain};
 use crate::io::Disk;
 use crate::{LogView, Options, SegmentId, Verdict, VerifyProgress, VerifyReport, open_log, verify_on_with};
@@ -122,25 +123,6 @@ impl<T, E: Problem> Pass<T, E> {
     }
 }
 
-/// An error that a read pass over the groups can report.
-pub(crate) trait Problem: fmt::Display + From<LogError> {
-    /// The underlying WAL error, if this is one.
-    fn below(&self) -> Option<&LogError>;
-
-    fn is_tombstone(&self) -> bool {
-        matches!(self.below(), Some(LogError::Corruption(c)) if c.reason == CorruptionReason::Tombstone)
-    }
-}
-
-impl Problem for Error {
-    fn below(&self) -> Option<&LogError> {
-        match self {
-            Error::Log(e) => Some(e),
-            _ => None,
-        }
-    }
-}
-
 /// Repeats `look` until its problems cannot be caused by a concurrent writer. Corruption in the
 /// WAL's segments also triggers another pass, because it hides the groups after it. Such corruption
 /// is omitted from the result, since the WAL's own verification reports it.
@@ -205,6 +187,7 @@ impl Fault for GroupFault {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::CorruptionReason;
 
     #[test]
     fn missing_file_is_confirmed_only_if_all_records_were_read() {

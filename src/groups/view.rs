@@ -10,11 +10,12 @@ use std::ops::Range;
 
 use super::codec::{Kind, StateKind};
 use super::error::{ContentProblem, Error, Result};
+use super::position::Position;
+use super::problem::Problem as _;
 use super::replay::{MergeError, Part, merge, salvage};
-use super::state::{Position, State};
+use super::state::State;
 use super::summary::builder::States;
 use super::table::shared_group::Contents;
-use super::verify::Problem as _;
 use crate::error::{Corruption, Error as LogError};
 use crate::{Label, LogView, RecordHead};
 

@@ -27,16 +27,15 @@
 //! request. It holds no handle on the log, and exits before the log is closed.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
-use std::thread::JoinHandle;
 
 use ::raft::GetEntriesContext;
 use ::raft::eraftpb::Entry;
 use parking_lot::{Condvar, Mutex};
 
 use super::error::Result;
+use crate::groups::raft_interface::{Stop, Worker};
 use crate::io::Opener;
 use crate::util::trace::event;
 
@@ -82,9 +81,7 @@ struct Request {
 /// The handle on the fetch thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub(crate) struct Fetcher {
-    opener: Opener,
-    queue: Arc<FetchQueue>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    worker: Worker<FetchQueue>,
 }
 
 /// State shared between the fetch thread and its callers.
@@ -116,7 +113,11 @@ struct State {
 
 impl Fetcher {
     pub(crate) fn new(opener: Opener) -> Self {
-        Fetcher { opener, queue: Arc::default(), thread: Mutex::new(None) }
+        Fetcher { worker: Worker::new(opener, FetchQueue::default()) }
+    }
+
+    fn queue(&self) -> &FetchQueue {
+        self.worker.shared()
     }
 
     /// Returns the cached entries for `wanted`, or else queues `read` for the fetch thread. `term`
@@ -128,7 +129,7 @@ impl Fetcher {
         term: impl FnOnce(u64) -> Option<u64>,
         read: impl FnOnce() -> Result<Vec<Entry>> + Send + 'static,
     ) -> Fetch {
-        let mut state = self.queue.state.lock();
+        let mut state = self.queue().state.lock();
         if let Some(entries) = state.take_read(&wanted, term) {
             return Fetch::Ready(entries);
         }
@@ -141,41 +142,33 @@ impl Fetcher {
             }
         } else if state.waiting.len() < REQUESTS {
             state.waiting.push_back(Request { wanted, contexts: vec![context], read: Box::new(read) });
-            self.queue.wake.notify_one();
+            self.queue().wake.notify_one();
         }
         Fetch::Pending
     }
 
     /// Whether the fetch thread is running. Starts it on the first call.
     fn is_running(&self) -> bool {
-        let mut thread = self.thread.lock();
-        if thread.is_none() {
-            let queue = Arc::clone(&self.queue);
-            let spawned = std::thread::Builder::new().name("seawall-read".into()).spawn(move || queue.run());
-            match spawned {
-                Ok(started) => *thread = Some(started),
-                Err(e) => {
-                    event!(warn, target: "seawall::raft", error = e.to_string(), "no thread for reading entries");
-                }
-            }
-        }
-        thread.as_ref().is_some_and(|thread| !thread.is_finished())
+        self.worker.start("seawall-read", |queue| queue.run()).unwrap_or_else(|e| {
+            event!(warn, target: "seawall::raft", error = e.to_string(), "no thread for reading entries");
+            false
+        })
     }
 
     /// The finished requests of this group.
     pub(crate) fn answers(&self, group: u64) -> Vec<(GetEntriesContext, Result<()>)> {
-        if self.queue.answered.load(Ordering::Acquire) == 0 {
+        if self.queue().answered.load(Ordering::Acquire) == 0 {
             return Vec::new();
         }
-        let mut state = self.queue.state.lock();
+        let mut state = self.queue().state.lock();
         let answers = state.answers.remove(&group).unwrap_or_default();
-        self.queue.answered.store(state.answers.len(), Ordering::Release);
+        self.queue().answered.store(state.answers.len(), Ordering::Release);
         answers
     }
 
     /// Wakes this waker each time a request of the group is finished.
     pub(crate) fn set_waker(&self, group: u64, waker: &Waker) {
-        let mut state = self.queue.state.lock();
+        let mut state = self.queue().state.lock();
         state.wakers.insert(group, waker.clone());
         let missed = state.answers.contains_key(&group);
         drop(state);
@@ -186,46 +179,33 @@ impl Fetcher {
 
     /// Drops the group's requests, results and waker.
     pub(crate) fn forget(&self, group: u64) {
-        let mut state = self.queue.state.lock();
+        let mut state = self.queue().state.lock();
         state.waiting.retain(|request| request.wanted.group != group);
         state.read.retain(|(wanted, _)| wanted.group != group);
         state.answers.remove(&group);
         // Dropping a waker runs user code, so do it outside the lock.
         let waker = state.wakers.remove(&group);
-        self.queue.answered.store(state.answers.len(), Ordering::Release);
+        self.queue().answered.store(state.answers.len(), Ordering::Release);
         drop(state);
         drop(waker);
     }
 
     /// Stops the fetch thread after its current read.
     pub(crate) fn stop(&self) {
-        let mut state = self.queue.state.lock();
+        self.worker.stop();
+    }
+}
+
+impl Stop for FetchQueue {
+    const WRITES: bool = false;
+
+    fn request_stop(&self) {
+        let mut state = self.state.lock();
         state.stop = true;
         let unread = std::mem::take(&mut state.waiting);
         drop(state);
         drop(unread);
-        self.queue.wake.notify_one();
-        let thread = self.thread.lock().take();
-        if let Some(thread) = thread
-            // A waker may drop the last handle of the log on the fetch thread, which cannot join
-            // itself.
-            && thread.thread().id() != std::thread::current().id()
-        {
-            // A panic on the fetch thread is a bug, and the panic hook has already reported it.
-            drop(thread.join());
-        }
-    }
-}
-
-impl Drop for Fetcher {
-    fn drop(&mut self) {
-        if self.opener.is_here() {
-            self.stop();
-        } else {
-            // In a forked child the fetch thread does not exist, so there is nothing to join or
-            // release.
-            std::mem::forget(self.thread.get_mut().take());
-        }
+        self.wake.notify_one();
     }
 }
 
@@ -302,6 +282,8 @@ mod tests {
     use std::sync::mpsc;
     use std::time::{Duration, Instant};
 
+    use std::sync::Arc;
+
     use super::*;
     use crate::raft::Error;
 
@@ -364,7 +346,7 @@ mod tests {
             Ok(vec![entry(1, 3)])
         };
         assert!(matches!(fetcher.fetch(wanted(1, 1), context(), |_| None, hangs), Fetch::Pending));
-        while fetcher.queue.state.lock().reading.is_none() {
+        while fetcher.queue().state.lock().reading.is_none() {
             std::thread::yield_now();
         }
         // Exceed both limits: waiters per request, and queued requests.
@@ -374,16 +356,16 @@ mod tests {
         for low in 0..200 {
             assert!(matches!(ask(&fetcher, wanted(2, low), 3), Fetch::Pending));
         }
-        assert_eq!(fetcher.queue.state.lock().waiting.len(), REQUESTS);
+        assert_eq!(fetcher.queue().state.lock().waiting.len(), REQUESTS);
         release.send(()).unwrap();
         assert_eq!(answers(&fetcher, 1), CONTEXTS);
         let mut answered = 0;
         while answered < REQUESTS {
             answered += answers(&fetcher, 2);
         }
-        assert!(fetcher.queue.state.lock().read.len() <= REQUESTS);
+        assert!(fetcher.queue().state.lock().read.len() <= REQUESTS);
         fetcher.forget(2);
-        assert!(fetcher.queue.state.lock().read.iter().all(|(wanted, _)| wanted.group == 1));
+        assert!(fetcher.queue().state.lock().read.iter().all(|(wanted, _)| wanted.group == 1));
     }
 
     #[test]

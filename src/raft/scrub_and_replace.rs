@@ -12,7 +12,7 @@ use super::error::{Error, Result};
 use super::log::RaftLog;
 use super::state::SnapshotRef;
 use super::storage::GroupStorage;
-use crate::groups::raft_interface::{Schedule, ScrubFiles, is_unreadable};
+use crate::groups::raft_interface::{FileReference, ScrubFiles, ScrubSchedule, is_unreadable};
 use crate::groups::{Group, Position, ScrubReport};
 use crate::util::trace::event;
 
@@ -113,7 +113,11 @@ pub(super) fn record_snapshot_error(group: &Group, file: SnapshotRef, error: cra
 pub(super) fn mark_snapshot(group: &Group, file: SnapshotRef) {
     if group.read().is_ok_and(|contents| state_fields::fixed_of(contents.state()).snapshot() == Some(file)) {
         let value = state_fields::snapshot(file);
-        group.mark_corrupt_file(&(state_fields::SNAPSHOT, value.at, value.bytes.to_vec()));
+        group.mark_corrupt_file(&FileReference {
+            field: state_fields::SNAPSHOT,
+            at: value.at,
+            bytes: value.bytes.to_vec(),
+        });
     }
 }
 
@@ -132,7 +136,7 @@ impl RaftLog {
     /// # Errors
     /// [`Error::Log`] for a rate or an interval of 0, or if the thread cannot be started.
     pub fn scrub_in_background(&self, bytes_per_second: u64, interval: Duration) -> Result<()> {
-        let schedule = Schedule { bytes_per_second, interval };
+        let schedule = ScrubSchedule { bytes_per_second, interval };
         schedule.check()?;
         Ok(self.shared().log().start_scrubber(schedule, Some(self.snapshot_scrubber()))?)
     }

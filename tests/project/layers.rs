@@ -1,6 +1,6 @@
 //! Imports between the library's modules go one way, as docs/ARCHITECTURE.md describes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::root;
@@ -116,4 +116,64 @@ fn upward_and_sideways_imports_are_detected() {
     ] {
         assert_eq!(violations(module, code, &root_exports()).len(), expected, "{module}: {code}");
     }
+}
+
+/// The modules of `groups`, lowest first, from the table in its documentation.
+fn order_of_groups() -> Vec<String> {
+    let text = std::fs::read_to_string(root().join("src/groups/mod.rs")).unwrap();
+    let table = text.split_once("//! # Modules").unwrap().1;
+    let cells = table.lines().filter_map(|line| line.strip_prefix("//! | ")?.split('|').next());
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
+}
+
+/// For each file below `src/groups`, the other files there that it imports. A re-exported name
+/// counts as an import of `groups` itself.
+fn imports_within_groups() -> BTreeMap<String, BTreeSet<String>> {
+    let files = sources_in("src/groups").into_iter().filter(|(file, _)| !file.ends_with("tests.rs"));
+    let files: BTreeMap<String, String> = files.map(|(file, text)| (module_of(&file), text)).collect();
+    let file_of = |path: String| {
+        let path = format!("{path}::");
+        let parents = files.keys().filter(|module| path.starts_with(&format!("{module}::")));
+        parents.max_by_key(|module| module.len()).cloned()
+    };
+    let mut graph = BTreeMap::new();
+    for (module, text) in files.iter().filter(|(module, _)| *module != "groups") {
+        let children = without_tests(text).split("use ").skip(1).flat_map(leading_paths);
+        let paths = imports(module, text).into_iter().chain(children.map(|path| format!("{module}::{path}")));
+        graph.insert(module.clone(), paths.filter_map(file_of).filter(|other| other != module).collect());
+    }
+    graph
+}
+
+/// The files that are part of an import cycle, or import one that is.
+fn files_in_cycles(mut graph: BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+    let is_leaf = |graph: &BTreeMap<_, BTreeSet<_>>, file: &String| {
+        graph[file].iter().all(|other| !graph.contains_key(other))
+    };
+    while let Some(leaf) = graph.keys().find(|file| is_leaf(&graph, file)).cloned() {
+        graph.remove(&leaf);
+    }
+    graph.into_keys().collect()
+}
+
+#[test]
+fn modules_of_groups_import_in_the_documented_order() {
+    let order = order_of_groups();
+    let rank = |file: &str| order.iter().position(|name| file.split("::").nth(1) == Some(name));
+    let mut wrong = Vec::new();
+    for (file, imported) in imports_within_groups() {
+        let own = rank(&file).unwrap_or_else(|| panic!("add {file} to the table in src/groups/mod.rs"));
+        let upward = imported.iter().filter(|other| rank(other).is_none_or(|theirs| theirs > own));
+        wrong.extend(upward.map(|other| format!("{file} imports {other}")));
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn files_of_groups_have_no_import_cycle() {
+    let mut graph = imports_within_groups();
+    assert_eq!(files_in_cycles(graph.clone()), [""; 0]);
+    // `purge` imports its child `relocate`, so the opposite import closes a cycle.
+    graph.get_mut("groups::purge::relocate").unwrap().insert("groups::purge".to_owned());
+    assert!(files_in_cycles(graph).contains(&"groups::purge".to_owned()));
 }

@@ -26,7 +26,9 @@ pub(super) mod tombstone;
 use std::ops::RangeInclusive;
 
 use super::error::ContentProblem;
-use super::state::{EntryKind, Field, Position};
+use super::field::Field;
+use super::position::Position;
+use super::state::EntryKind;
 use crate::Label;
 
 /// The label kinds ([`Label::kind`](crate::Label::kind)) of records of groups. Other users of the

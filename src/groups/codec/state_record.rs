@@ -51,7 +51,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::state::{Field, Position};
+    use crate::groups::field::Field;
+    use crate::groups::position::Position;
 
     fn sample() -> Root {
         let at = Position { index: 300, term: 7 };

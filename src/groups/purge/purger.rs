@@ -12,15 +12,13 @@
 //! the thread cannot be joined, and closes the log itself. Appends never wait for the thread: a
 //! submit compares two numbers and sets a flag if a purge is due.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
 use crate::groups::error::{Error, Result};
-use crate::io::Opener;
+use crate::groups::worker::{Stop, Worker};
 use crate::util::trace::event;
 use crate::{Lsn, Wal};
 
@@ -31,9 +29,7 @@ const DELAY: Duration = Duration::from_millis(500);
 /// The handle to the purge thread. Dropping it stops the thread.
 #[derive(Debug)]
 pub(in crate::groups) struct Purger {
-    opener: Opener,
-    schedule: Arc<Schedule>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    worker: Worker<Schedule>,
 }
 
 /// The purge schedule.
@@ -64,26 +60,23 @@ impl Purger {
         step: u64,
         purge: impl Fn() -> Result<()> + Send + 'static,
     ) -> Result<Purger> {
-        let schedule = Arc::new(Schedule {
+        let schedule = Schedule {
             step: step.max(1),
             due: AtomicU64::new(wal.next_lsn().get().saturating_add(step)),
             state: Mutex::new(State { stop: false, appended: false, freed: None, last_error: None }),
             wake: Condvar::new(),
-        });
-        let opener = wal.opener().clone();
-        let dir = wal.disk().path().to_owned();
-        let wal = wal.clone();
-        let of_thread = Arc::clone(&schedule);
-        let spawned = std::thread::Builder::new().name("seawall-purge".into());
-        let thread = spawned
-            .spawn(move || of_thread.run(&wal, &purge))
-            .map_err(crate::Error::at("start a thread for", dir))?;
-        Ok(Purger { opener, schedule, thread: Mutex::new(Some(thread)) })
+        };
+        let worker = Worker::new(wal.opener().clone(), schedule);
+        let of_thread = wal.clone();
+        worker
+            .start("seawall-purge", move |schedule| schedule.run(&of_thread, &purge))
+            .map_err(crate::Error::at("start a thread for", wal.disk().path()))?;
+        Ok(Purger { worker })
     }
 
     /// Reports the new end of the log; `frees` says whether the submitted batch frees space.
     pub(in crate::groups) fn submitted(&self, end: Lsn, frees: bool) {
-        let schedule = &*self.schedule;
+        let schedule = self.worker.shared();
         let appended = end.get() >= schedule.due.load(Ordering::Relaxed);
         if !appended && !frees {
             return;
@@ -103,33 +96,21 @@ impl Purger {
     /// Stops the thread after its current purge. Joins it, unless that purge could be waiting for
     /// the calling thread.
     pub(in crate::groups) fn stop(&self) {
-        self.schedule.state.lock().stop = true;
-        self.schedule.wake.notify_one();
-        let thread = self.thread.lock().take();
-        if let Some(thread) = thread
-            && thread.thread().id() != std::thread::current().id()
-            && self.opener.may_close().is_ok()
-        {
-            // The panic hook has already reported any panic of the thread.
-            drop(thread.join());
-        }
+        self.worker.stop();
     }
 
     /// Why the last purge failed, if it did.
     pub(in crate::groups) fn last_error(&self) -> Option<Error> {
-        self.schedule.state.lock().last_error.clone()
+        self.worker.shared().state.lock().last_error.clone()
     }
 }
 
-impl Drop for Purger {
-    fn drop(&mut self) {
-        if self.opener.is_here() {
-            self.stop();
-        } else {
-            // The thread exists only in the parent process, so a forked child must not join or
-            // detach it.
-            std::mem::forget(self.thread.get_mut().take());
-        }
+impl Stop for Schedule {
+    const WRITES: bool = true;
+
+    fn request_stop(&self) {
+        self.state.lock().stop = true;
+        self.wake.notify_one();
     }
 }
 

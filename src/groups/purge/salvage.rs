@@ -24,10 +24,11 @@ use super::disk_full::is_full;
 use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::Result;
+use crate::groups::position::Position;
 use crate::groups::read::{entry_kind, is_unreadable, misplaced};
-use crate::groups::state::{EntryKind, Position};
+use crate::groups::state::EntryKind;
 use crate::groups::store::Store;
-use crate::groups::summary::Effects;
+use crate::groups::summary::decode::Effects;
 use crate::wal::segment::Remains;
 use crate::{Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord};
 

@@ -9,15 +9,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Damage;
+use super::damage::Damage;
 use crate::groups::codec::LABEL_KINDS;
 use crate::groups::error::{Error, Result};
+use crate::groups::log::GroupLog;
+use crate::groups::options::GroupOptions;
+use crate::groups::position::Position;
 use crate::groups::purge::replace_corrupt_entry::Original;
 use crate::groups::read::entry_kind;
 use crate::groups::replay::salvage;
+use crate::groups::state::EntryKind;
 use crate::groups::summary::builder::States;
 use crate::groups::table::shared_group::Contents;
-use crate::groups::{EntryKind, GroupLog, GroupOptions, Position};
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 use crate::{LogView, Lsn, Options, Record, SegmentReader};

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use crate::groups::error::{Error, Result, StreamProblem};
 use crate::groups::index::terms::Terms;
-use crate::groups::state::{Position, Start};
+use crate::groups::position::Position;
+use crate::groups::state::Start;
 use crate::groups::stream_tag::end_offset;
 use crate::groups::table::shared_group::{Seen, SharedGroup};
 use crate::util::mutant::mutant;

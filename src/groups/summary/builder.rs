@@ -18,7 +18,8 @@ use crate::groups::id_map::ById;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::index::terms::Terms;
 use crate::groups::index::{Adjacent, SegmentPositions, Slice, Width};
-use crate::groups::state::{Position, Root, Start, State};
+use crate::groups::position::Position;
+use crate::groups::state::{Root, Start, State};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::{at_most, in_header};
 use crate::util::yielding::yielding;
@@ -406,7 +407,8 @@ fn check_index(index: u64) -> Result<(), ContentProblem> {
 mod tests {
     use super::*;
     use crate::groups::codec::state_record::encode_root;
-    use crate::groups::state::{EntryKind, Field};
+    use crate::groups::field::Field;
+    use crate::groups::state::EntryKind;
 
     const ZERO: EntryKind = EntryKind::new(0).unwrap();
     const ENTRY: Kind = Kind::Entry(ZERO);

@@ -75,7 +75,9 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use crate::groups::state::{EntryKind, Field, Position, State};
+    use crate::groups::field::Field;
+    use crate::groups::position::Position;
+    use crate::groups::state::{EntryKind, State};
     use crate::groups::store::Store;
     use crate::groups::summary::changes::Change;
     use crate::io::sim::SimDisk;

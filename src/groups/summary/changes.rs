@@ -14,9 +14,11 @@ use std::sync::Arc;
 
 use crate::groups::codec::StateKind;
 use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::field::Field;
 use crate::groups::index::Adjacent;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::state::{Field, Position, Root};
+use crate::groups::position::Position;
+use crate::groups::state::Root;
 use crate::util::prefetch::prefetch_spare;
 use crate::{Lsn, Placement};
 

@@ -16,8 +16,9 @@ use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::ContentProblem;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::index::{SegmentPositions, Slice, Width};
+use crate::groups::position::Position;
 use crate::groups::primitives::Cursor;
-use crate::groups::state::{Position, State};
+use crate::groups::state::State;
 use crate::{Lsn, SegmentId, Summary};
 
 /// The effects in a summary by group, by ascending id. Ends after the first problem.

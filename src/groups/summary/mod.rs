@@ -39,7 +39,7 @@
 pub(super) mod builder;
 pub(super) mod change_cache;
 pub(super) mod changes;
-mod decode;
+pub(super) mod decode;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,11 +48,10 @@ use super::codec::state_record::encode_root;
 use super::codec::tombstone::Tombstone;
 use super::index::location::RecordLocation;
 use super::index::{SegmentPositions, Slice, Width};
+use super::position::Position;
 use super::primitives::Put;
-use super::state::{Position, Root, State};
+use super::state::{Root, State};
 use crate::{Lsn, Summary};
-
-pub(in crate::groups) use decode::Effects;
 
 const VERSION: u16 = 1;
 const WITH_TOMBSTONES: u16 = 2;
@@ -239,7 +238,8 @@ mod tests {
     use super::*;
     use crate::SegmentId;
     use crate::groups::error::ContentProblem;
-    use crate::groups::state::{Field, Start};
+    use crate::groups::field::Field;
+    use crate::groups::state::Start;
     use bytes::Bytes;
     use proptest::prelude::*;
 

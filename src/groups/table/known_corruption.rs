@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::GroupTable;
 use super::shared_group::SharedGroup;
-use crate::groups::state::{Field, Position};
+use crate::groups::field::Field;
+use crate::groups::position::Position;
 use crate::util::counter::Counter;
 use crate::{Lsn, StreamRange};
 
@@ -23,7 +24,12 @@ const MAX_ENTRIES: usize = 1 << 16;
 const MAX_RANGES: usize = 100;
 
 /// The state field that refers to one of the protocol's files, and that field's value.
-pub(crate) type FileReference = (Field, Position, Vec<u8>);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FileReference {
+    pub(crate) field: Field,
+    pub(crate) at: Position,
+    pub(crate) bytes: Vec<u8>,
+}
 
 /// The corrupt entries and protocol files that were found since the log was opened and have not
 /// been repaired. A group's lock may be taken while a lock here is held.
@@ -106,19 +112,24 @@ impl KnownCorruption {
 
     /// The position in the field that refers to the group's corrupt file, if it has one.
     pub(in crate::groups) fn file(&self, group: &SharedGroup) -> Option<Position> {
-        let (field, at, bytes) =
+        let FileReference { field, at, bytes } =
             self.has_found.load(Ordering::Acquire).then(|| self.files.lock().get(&group.id).cloned())??;
         (group.contents.read().state().get(field) == Some((at, &bytes))).then_some(at)
     }
 
-    /// Adds the corrupt entries and files to `ranges`, for `Health::unreadable`.
-    pub(in crate::groups) fn list(&self, groups: &GroupTable, ranges: &mut Vec<StreamRange>) {
+    /// Adds the corrupt entries and files to `ranges`, for `Health::unreadable`. `get` looks up a
+    /// group by its id.
+    pub(in crate::groups) fn list(
+        &self,
+        get: impl Fn(u64) -> Option<Arc<SharedGroup>>,
+        ranges: &mut Vec<StreamRange>,
+    ) {
         let mut ids: Vec<u64> = self.entries.lock().keys().map(|(group, _)| *group).collect();
         ids.extend(self.files.lock().keys());
         ids.sort_unstable();
         ids.dedup();
         for id in ids {
-            let Some(group) = groups.get(id) else {
+            let Some(group) = get(id) else {
                 // The corrupt entries of a removed group would count against `MAX_ENTRIES` for
                 // ever.
                 self.entries.lock().retain(|(other, _), _| *other != id);

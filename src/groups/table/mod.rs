@@ -237,7 +237,7 @@ impl Summarizer for GroupSummarizer {
 
     fn unreadable(&self) -> Vec<StreamRange> {
         let mut ranges = self.groups.unreadable.read().clone();
-        self.groups.corrupt.list(&self.groups, &mut ranges);
+        self.groups.corrupt.list(|id| self.groups.get(id), &mut ranges);
         ranges
     }
 
