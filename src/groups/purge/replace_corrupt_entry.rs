@@ -196,10 +196,7 @@ pub(in crate::groups) fn rewrite(
             known.remove_entry(group.id, index);
             return Ok(Rewrite::NotNeeded);
         }
-        let quarantined = tombstone.and_then(|tombstone| read_original(store, &tombstone).ok());
-        let restored = quarantined.and_then(|(_, record)| {
-            Some(Original::Intact(entry_kind(record.label(), group.id, index, entry.term)?, record))
-        });
+        let restored = tombstone.and_then(|tombstone| from_quarantine(store, &tombstone, group.id, entry));
         let is_suspect = tombstone.is_some() || !known.entries(group, index..index + 1, 1).is_empty();
         let original = restored.unwrap_or_else(|| Original::of((&segment, lsn), group.id, entry, tombstone));
         let (kind, record) = match (original, copy) {
@@ -239,6 +236,12 @@ pub(in crate::groups) fn rewrite(
             return Ok(Rewrite::Submitted);
         }
     }
+}
+
+/// The entry that `tombstone` replaced, if its record in the quarantined file is readable again.
+fn from_quarantine(store: &Store, tombstone: &Tombstone, group: u64, entry: Position) -> Option<Original> {
+    let (_, record) = read_original(store, tombstone).ok()?;
+    Some(Original::Intact(entry_kind(record.label(), group, entry.index, entry.term)?, record))
 }
 
 /// Seals a segment that is still active, so that it gets a footer and can be freed even if the log
