@@ -19,6 +19,7 @@
 #[rustfmt::skip]
 macro_rules! links { () => { "
 [a full disk]: operating#a-full-disk
+[a host's disk space]: cluster#disk-space
 [a member that lost data]: lost_data
 [a partitioned service]: partitions
 [acknowledged entries are gone]: slow_disk#acknowledged-entries-are-gone
@@ -46,6 +47,7 @@ macro_rules! links { () => { "
 [identity]: cluster#identity
 [rebuilds]: healing#a-log-that-does-not-open
 [its log's metrics]: observing#metrics
+[leaders]: cluster#leaders
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
 [members]: membership

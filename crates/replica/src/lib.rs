@@ -48,7 +48,8 @@
 //! and of every snapshot.
 //!
 //! The [guide](mod@guide) builds a three-process service and explains the errors. [Running a
-//! cluster](mod@cluster) covers identity, membership, overload, upgrades, TLS and monitoring.
+//! cluster](mod@cluster) covers identity, membership, leaders, disk space, overload, upgrades, TLS
+//! and monitoring.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
@@ -58,6 +59,7 @@
 /// [a partitioned service]: seawall::guide::partitions
 /// [archives]: seawall::guide::archive
 /// [corruption]: seawall::guide::recovery#corruption
+/// [freeing space]: seawall::guide::operating#freeing-space
 /// [from its peers]: seawall::guide::healing
 /// [its log's metrics]: seawall::guide::observing#metrics
 /// [lost quorums]: seawall::guide::lost_quorum
