@@ -22,7 +22,6 @@ macro_rules! links { () => { "
 [a host's disk space]: cluster#disk-space
 [a member that lost data]: lost_data
 [a partitioned service]: partitions
-[acknowledged entries are gone]: slow_disk#acknowledged-entries-are-gone
 [after a crash]: durability#after-a-crash
 [archives]: archive
 [asynchronous programs]: asynchronous

@@ -219,7 +219,7 @@ impl GroupLog {
     /// checksum is verified during the copy.
     ///
     /// A replica restored from a backup has lost the data that it acknowledged since. Read [what to
-    /// do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
+    /// do](crate::guide::lost_data) before you start one.
     ///
     /// # Errors
     /// As [`Wal::backup`].

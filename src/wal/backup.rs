@@ -162,7 +162,7 @@ impl Wal {
     ///
     /// The backup has the same UUID as this log, because it is meant to replace it. A Raft member
     /// restored from a backup has lost the entries and votes that it acknowledged since: read [what
-    /// to do](crate::guide::slow_disk#acknowledged-entries-are-gone) before you start one.
+    /// to do](crate::guide::lost_data) before you start one.
     ///
     /// # Errors
     /// [`Error::Io`], with `AlreadyExists` when the directory is not empty; [`Error::Corruption`]

@@ -31,6 +31,15 @@ impl Node {
     /// space, a Ready that needs a write stays in raft, and `waker` is woken when space is
     /// available. (The call can still block if another thread takes the space between the check and
     /// the submission.)
+    ///
+    /// # Slow reads of old entries
+    ///
+    /// So that one slow read cannot delay the ticks of all groups, a node reads the entries that a
+    /// lagging member needs from sealed segments on a background thread. Without a waker they are
+    /// sent at the next `drive`. These reads use at most 32 times `NodeConfig::max_message_size` of
+    /// memory, and if one fails, the node fails with that error. They are synchronous with
+    /// `Options::threads(false)` and under your own `RawNode` loop. Snapshots, and committed
+    /// entries for a state machine that is far behind, are always read synchronously.
     pub fn set_waker(&mut self, waker: &Waker) {
         if self.storage.shared().is_here() {
             self.persists.set_waker(waker);
