@@ -47,6 +47,27 @@ impl Group {
     ///
     /// The protocol must ensure that entries with the same index and term are equal.
     ///
+    /// A replacement is atomic under crashes. With encryption or a randomized codec, the checksum
+    /// cannot be compared. If the record's header is lost, that of the next record gives an upper
+    /// bound of the length.
+    ///
+    /// # Example
+    ///
+    /// [`Group::find_corrupt_entries`] would read the whole group first.
+    ///
+    /// ```no_run
+    /// use seawall::groups::{Entry, Group, Position, Result};
+    /// # fn fetch_from_a_peer(_: Position) -> Entry { unimplemented!() }
+    ///
+    /// fn heal(group: &Group) -> Result<()> {
+    ///     for at in group.corrupt_entries()? {
+    ///         let copy = fetch_from_a_peer(at);
+    ///         group.replace(Position { index: copy.index, term: copy.term }, copy.kind, &copy.payload)?;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::TermMismatch`], [`Error::WrongReplacement`]; [`Error::BelowFirst`], [`Error::Gap`]
     /// or [`Error::NoSuchGroup`] if there is no such entry; [`Error::Log`] when the write fails.

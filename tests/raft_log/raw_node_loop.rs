@@ -96,7 +96,9 @@ fn leader_replicates_before_own_sync() {
 }
 
 #[test]
-fn guide_matches_tested_loop() {
-    let shown = include_str!("../../docs/guide/raw_node.md");
-    assert!(shown.contains(include_str!("../support/src/raw_loop.rs").trim()));
+fn rustdoc_matches_tested_loop() {
+    let lines = include_str!("../../src/raft/log.rs").lines();
+    let docs = lines.filter_map(|line| line.trim_start().strip_prefix("///"));
+    let shown: Vec<_> = docs.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
+    assert!(shown.join("\n").contains(include_str!("../support/src/raw_loop.rs").trim()));
 }

@@ -47,6 +47,11 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! A lost member that an uncommitted change adds is removed again, and a group in a joint
+//! configuration leaves it first. The term rises by a multiple of 2^32, so a message from the old
+//! group is never mistaken for one from the new. The replica records the last recovery in its
+//! state, which survives snapshots: see `forced_conf` in `GroupStorage::recovered`.
 
 mod error;
 mod membership_changes;

@@ -162,6 +162,47 @@ impl NodeConfig {
     /// finds a corrupt snapshot at startup, pass the position of the state machine without that
     /// snapshot to [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from
     /// a peer, which need not be the leader.
+    ///
+    /// Until then it applies nothing, which `NodeStatus::awaits_snapshot` shows. Any member can
+    /// supply the snapshot, even a learner. It arrives like a leader's, from the peer's
+    /// `Output::snapshots`, but replaces only the part of the log that it covers.
+    ///
+    /// [The guide](crate::guide::healing#with-a-node) says what happens if no copy of an entry
+    /// arrives. An entry that is not known to be committed is overwritten if half of the voters
+    /// lack it. Exactly half of the voters are enough only if they are also half after any
+    /// uncommitted membership change. Once the membership has changed, every member must also have
+    /// replied that it has no intact copy. Former members are not asked.
+    ///
+    /// # Example
+    ///
+    /// ```no_run
+    /// use seawall::raft::{GroupStorage, Node, NodeConfig, NodeResult, RepairMessage};
+    /// # fn send(_to: u64, _bytes: Vec<u8>) {}
+    /// # fn load(_: &[u8]) {}
+    ///
+    /// fn start(id: u64, storage: GroupStorage) -> NodeResult<Node> {
+    ///     // Without its snapshot the state machine starts empty, and a peer sends one.
+    ///     let mut applied = (0, 0);
+    ///     if storage.find_corrupt_snapshot()?.is_none()
+    ///         && let Some(snapshot) = storage.snapshot_data()?
+    ///     {
+    ///         load(snapshot.get_data());
+    ///         applied = (snapshot.get_metadata().index, snapshot.get_metadata().term);
+    ///     }
+    ///     Node::new(NodeConfig::new(id).repair_from_peers(true).applied(applied.0, applied.1), storage)
+    /// }
+    ///
+    /// fn turn(node: &mut Node, received: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
+    ///     if let Err(refused) = node.step_repair(RepairMessage::decode(received)?) {
+    ///         eprintln!("{refused}"); // The node asks again.
+    ///     }
+    ///     let output = node.drive()?; // Handle its other fields as usual, including `wanted_snapshot`.
+    ///     for message in output.repairs {
+    ///         send(message.to(), message.encode());
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
     pub fn repair_from_peers(mut self, on: bool) -> Self {
         self.repairs = on;
         self

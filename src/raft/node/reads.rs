@@ -98,6 +98,51 @@ impl Node {
     /// `timeout`, the request is in [`Output::failed_reads`](super::Output::failed_reads) after the
     /// next [`Node::tick`].
     ///
+    /// # Example
+    ///
+    /// A node that answers a command and a read.
+    ///
+    /// ```
+    /// use std::collections::HashMap;
+    /// use std::time::Duration;
+    /// use seawall::raft::ProposalId;
+    /// # use raft::eraftpb::ConfState;
+    /// # use seawall::raft::{Node, NodeConfig, RaftOptions};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
+    /// # let mut node = Node::new(NodeConfig::new(1), log.create_group(7, ConfState::from((vec![1], vec![])))?)?;
+    /// # node.campaign()?;
+    /// # while !node.is_leader() || node.status().applied == 0 {
+    /// #     for apply in node.wait_durable()?.apply { node.report_applied(apply.last().0)?; }
+    /// # }
+    /// # let soon = Duration::from_secs(5);
+    ///
+    /// let mut sum = 0;                                              // the state machine
+    /// let (mut writers, mut readers) = (HashMap::new(), HashMap::new());
+    /// writers.insert(node.propose(b"20".to_vec(), soon)?.id(), "Ada");
+    /// readers.insert(node.read_index(soon)?, "Grace");              // at any member, not only the leader
+    /// let mut reads = Vec::new();
+    /// while !writers.is_empty() || !readers.is_empty() {
+    ///     let out = node.wait_durable()?;
+    ///     for apply in out.apply {
+    ///         for entry in apply.commands() {
+    ///             sum += std::str::from_utf8(&entry.data)?.parse::<u64>()?;
+    ///             if let Some(client) = ProposalId::of(entry).and_then(|id| writers.remove(&id)) {
+    ///                 println!("{client}'s command made it {sum}");
+    ///             }
+    ///         }
+    ///         node.report_applied(apply.last().0)?;
+    ///     }
+    ///     reads.extend(out.reads);                                  // answer each read once its index is applied
+    ///     let applied = node.status().applied;
+    ///     for (read, _) in reads.extract_if(.., |(_, index)| *index <= applied) {
+    ///         println!("{} reads {sum}", readers.remove(&read).unwrap_or("nobody"));
+    ///     }
+    /// }
+    /// # assert_eq!(sum, 20);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     /// [`NodeError::NotLeader`] if no leader is known; [`NodeError::NotNow`] if this leader has not
     /// committed an entry of its term yet, or this node is not a member of its group.

@@ -39,6 +39,84 @@ use crate::util::trace;
 /// all groups of a log, or with
 /// [`GroupStorage::set_snapshot_provider`](crate::raft::GroupStorage::set_snapshot_provider) for
 /// one.
+///
+/// # Example
+///
+/// A node whose state machine is a database. [The
+/// guide](crate::guide::state_machine#in-its-own-database) has the rules.
+///
+/// ```
+/// use std::sync::{Arc, Mutex};
+/// use std::time::Duration;
+///
+/// use raft::eraftpb::ConfState;
+/// use seawall::raft::{Apply, Node, NodeConfig, Provided, RaftOptions, SnapshotData, SnapshotProvider, SnapshotRequest};
+///
+/// /// A stand-in for a database. Each update represents one transaction.
+/// #[derive(Clone, Default)]
+/// struct Database {
+///     at: (u64, u64),
+///     members: ConfState,
+///     lines: Vec<String>,
+/// }
+///
+/// /// Creates a snapshot when a member needs one. A real provider reads the database in a
+/// /// transaction on another thread, and returns `Provided::BeingMade` until that finishes.
+/// struct Snapshots(Arc<Mutex<Database>>);
+///
+/// impl SnapshotProvider for Snapshots {
+///     fn provide(&self, _: &SnapshotRequest) -> Provided {
+///         let Ok(database) = self.0.lock() else { return Provided::BeingMade };
+///         Provided::Snapshot {
+///             index: database.at.0,
+///             data: SnapshotData::from_bytes(database.lines.join("\n").into_bytes()),
+///         }
+///     }
+/// }
+///
+/// # let dir = tempfile::tempdir().unwrap();
+/// # let dir = dir.path();
+/// let database = Arc::new(Mutex::new(Database::default()));
+/// let log = RaftOptions::new()
+///     .node_id(1)
+///     .snapshots_on_demand(Arc::new(Snapshots(Arc::clone(&database))))
+///     .open(dir)?;
+/// let members = ConfState::from((vec![1], vec![]));
+/// let storage = log.create_group(7, members.clone())?;
+/// database.lock().unwrap().members = members;
+///
+/// let Database { at, members, .. } = database.lock().unwrap().clone();
+/// let mut node = Node::new(NodeConfig::new(1).state_machine(at.0, at.1, members), storage)?;
+/// node.campaign()?;
+/// let mut proposed = 0;
+/// while database.lock().unwrap().lines.len() < 100 {
+///     let out = node.wait_durable()?;
+///     for apply in out.apply {
+///         let mut transaction = database.lock().unwrap();
+///         match &apply {
+///             Apply::Entries(_) => {
+///                 let text = |data: &[u8]| String::from_utf8_lossy(data).into_owned();
+///                 transaction.lines.extend(apply.commands().map(|entry| text(&entry.data)));
+///             }
+///             Apply::Snapshot(snapshot) => {
+///                 let text = String::from_utf8(snapshot.data()?)?;
+///                 transaction.lines = text.lines().map(str::to_owned).collect();
+///                 transaction.members = snapshot.conf_state().clone();
+///             }
+///         }
+///         transaction.at = apply.last();
+///         drop(transaction);                                // committed, and synced
+///         node.report_durably_applied(apply.last().0)?;
+///     }
+///     let applied = node.status().applied;
+///     node.compact(applied.saturating_sub(10))?;            // keep a few entries for lagging members
+///     if node.is_leader() && proposed < 100 {
+///         let _outcome = node.propose(format!("line {proposed}").into_bytes(), Duration::from_secs(5))?;
+///         proposed += 1;
+///     }
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub trait SnapshotProvider: Send + Sync {
     /// A snapshot for the member `request.to`.
     ///
@@ -255,6 +333,17 @@ impl GroupStorage {
     /// Enables snapshot streaming for this group until the log is closed. Raft's snapshot messages
     /// then carry no data; the sender gets it from [`GroupStorage::take_snapshot`]. A
     /// [`Node`](crate::raft::Node) does this automatically.
+    ///
+    /// With your own `RawNode` loop:
+    ///
+    /// 1. Call this once.
+    /// 2. When you send a `MsgSnapshot`, stream the data from `GroupStorage::take_snapshot` to the
+    ///    other member over any connection, and call `report_snapshot`.
+    /// 3. The receiver writes the data to `GroupStorage::snapshot_receiver(metadata)`, and steps
+    ///    the message after `finish` returns.
+    /// 4. `WriteBatch::ready_received` adds the Ready that restores the snapshot to a batch,
+    ///    together with the received data. If their index, term or members differ, it fails, and
+    ///    the snapshot must be received again.
     pub fn stream_snapshots(&self) {
         if self.shared().is_here() {
             self.shared().providers().stream(self.id());

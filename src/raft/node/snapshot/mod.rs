@@ -122,6 +122,42 @@ impl Node {
     /// ([`NodeConfig::hold_for_snapshots`](super::NodeConfig::hold_for_snapshots)). Peers that need
     /// removed entries get a snapshot.
     ///
+    /// # Example
+    ///
+    /// ```
+    /// # use raft::eraftpb::ConfState;
+    /// use std::time::Duration;
+    /// use seawall::raft::{Node, NodeConfig, RaftOptions};
+    ///
+    /// /// Entries to keep before the snapshot. A member that lags further is sent the snapshot.
+    /// const BEHIND: u64 = 100;
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
+    /// # let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
+    /// # let mut node = Node::new(NodeConfig::new(1), storage)?;
+    /// # node.campaign()?;
+    /// let mut count = 0u64;                                     // the state machine counts commands
+    /// let mut snapshot_at = 0;
+    /// # let mut proposed = 0;
+    /// # while count < 500 {
+    /// let out = node.wait_durable()?;
+    /// for apply in out.apply {
+    ///     count += apply.commands().count() as u64;
+    ///     let applied = apply.last().0;
+    ///     node.report_applied(applied)?;
+    ///     if applied >= snapshot_at + 2 * BEHIND {
+    ///         node.save_snapshot(applied, count.to_le_bytes())?; // waits for the disk
+    ///         node.compact(applied - BEHIND)?;
+    ///         snapshot_at = applied;
+    ///     }
+    /// }
+    /// # while node.is_leader() && proposed < 500 { drop(node.propose(b"x".to_vec(), Duration::from_secs(5))?); proposed += 1; }
+    /// # }
+    /// # assert!(snapshot_at > 0);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
     /// # Errors
     /// [`NodeError::BadIndex`] for an index that is not applied or that no durable snapshot covers;
     /// with a durable state machine, for an index that was not reported as durably applied.
