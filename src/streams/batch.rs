@@ -89,6 +89,11 @@ impl<'a> StreamBatch<'a> {
     ///
     /// A batch without appends also works on a [full disk](crate::guide::streams#a-full-disk),
     /// within a share of the log's reserve.
+    ///
+    /// Such a batch may use up to half of the reserve, at least a block per commit. After that it
+    /// fails with `is_full`: keep consuming, because a position at the end of its stream may use up
+    /// to another quarter. Neither takes the part that `trim` needs for many streams, and an
+    /// unchanged position takes no space.
     pub fn set_position(&mut self, stream: &Stream, consumer: impl AsRef<str>, offset: u64) {
         self.positions.push((stream.clone(), checked_copy(consumer.as_ref()), Some(offset)));
     }

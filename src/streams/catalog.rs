@@ -14,6 +14,18 @@ use crate::groups::{Error as GroupError, GroupLog, State};
 use crate::{Batch, Flush};
 
 /// The named streams of a log. All handles on one log see the same streams.
+///
+/// # Streams without a tag
+///
+/// A log from an earlier release may have [untagged
+/// streams](crate::guide::streams#streams-without-a-tag).
+///
+/// * The rules for offsets apply to an untagged stream once you look it up by name, or append to it
+///   through a `Stream`. It then gets a tag.
+/// * `Stream::id` of such a stream is 0 until its offsets are reused.
+/// * If two streams have one name, `all` returns both. The name leads to the newer one, and to the
+///   older one once the newer one is removed.
+/// * `verify` reports a stream whose offsets decrease. Copy its messages to a new one.
 #[derive(Clone, Debug)]
 pub struct Streams {
     log: GroupLog,
@@ -114,6 +126,9 @@ impl Streams {
 
     /// Durably removes a stream with its records and consumer positions. Returns `false` if there
     /// is no such stream. To remove many, use a [`StreamBatch`](super::StreamBatch).
+    ///
+    /// On a full disk each call takes a block of the reserve, and fails once only the part for
+    /// `trim` is left.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups).

@@ -77,6 +77,17 @@ impl Stream {
     }
 
     /// The group that holds the stream.
+    ///
+    /// Fields 0 to 10 are yours. The log enforces the stream's rules for every batch, and rejects a
+    /// violation with `groups::Error::Stream`:
+    ///
+    /// * Field 11 holds the name, which cannot change and must be unique.
+    /// * An entry's term encodes its offsets. Term 0 appends a record with the next offset; a term
+    ///   that would lower the offsets is rejected. Truncating or resetting the group is allowed,
+    ///   and [reuses offsets](crate::guide::streams#reused-offsets).
+    ///
+    /// Consumer positions are small groups with ids from 2^63 up, which `GroupLog::groups` also
+    /// lists.
     #[must_use]
     pub fn group(&self) -> &Group {
         &self.group

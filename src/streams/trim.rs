@@ -61,6 +61,18 @@ impl Streams {
     /// All streams share a few syncs. Corruption in one stream does not affect the others, and is
     /// reported in [`Trimmed::purge`].
     ///
+    /// # A wrong clock
+    ///
+    /// | the clock | effect |
+    /// |---|---|
+    /// | is set back | Until the next segment, new records keep the latest timestamp so far. After that, no record counts as older than the records before it in the log. |
+    /// | was ahead during an append | A timestamp in the future is ignored. The record counts as written just before the next one with a known time, or when a `trim` first saw it. It expires late, by at most about one more retention period if `trim` runs regularly. |
+    /// | is behind during `trim` | Records expire late. |
+    /// | is ahead during `trim` | **Records expire early**, by as much as the clock is ahead. |
+    /// | was behind during an append | Once all earlier segments are freed, the record counts as old as the clock said, and **expires early**. |
+    ///
+    /// The log cannot detect the last two cases.
+    ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the log fails. Also when the disk is full and
     /// the policy keeps too much of the oldest segment to free it

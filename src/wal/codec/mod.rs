@@ -41,6 +41,59 @@ pub(crate) use encoder::{BatchEncryptor, Encoder};
 ///
 /// The methods are called on the thread that pushes into a batch or reads, without holding any lock
 /// of the log.
+///
+/// A codec's failure is returned as `Error::Undecodable`, never as corruption. `RecordHead::codec`
+/// identifies a record's codec.
+///
+/// # Example
+///
+/// ```
+/// use std::num::NonZeroU16;
+/// use std::sync::Arc;
+/// use seawall::{Codec, DecodeError, Options};
+///
+/// /// Drops trailing zeros, for records that are mostly empty pages.
+/// struct WithoutTail;
+///
+/// impl Codec for WithoutTail {
+///     fn id(&self) -> NonZeroU16 {
+///         const { NonZeroU16::new(1000).unwrap() } // ids below 256 are reserved
+///     }
+///
+///     fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool {
+///         let whole = payload.concat();
+///         let used = whole.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1);
+///         out.extend_from_slice(&(whole.len() as u64).to_le_bytes());
+///         out.extend_from_slice(&whole[..used]);
+///         out.len() < whole.len() // false: store the payload unchanged
+///     }
+///
+///     fn decode(&self, stored: &[u8], max_len: usize, out: &mut Vec<u8>) -> Result<(), DecodeError> {
+///         let invalid = || DecodeError::Invalid("no length in front".into());
+///         let (len, used) = stored.split_first_chunk().ok_or_else(invalid)?;
+///         let len = u64::from_le_bytes(*len);
+///         let fits = usize::try_from(len).ok().filter(|len| *len <= max_len); // check before allocating
+///         let len = fits.ok_or(DecodeError::TooLong { len, max: max_len as u64 })?;
+///         out.extend_from_slice(used);
+///         out.resize(len, 0);
+///         Ok(())
+///     }
+/// }
+///
+/// # let dir = tempfile::tempdir().unwrap();
+/// let wal = Options::new().codec(Arc::new(WithoutTail)).open(dir.path())?;
+/// let mut page = [0; 4096];
+/// page[..5].copy_from_slice(b"hello");
+/// let lsn = wal.append(page)?;
+/// let record = wal.read(lsn)?;
+/// assert_eq!((record.payload(), record.stored_len()), (&page[..], 8 + 5));
+///
+/// // A log that was written with a codec does not open without it.
+/// wal.close()?;
+/// drop(wal);
+/// assert!(matches!(Options::new().open(dir.path()), Err(seawall::Error::UnknownCodec { .. })));
+/// # Ok::<(), seawall::Error>(())
+/// ```
 pub trait Codec: Send + Sync {
     /// The codec's id, which is stored in each record. It must not change while the log holds
     /// records that the codec encoded. Ids below 256 are reserved for this crate.
