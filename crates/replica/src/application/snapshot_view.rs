@@ -7,6 +7,12 @@ type Save = dyn FnOnce(&mut dyn Write) -> io::Result<()> + Send;
 
 /// A point-in-time view of a state machine, which is written as a snapshot while commands are
 /// applied: see [`StateMachine::snapshot_view`](crate::StateMachine::snapshot_view).
+///
+/// | during the write | result |
+/// |---|---|
+/// | the view returns an error or panics | the replica keeps running, reports it in `Status::troubles`, and saves the next snapshot when it is due |
+/// | the replica stops or is removed | writes fail, and the file is discarded. `shutdown`, `stop_group` and `delete_group` wait until the view has returned |
+/// | the replica receives a snapshot | that snapshot is loaded at once, and the view's writes fail |
 #[must_use = "a view does nothing until it is saved"]
 pub struct SnapshotView(Box<Save>);
 

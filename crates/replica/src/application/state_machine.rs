@@ -66,6 +66,45 @@ pub trait StateMachine: Send + Sync + 'static {
     ///
     /// The command is accepted only while every member has that version. A member that has been
     /// rolled back since then fails at the command instead of misinterpreting it.
+    ///
+    /// # Example
+    ///
+    /// ```
+    /// # use std::io::{self, Read, Write};
+    /// use seawall_replica::{HostOptions, Json, StateMachine};
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Acquire {
+    ///     lock: String,
+    ///     shared: Option<bool>, // new in version 2
+    /// }
+    /// impl Json for Acquire {}
+    ///
+    /// # struct Locks { has_shared_locks: bool, hash: u64 }
+    /// impl StateMachine for Locks {
+    ///     type Command = Acquire;
+    ///     type Answer = bool;
+    ///
+    ///     fn required_version(command: &Acquire) -> u32 {
+    ///         if command.shared.is_some() { 2 } else { 0 }
+    ///     }
+    ///
+    ///     fn snapshot_version(&self) -> u32 {
+    ///         if self.has_shared_locks { 2 } else { 0 }
+    ///     }
+    ///
+    ///     fn digest(&self) -> Option<u64> {
+    ///         Some(self.hash) // updated by every command
+    ///     }
+    ///
+    ///     // apply, save and load as usual
+    /// #     fn apply(&mut self, _: Acquire) -> bool { true }
+    /// #     fn save(&self, _: &mut dyn Write) -> io::Result<()> { Ok(()) }
+    /// #     fn load(&mut self, _: &mut dyn Read) -> io::Result<()> { Ok(()) }
+    /// }
+    ///
+    /// let options = HostOptions::new().application_version(2);
+    /// ```
     fn required_version(command: &Self::Command) -> u32
     where
         Self: Sized,
@@ -138,6 +177,54 @@ pub trait StateMachine: Send + Sync + 'static {
 /// and the uncommitted commands are applied again after the next start. [`StateMachine::apply`]
 /// cannot return an error, so keep the first error that it meets and return it from
 /// [`Durable::commit`].
+///
+/// # Example
+///
+/// ```
+/// # use std::io::{self, Read, Write};
+/// use seawall_replica::{Durable, StateMachine};
+///
+/// # #[derive(Default)]
+/// # struct Database { rows: Vec<String>, position: Option<Vec<u8>> }
+/// # impl Database {
+/// #     fn execute(&mut self, row: String) -> u64 { self.rows.push(row); self.rows.len() as u64 }
+/// # }
+/// # struct Accounts { database: Database }
+/// impl StateMachine for Accounts {
+///     type Command = String;
+///     type Answer = u64;
+///
+///     fn apply(&mut self, command: String) -> u64 {
+///         self.database.execute(command)                    // within the transaction
+///     }
+///
+///     fn durable(&mut self) -> Option<&mut dyn Durable> {
+///         Some(self)
+///     }
+///
+///     // save and load, as usual
+/// #     fn save(&self, to: &mut dyn Write) -> io::Result<()> { to.write_all(self.database.rows.join("\n").as_bytes()) }
+/// #     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+/// #         self.database.rows = io::read_to_string(from)?.lines().map(str::to_owned).collect();
+/// #         Ok(())
+/// #     }
+/// }
+///
+/// impl Durable for Accounts {
+///     fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+///         Ok(self.database.position.clone())                // SELECT position
+///     }
+///
+///     fn begin(&mut self) -> io::Result<()> {
+///         Ok(())                                            // BEGIN
+///     }
+///
+///     fn commit(&mut self, position: &[u8]) -> io::Result<()> {
+///         self.database.position = Some(position.to_vec()); // UPDATE position; COMMIT
+///         Ok(())
+///     }
+/// }
+/// ```
 pub trait Durable {
     /// The position that the last transaction stored; `None` if there has been none.
     ///
