@@ -134,6 +134,16 @@ impl<'a> Plan<'a> {
     /// The log's owner becomes `id`, and the log is not marked as restored, so its members vote at
     /// once. That is safe only if no node of the old cluster ever runs again. Group membership is
     /// not changed.
+    ///
+    /// ```no_run
+    /// use seawall_archive::{Directory, Moment, Plan};
+    ///
+    /// fn main() -> Result<(), Box<dyn std::error::Error>> {
+    ///     let store = Directory::open("/mnt/backup/node-2")?;
+    ///     Plan::new(&store, Moment::Latest)?.for_node(1).restore("/restore/node-1", |_| {})?;
+    ///     Ok(())
+    /// }
+    /// ```
     #[must_use]
     pub fn for_node(mut self, id: u64) -> Self {
         self.node = Some(id);

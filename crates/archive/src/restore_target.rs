@@ -16,6 +16,18 @@ use crate::restorable_times::{self, Span};
 use crate::time::{Millis, Seconds};
 
 /// The state of the log to restore.
+///
+/// # Wrong clocks
+///
+/// * A second that the clock showed twice is refused, and so is the time that a jump skipped, once
+///   the archive can recognize the jump. Restore those by LSN.
+/// * More than 90 days without a run count as a jump, and so do more than 90 days without a write
+///   before the first run. The seconds between the restore points around it, or before the first,
+///   are refused.
+/// * Timestamps never decrease within a segment. After the clock was ahead, only the restore points
+///   themselves can be restored by time until the next segment begins.
+/// * A forward jump of the clock by 90 days or less can pass for idle time, and a restore to a
+///   second that it skipped then lacks the records written while the clock was ahead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Moment {
     /// The latest restore point of the current timeline.

@@ -16,6 +16,34 @@ use super::{Store, get_then_put};
 /// Requests run on a private runtime with one thread, so a `Bucket` works with or without a runtime
 /// in the application, and keeps working while that runtime shuts down. Calls block: in async code,
 /// use [`Archiver::every`](crate::Archiver::every) or `tokio::task::spawn_blocking`.
+///
+/// Parts start at 1 MiB, grow to 8 MiB on a fast link, and shrink to 16 KiB when uploads time out.
+///
+/// # Example
+///
+/// ```no_run
+/// use std::sync::Arc;
+/// use std::time::Duration;
+///
+/// use object_store::aws::AmazonS3Builder;
+/// use seawall_archive::{Archiver, Bucket};
+///
+/// fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let log = seawall::Wal::open("/var/lib/log")?;
+///     // Reads AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+///     // An http:// endpoint also needs AWS_ALLOW_HTTP=true.
+///     let s3 = AmazonS3Builder::from_env().with_bucket_name("backups").build()?;
+///     let store = Arc::new(Bucket::open(Arc::new(s3), "node-1"));
+///     let archiver = Archiver::new(&log, store).keep_until_saved(10 << 30)?;
+///     let running = archiver.every(Duration::from_secs(60));
+///
+///     if let Some(Err(e)) = running.last() {
+///         eprintln!("archiving failed: {e}");
+///     }
+///     running.stop()?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,

@@ -42,6 +42,26 @@ const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 ///
 /// Dropping an archiver whose last run succeeded writes one more object, which records that the
 /// archiver has stopped. A restored log's timeline can then become the current one at once.
+///
+/// # Checks
+///
+/// The archiver checks its own work, and uploads missing or corrupt objects again:
+///
+/// | check | how often |
+/// |---|---|
+/// | the archive's identity, the latest manifest, other archivers | every run |
+/// | the parts of the log's live files exist | ten files in each run, or sixteen an hour while the log is idle; all of them once one is missing |
+/// | those parts match their checksums | up to four parts in each run, aiming at all of them once a week |
+/// | the whole archive; an error if something cannot be repaired | `Archiver::check`, `Running::check` |
+///
+/// An object that the store cannot read, while it reads others, counts as corrupt. If a sealed
+/// segment of the log itself is corrupt, it is archived as it is; an unreadable Raft snapshot is
+/// left out. Such a run saves its restore point and then returns the log's error.
+///
+/// # Cost
+///
+/// Padding is not uploaded, and the rest is compressed with LZ4. Small parts are merged once,
+/// sixteen at a time, and a restore reads sixteen objects in parallel.
 pub struct Archiver {
     log: Arc<dyn Source>,
     store: Arc<dyn Store>,
@@ -158,6 +178,12 @@ impl Archiver {
     ///
     /// The archive records `age` with this log's timeline. Another copy of the log, such as a trial
     /// restore, does not expire these restore points sooner, whatever its own retention.
+    ///
+    /// If another timeline's recorded retention is longer than `age`, this archiver also keeps its
+    /// own restore points for that long, until the other timeline has expired: they prove how much
+    /// time has passed. To withdraw an ended timeline's retention, delete its objects in
+    /// `catalog/retention/`. A timeline whose archiver never had `keep_for` expires by the current
+    /// archiver's.
     #[must_use]
     pub fn keep_for(mut self, age: Duration) -> Archiver {
         self.retention = Some(age);
