@@ -74,6 +74,8 @@ impl LogOptions {
     /// for a state machine (1 MiB); a single entry may be larger. This bounds the size of a
     /// replication message, and the memory that a lagging member costs its leader. openraft 0.9 and
     /// 0.10.2 collect a whole apply batch in memory regardless.
+    ///
+    /// openraft's `Config::max_payload_entries` limits the number of entries in a message.
     #[must_use]
     pub fn max_read_size(mut self, bytes: u64) -> Self {
         self.stores.read_bytes = bytes;
