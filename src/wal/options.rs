@@ -359,6 +359,25 @@ impl Options {
     /// format version is upgraded ([`Options::newest_format`]).
     ///
     /// This applies only to logs that are opened by path.
+    ///
+    /// # Older copies
+    ///
+    /// Each directory records how far the other's superblock has advanced, and `open` refuses a
+    /// directory that is behind that record. The standby's record is updated at close, at the open
+    /// after a close, and with each probe. [`Options::give_up_standby`] opens an older primary
+    /// deliberately. An older standby is accepted if the log was closed without needing it and it
+    /// holds no segments.
+    ///
+    /// These mistakes cannot be detected:
+    ///
+    /// * Both directories are older copies from the same time.
+    /// * The log crashed, and the copy is as recent as its peer's record of it. A superblock
+    ///   changes with each new segment, not with each commit, and the primary records the standby's
+    ///   changes only when its own superblock is next written.
+    /// * An older copy of a closed primary is opened while its unused standby is absent. Once it
+    ///   has advanced far enough, the standby accepts it too.
+    /// * This option names an empty directory that the log has not recorded. That creates a
+    ///   standby.
     #[must_use]
     pub fn standby(mut self, dir: impl Into<PathBuf>) -> Self {
         self.standby = Some(dir.into());

@@ -81,6 +81,9 @@ impl Recorder {
 
 /// The distribution of values, as a snapshot. The unit is documented on the field that holds the
 /// histogram in [`Stats`](super::Stats).
+///
+/// There are four buckets per doubling, so a percentile is never too low and at most 25% too high.
+/// The bounds of the buckets are fixed, so two readings can be subtracted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub struct Histogram {
