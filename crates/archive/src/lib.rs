@@ -45,6 +45,33 @@
 //! | No single object, file or disk stops the restore points of everything else. | `store/retrying_client.rs`, `writer/uploader.rs`, `writer/log_records.rs` |
 //! | A restore has the snapshots that its groups refer to, and splits no batch that it knows of. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
 //! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
+//!
+//! # Design
+//!
+//! ```text
+//! writer/   session, attach ── holds ── inventory, uploader ── session ── expiry
+//!           check and claim    capture   check and upload      commit     ages, file_users
+//! readers   catalog ── current_timeline ── restorable_times ── restore_target ── download ── restore
+//! layout/   names and encodings; legacy.rs translates layout 1
+//! store/    the `Store` trait, and the one client that calls it
+//! ```
+//!
+//! * **Parts and manifests.** A *part* is a byte range of a file, under a key that fixes its bytes
+//!   for ever. A *manifest* names the files of one restore point, never parts, so parts can be
+//!   merged or replaced freely. Parts are written before their manifest and removed after it. A
+//!   manifest's name holds all that is needed to choose it, so one listing is the catalog.
+//! * **Timelines.** Every copy of a log writes its own timeline, under a claim that it renews
+//!   hourly with a conditional put. Claims are numbered, which orders all writers without a clock.
+//!   Readers derive the current timeline from the manifests and promotions; nothing stores it.
+//! * **Age.** A restore point expires only if both its date and the sum of its own timeline's clock
+//!   steps say so. The time since another timeline ended is measured by restore points with later
+//!   claims, never by comparing two machines' clocks.
+//! * **Defects stay local.** The client tells a damaged object from a failing store by reading a
+//!   sentinel. The uploader replaces damaged parts under new names, so it needs no right to delete.
+//!   A corrupt sealed segment is archived with its footer under a key of its own. The log's records
+//!   of its archives are cached in memory, so a run needs no primary disk.
+//! * **Restores check their result** before the superblock is written: snapshots from the labels of
+//!   the records, which no codec encodes, and batch boundaries from what the archiver stored.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]

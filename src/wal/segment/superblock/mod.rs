@@ -17,6 +17,18 @@
 //! higher sequence number wins. That is sufficient because opening the log requires both
 //! directories. The exception is a log that was closed with an unused standby: it can be opened
 //! without the standby, so the primary's superblock wins.
+//!
+//! # The syncs that a new log leaves out
+//!
+//! The open syncs the parent of each directory that it creates, at any depth.
+//!
+//! | sync that is left out | why a crash is safe without it |
+//! |---|---|
+//! | the second segment, until 64 KiB of the first are used | No block goes into that segment before it is prepared and recorded as usual. A log with a standby, or with a first segment below 520 KiB, prepares it at once |
+//! | the second slot of a superblock update, until the second segment | One slot is synced while the other is durable, and the other is then written without sync. A process that is killed during an ordinary update leaves the same state. These updates only add evidence or mark the close, so no deletion relies on them |
+//! | the record of the first block in the superblock, until the log falls idle, prepares its second segment or closes | Recovery finds the segment through the record that the open made. No acknowledgement ever waits for the record of a first block |
+//! | on ext4, XFS and tmpfs: the directory after the superblock, and ancestors above the grandparent | The `fsync` of the new superblock makes its name and its newly created ancestors durable (`src/io/real/unix/ancestors.rs`). ext4 without a journal does not cover a more distant ancestor that was just *renamed*; whoever renames it must sync it |
+//! | the directory after a Raft log has created `snapshots` | A snapshot counts only once a record refers to it, and the directory is synced before that record's segment is used |
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
