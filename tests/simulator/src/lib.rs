@@ -11,6 +11,10 @@
 //! ```
 //!
 //! `docs/RELIABILITY.md` says how to use it, and what it leaves out.
+//!
+//! A run sees only the environment variables whose names begin with `SEAWALL_`. To add an action,
+//! add a variant to `Action` in `tests/simulator/src/operator/actions/mod.rs`; that changes the run
+//! of every seed.
 
 // The kernel replaces functions of the GNU C library, so elsewhere the library is empty.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]

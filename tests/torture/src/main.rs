@@ -14,6 +14,29 @@
 //! ```
 //!
 //! `--fault` injects a bug into the nodes, which the check must detect.
+//!
+//! These negative controls fail within two rounds of `--nodes kv_cluster --round 30 --fault NAME`.
+//! The last three need nodes built with `RUSTFLAGS="--cfg mutation"` and passed with `--programs`.
+//!
+//! | `--fault` | bug | symptom |
+//! |---|---|---|
+//! | `stale-reads` | reads bypass the leader | reads go back in time |
+//! | `early-answers` | writes are answered before a majority has them | reads go back in time |
+//! | `MessagesEarly` | votes and acknowledgements do not wait for the disk | lost writes, two leaders in a term |
+//! | `VoteUnsaved` | votes are not stored | two leaders in a term |
+//! | `ForgottenVote` | a wiped voter votes | lost writes |
+//!
+//! # Faults
+//!
+//! The nemesis kills and pauses nodes, partitions the network in one or both directions, and
+//! delays, drops, duplicates and reorders messages. It makes syncs hang or fail, fails reads, fills
+//! disks, and moves clocks by up to a day (with libfaketime). It transfers leadership, replaces
+//! members and wipes a voter. Nodes built on `seawall-replica` also meet a leader of another
+//! cluster, an unsafe removal, a flood of writes, and an upgrade from protocol 1 under faults.
+//! Their quiescent groups must replace a leader that is killed, paused, cut off or on a hung disk,
+//! while no client uses them. With `--tls`, half of their rounds use mutual TLS. `--standbys` adds
+//! a standby disk and breaks the primary, and `--compress` compresses every block; `kv_cluster`
+//! supports neither.
 
 #[cfg(not(unix))]
 compile_error!("this test needs Linux: it pauses nodes with signals and injects faults with strace");
