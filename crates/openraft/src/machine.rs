@@ -29,6 +29,10 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     /// openraft's test suite purges without snapshots, so run it without the wrapper. The snapshot
     /// occupies the group id that differs from this one in its highest bit.
     ///
+    /// The snapshot data must be `Vec<u8>`, `Cursor<Vec<u8>>`, or your own type with
+    /// `SnapshotBytes`. Each snapshot is written whole, and loaded whole into memory. It has the
+    /// log's checksums, encryption, standby and backups.
+    ///
     /// # Errors
     /// [`Error::Snapshot`](crate::Error::Snapshot); [`Error::Log`](crate::Error::Log).
     pub async fn durable_snapshots<S>(&self, mut machine: S) -> Result<DurableSnapshots<C, S, K>>

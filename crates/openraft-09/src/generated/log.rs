@@ -275,6 +275,10 @@ impl LogOptions {
 
     /// Opens the log in this directory on any file system, for example a simulated one.
     ///
+    /// With `Options::threads(false)` everything runs on the calling thread, and a seed determines
+    /// the run. An append then becomes durable during the next call that waits, such as
+    /// `save_vote`.
+    ///
     /// # Errors
     /// As [`LogOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<Log> {

@@ -36,6 +36,17 @@ impl Log {
     /// old store's volume; use the old store's own directory. Later calls read the file and never
     /// copy again, because the old store is stale by then. `old` itself is not modified.
     ///
+    /// # Opening the old store
+    ///
+    /// | the old store | open it as `old` |
+    /// |---|---|
+    /// | openraft's RocksDB example `rocksstore-v2`, or your copy of it | `let (mut old, state_machine) = new(dir).await;` |
+    /// | `raft-kv-rocksdb` | `let (mut old, state_machine) = new_storage(dir).await;` |
+    /// | `log-rocks`, of openraft 0.10 | `let mut old = RocksLogStore::new(db);` |
+    /// | any implementation of the older `RaftStorage`, such as openraft-rocksstore and openraft-sledstore | `let (mut old, state_machine) = Adaptor::new(storage);`. These two packages do not compile with `storage-v2`: copy their `lib.rs` into your application, and import `openraft::storage::RaftStorage` there |
+    /// | hiqlite-wal | `hiqlite_wal::LogStore::start(dir, LogSync::Immediate, size).await?`, with the file size that your application used; afterwards `old.stop().await?` |
+    /// | your own store, for example on redb, sled or raft-log | as for `Raft::new` |
+    ///
     /// # Errors
     /// [`Error::AlreadyMigrated`] if this log does not hold the copy, typically because its volume
     /// is not mounted; [`Error::SourceChanged`] if the old store was used again;
