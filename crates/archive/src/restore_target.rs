@@ -28,6 +28,18 @@ use crate::time::{Millis, Seconds};
 ///   themselves can be restored by time until the next segment begins.
 /// * A forward jump of the clock by 90 days or less can pass for idle time, and a restore to a
 ///   second that it skipped then lacks the records written while the clock was ahead.
+///
+/// # Unsynced writes
+///
+/// A batch from `Wal::write` is dated by its sync, at most `Options::sync_every` (100 ms by
+/// default) after the call, plus the time of a sync that is already running. To include all writes
+/// of one second, restore to the first second after that window.
+///
+/// # Batches
+///
+/// Only the process that wrote a batch knows where it ends, and only for its last 16,384 batches of
+/// several records. If a restore by LSN cuts a group commit that was archived later than that, the
+/// restore succeeds with a warning (`Restored::may_split_batch`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Moment {
     /// The latest restore point of the current timeline.

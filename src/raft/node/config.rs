@@ -148,6 +148,28 @@ impl NodeConfig {
     /// at first contact. This state is stored durably and clears itself, so set the option for the
     /// first start only; setting it again restarts the wait. Do not set it if all replicas of the
     /// group were restored: no leader could be elected.
+    ///
+    /// # When a node detects the loss
+    ///
+    /// A node marks itself when a message proves the loss, and `step` returns an error:
+    ///
+    /// * `NodeError::LostEntries`: a leader's heartbeat has a commit index that this node
+    ///   acknowledged but does not have.
+    /// * `NodeError::LostTerm`: a heartbeat, vote or acknowledgement shows that this node took part
+    ///   in a term that its log does not know.
+    ///
+    /// Detection does not replace the declaration. A vote request may arrive before the first
+    /// heartbeat, and a lost vote in a term that no message mentions is never detected.
+    ///
+    /// # Catching up
+    ///
+    /// While the node is marked, `campaign` and leadership transfers to it return
+    /// `NodeError::HasForgotten`. The mark ends when the node's log is committed and durable up to
+    /// `NodeStatus::forgotten`, or contains a committed entry from a leader that was elected later.
+    ///
+    /// The current leader believes that the node is up to date, notices the gap when it sends the
+    /// next entry, and then sends one message per heartbeat. A leadership transfer resets the
+    /// leader's view of its followers.
     pub fn restored_from_backup(mut self) -> Self {
         self.is_restored = true;
         self
