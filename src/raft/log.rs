@@ -102,6 +102,10 @@ impl RaftLog {
     ///
     /// The group is durable when this returns.
     ///
+    /// To convert a group by hand, pass the index, term and members before its first entry, or use
+    /// [`RaftLog::create_group`] if that is entry 1. Append the entries, about a megabyte per
+    /// batch, and write the HardState last, because it commits them.
+    ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::EmptyConfState`]; [`Error::SnapshotOutOfDate`] for index 0,
     /// for which [`RaftLog::create_group`] exists; [`Error::IndexExhausted`]; [`Error::Log`].

@@ -22,6 +22,16 @@ const MAX_INFLIGHT: usize = 1 << 24;
 ///
 /// Times are in ticks; the interval between calls of [`Node::tick`](super::Node::tick) defines the
 /// length of a tick. All members of a group should have the same values.
+///
+/// # Raft's master branch
+///
+/// That branch adds two fields to raft's `Config`. An application that drives `RawNode` sets them
+/// itself. `Node` needs neither:
+///
+/// * `disable_proposal_forwarding`: a `Node` that is not the leader rejects proposals.
+/// * `max_apply_unpersisted_log_limit`: a `Node` delivers only entries that are durable in its log.
+///   With a limit above 0, a durable state machine can be ahead of its log after a crash, which
+///   `start_from` rejects.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct NodeConfig {

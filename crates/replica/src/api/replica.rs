@@ -211,6 +211,10 @@ impl<M: StateMachine> Replica<M> {
     /// [`Replica::read`]. With [`Duration::MAX`] it reads the local state, however stale. Time
     /// during which the machine was suspended counts.
     ///
+    /// The local state of a follower lags the leader's by about 5 ms after the last command of a
+    /// burst, because the leader waits that long for another command to carry the news of the
+    /// commit.
+    ///
     /// # Errors
     /// As [`Replica::read`].
     pub async fn read_within<T>(&self, age: Duration, read: impl FnOnce(&M) -> T) -> Result<T, Error> {

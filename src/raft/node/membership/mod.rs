@@ -18,6 +18,24 @@ impl Node {
     /// Proposes a change of the group's members. It takes effect on each node when that node
     /// reports the entry as applied; the handle completes when this node has done so.
     ///
+    /// # Example
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
+    /// use seawall::raft::{Node, NodeResult, Proposal};
+    ///
+    /// /// `AddLearnerNode` adds a learner, `AddNode` promotes it, and `RemoveNode` removes a member.
+    /// fn change(leader: &mut Node, id: u64, kind: ConfChangeType) -> NodeResult<Proposal> {
+    ///     let mut single = ConfChangeSingle::default();
+    ///     single.node_id = id;
+    ///     single.set_change_type(kind);
+    ///     let mut change = ConfChangeV2::default();
+    ///     change.set_changes(vec![single].into());
+    ///     leader.propose_conf_change(change, Duration::from_secs(5))
+    /// }
+    /// ```
+    ///
     /// # Errors
     /// [`NodeError::ConfChangeRefused`] for a change that raft would silently turn into an empty
     /// entry, that does not fit the configuration, or that removes or demotes this leader (raft

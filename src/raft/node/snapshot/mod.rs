@@ -60,6 +60,12 @@ impl Node {
     /// Prepares a snapshot as of `index`, which must be applied. The writer can be moved to another
     /// thread.
     ///
+    /// The writer captures the index and the membership. Its `sink` is a `Write` that buffers one
+    /// chunk, and the snapshot exists only once `finish` returns. `GroupStorage::snapshot_source`
+    /// is the matching `Read`: it returns only verified bytes, and stays readable if a newer
+    /// snapshot replaces it. The old file is then deleted later
+    /// (`RaftLog::remove_obsolete_snapshots`).
+    ///
     /// # Errors
     /// [`NodeError::BadIndex`] for an index that is not applied, that is below the newest snapshot
     /// or the start of the log, or whose configuration is no longer known.
