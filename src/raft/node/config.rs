@@ -113,6 +113,29 @@ impl NodeConfig {
     /// and term. Without this option, the node continues from the last index that was reported by
     /// [`Node::report_applied`](super::Node::report_applied) and stored; as the report is stored
     /// with a later batch, the state machine may receive entries again after a crash.
+    ///
+    /// # Example
+    ///
+    /// The start of a state machine in memory.
+    ///
+    /// ```
+    /// # use raft::eraftpb::ConfState;
+    /// use seawall::raft::{Node, NodeConfig, RaftOptions};
+    ///
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
+    /// # let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
+    /// let mut count = 0u64;                                     // the state machine counts commands
+    /// let mut at = (0, 0);
+    /// if let Some(snapshot) = storage.snapshot_data()? {
+    ///     let meta = snapshot.get_metadata();
+    ///     at = (meta.index, meta.term);
+    ///     count = u64::from_le_bytes(snapshot.data[..].try_into()?);
+    /// }
+    /// let node = Node::new(NodeConfig::new(1).applied(at.0, at.1), storage)?;
+    /// # drop((node, count));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn applied(mut self, index: u64, term: u64) -> Self {
         self.applied = Some((index, term));
         self
