@@ -37,9 +37,8 @@ use serde::de::DeserializeOwned;
 /// * `decode` returns an error for bytes that it cannot interpret. The bytes have passed their
 ///   checksum, so `encode` produced them, but possibly in another release.
 ///
-/// The store decodes each entry before it writes it. Where plain MessagePack does not round-trip,
-/// as for a `SocketAddr` inside `#[serde(tag)]`, the default codec stores serde's human-readable
-/// form, or JSON. The log's `Options::codec` and `Options::encryption` apply below this codec.
+/// The store decodes each entry before it writes it. The log's `Options::codec` and
+/// `Options::encryption` apply below this codec.
 pub trait Codec: Send + Sync + 'static {
     /// The codec's name. It is stored with each group, and a group opens only with the codec that
     /// created it.
