@@ -1,4 +1,5 @@
-//! Tests the asynchronous `RawNode` loop from the guide, including across a power failure.
+//! Tests the `RawNode` loop from the rustdoc of `RaftLog::submit`, including across a power
+//! failure.
 
 use std::sync::Arc;
 
