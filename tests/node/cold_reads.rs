@@ -3,15 +3,15 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use seawall::Options;
-use seawall::io::{Access, Allocated, Disk, File, Lock, RealDisk};
+use seawall::io::RealDisk;
 use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::multi_group_cluster::{Cluster, TICK};
 use tempfile::TempDir;
 
@@ -25,89 +25,20 @@ struct Slow {
     reads: AtomicU64,
 }
 
-#[derive(Debug)]
-struct SlowDisk {
-    inner: Arc<dyn Disk>,
-    slow: Arc<Slow>,
-}
+#[derive(Clone)]
+struct SlowReads(Arc<Slow>);
 
-#[derive(Debug)]
-struct SlowFile {
-    name: String,
-    inner: Arc<dyn File>,
-    slow: Arc<Slow>,
-}
-
-impl SlowDisk {
-    fn file(&self, name: &str, inner: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(SlowFile { name: name.to_owned(), inner, slow: Arc::clone(&self.slow) })
-    }
-}
-
-impl Disk for SlowDisk {
-    fn path(&self) -> &Path {
-        self.inner.path()
-    }
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(self.file(name, self.inner.create(name)?))
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(self.file(name, self.inner.open(name, access)?))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.inner.rename(from, to)
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.inner.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.inner.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.inner.sync()
-    }
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.inner.subdir(name)
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.inner.open_dir(name)
-    }
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.inner.lock(name)
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.inner.free_space()
-    }
-}
-
-impl File for SlowFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        if self.slow.files.lock().contains(&self.name) {
-            self.slow.reads.fetch_add(1, Ordering::Relaxed);
+impl Interceptor for SlowReads {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if op == Op::Read && self.0.files.lock().contains(name) {
+            self.0.reads.fetch_add(1, Ordering::Relaxed);
             std::thread::sleep(READ);
         }
-        self.inner.read_at(buf, offset)
+        call()
     }
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.inner.write_at(buf, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.inner.sync_data()
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        self.inner.sync_all()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
-    }
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.inner.allocate(len)
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
-        self.inner.as_std()
+
+    fn for_subdirectory(&self) -> Option<Self> {
+        None
     }
 }
 
@@ -124,7 +55,7 @@ impl ColdDisk {
 
     fn open(&self, id: u64, threads: bool) -> RaftLog {
         let inner = Arc::new(RealDisk::open_or_create(&self.dir.path().join(id.to_string())).unwrap());
-        let disk = Arc::new(SlowDisk { inner, slow: Arc::clone(&self.slow) });
+        let disk = InterceptedDisk::wrap(inner, SlowReads(Arc::clone(&self.slow)));
         let options = Options::new().segment_size(1 << 20).mmap(false).threads(threads);
         RaftOptions::new().node_id(id).wal(options).open_on(disk).unwrap()
     }

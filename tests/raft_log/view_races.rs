@@ -2,98 +2,31 @@
 //! released and recycled. The pass must see the log as of some point in time, never an empty one.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
-use std::fmt;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::io::{Access, Allocated, Disk, File, Lock};
 use seawall::raft::{GroupStorage, RaftLog, RaftOptions};
 use seawall::{LogView, Lsn, Options, Verdict, verify_on};
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
-/// Calls `step` before each list, open and read.
+/// Calls `step` before each list, open and read, and refuses every change.
 #[derive(Clone)]
-struct Stepwise<T: ?Sized> {
-    inner: Arc<T>,
+struct Stepwise {
     step: Arc<dyn Fn() + Send + Sync>,
 }
 
-impl<T: ?Sized + fmt::Debug> fmt::Debug for Stepwise<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
-    }
-}
-
-fn read_only<T>() -> io::Result<T> {
-    Err(io::ErrorKind::PermissionDenied.into())
-}
-
-impl Disk for Stepwise<dyn Disk> {
-    fn path(&self) -> &Path {
-        self.inner.path()
-    }
-    fn create(&self, _: &str) -> io::Result<Arc<dyn File>> {
-        read_only()
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        (self.step)();
-        Ok(Arc::new(Stepwise { inner: self.inner.open(name, access)?, step: Arc::clone(&self.step) }))
-    }
-    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        read_only()
-    }
-    fn remove(&self, _: &str) -> io::Result<()> {
-        read_only()
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        (self.step)();
-        self.inner.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-    fn subdir(&self, _: &str) -> io::Result<Arc<dyn Disk>> {
-        read_only()
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(Arc::new(Stepwise { inner: self.inner.open_dir(name)?, step: Arc::clone(&self.step) }))
-    }
-    fn lock(&self, _: &str) -> io::Result<Box<dyn Lock>> {
-        read_only()
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.inner.free_space()
-    }
-}
-
-impl File for Stepwise<dyn File> {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        (self.step)();
-        self.inner.read_at(buf, offset)
-    }
-    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-        read_only()
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        read_only()
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        read_only()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-    fn allocate(&self, _: u64) -> io::Result<Allocated> {
-        read_only()
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
-        None
+impl Interceptor for Stepwise {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match op {
+            Op::List | Op::Open(_) | Op::Read => (self.step)(),
+            Op::OpenDir | Op::FreeSpace | Op::Len | Op::Identity => {}
+            _ => return Err(io::ErrorKind::PermissionDenied.into()),
+        }
+        call()
     }
 }
 
@@ -139,8 +72,7 @@ fn overtaken_at<T>(at: u64, read_pass: impl FnOnce(&Arc<dyn Disk>) -> T) -> (T, 
             }
         }
     };
-    let inner: Arc<dyn Disk> = Arc::new(disk);
-    let stepwise: Arc<dyn Disk> = Arc::new(Stepwise { inner, step: Arc::new(step) });
+    let stepwise: Arc<dyn Disk> = InterceptedDisk::wrap(Arc::new(disk), Stepwise { step: Arc::new(step) });
     let found = read_pass(&stepwise);
     (found, steps.load(Ordering::Relaxed))
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use seawall::io::{Access, Allocated, Disk, File, Lock};
+use seawall::io::Disk;
+
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 /// A timeout that no correct run should reach.
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -128,103 +130,33 @@ impl Gate {
 }
 
 /// A disk whose calls hang at a gate.
-#[derive(Debug)]
-pub struct HangingDisk {
-    disk: Arc<dyn Disk>,
-    gate: Arc<Gate>,
-}
+pub type HangingDisk = InterceptedDisk<Arc<Gate>>;
 
 impl HangingDisk {
     /// Wraps `disk`. Returns the wrapper and its gate, which starts open.
     pub fn new(disk: Arc<dyn Disk>) -> (Arc<Self>, Arc<Gate>) {
         let gate = Arc::new(Gate::default());
-        (Arc::new(HangingDisk { disk, gate: Arc::clone(&gate) }), gate)
-    }
-
-    fn file(&self, name: &str, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(HangingFile { name: name.to_owned(), file, gate: Arc::clone(&self.gate) })
+        (InterceptedDisk::wrap(disk, Arc::clone(&gate)), gate)
     }
 }
 
-impl Disk for HangingDisk {
-    fn path(&self) -> &Path {
-        self.disk.path()
-    }
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.gate.pass("create", name)?;
-        self.disk.create(name).map(|file| self.file(name, file))
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        self.disk.open(name, access).map(|file| self.file(name, file))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.gate.pass("rename", from)?;
-        self.disk.rename(from, to)?;
-        let is_denied = self.gate.state.lock().denies_renames;
-        if is_denied { Err(io::Error::from_raw_os_error(DEVICE_FAILED)) } else { Ok(()) }
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.gate.pass("remove", name)?;
-        self.disk.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.gate.pass("fsync directory", "directory")?;
-        self.disk.sync()
-    }
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(Arc::new(HangingDisk { disk: self.disk.subdir(name)?, gate: Arc::clone(&self.gate) }))
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(Arc::new(HangingDisk { disk: self.disk.open_dir(name)?, gate: Arc::clone(&self.gate) }))
-    }
-
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.disk.lock(name)
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.disk.free_space()
-    }
-}
-
-#[derive(Debug)]
-struct HangingFile {
-    name: String,
-    file: Arc<dyn File>,
-    gate: Arc<Gate>,
-}
-
-impl File for HangingFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.gate.pass(READ, &self.name)?;
-        self.file.read_at(buf, offset)
-    }
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.gate.pass("write", &self.name)?;
-        self.file.write_at(buf, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.gate.pass("fdatasync", &self.name)?;
-        self.file.sync_data()
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        self.gate.pass("fsync", &self.name)?;
-        self.file.sync_all()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.gate.pass("truncate", &self.name)?;
-        self.file.set_len(len)
-    }
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.gate.pass("allocate", &self.name)?;
-        self.file.allocate(len)
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
-        self.file.as_std()
+impl Interceptor for Arc<Gate> {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match op {
+            Op::Create => self.pass("create", name)?,
+            Op::Rename { .. } => self.pass("rename", name)?,
+            Op::Remove => self.pass("remove", name)?,
+            Op::SyncDirectory | Op::SyncPath => self.pass("fsync directory", "directory")?,
+            Op::Read => self.pass(READ, name)?,
+            Op::Write => self.pass("write", name)?,
+            Op::SyncData => self.pass("fdatasync", name)?,
+            Op::SyncAll => self.pass("fsync", name)?,
+            Op::SetLen => self.pass("truncate", name)?,
+            Op::Allocate => self.pass("allocate", name)?,
+            _ => {}
+        }
+        let done = call()?;
+        let is_denied = matches!(op, Op::Rename { .. }) && self.state.lock().denies_renames;
+        if is_denied { Err(io::Error::from_raw_os_error(DEVICE_FAILED)) } else { Ok(done) }
     }
 }

@@ -29,6 +29,7 @@ pub mod full_disk;
 pub mod fuzz;
 pub mod gated_disk;
 pub mod golden;
+pub mod intercepted_disk;
 #[cfg(feature = "raft")]
 pub mod killed;
 #[cfg(feature = "raft")]

@@ -11,9 +11,11 @@ use raft::prelude::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState, Message,
 };
 use seawall::Options;
-use seawall::io::{Access, Allocated, Disk, File, Lock, RealDisk};
+use seawall::io::RealDisk;
 use seawall::raft::{Apply, Node, NodeConfig, NodeError, Output, Proposal, RaftLog, RaftOptions, Role};
 use tempfile::TempDir;
+
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 pub const GROUP: u64 = 7;
 /// A segment size that is quick to preallocate.
@@ -71,95 +73,24 @@ impl Gate {
     }
 }
 
-#[derive(Debug)]
-struct GateDisk {
-    inner: Arc<dyn Disk>,
-    gate: Arc<Gate>,
-}
+impl Interceptor for Arc<Gate> {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if matches!(op, Op::SyncDirectory | Op::SyncPath | Op::SyncData | Op::SyncAll) {
+            self.pass()?;
+        }
+        call()
+    }
 
-#[derive(Debug)]
-struct GateFile {
-    inner: Arc<dyn File>,
-    gate: Arc<Gate>,
-}
-
-impl GateDisk {
-    fn wrap(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(GateFile { inner, gate: Arc::clone(&self.gate) })
-    }
-}
-
-impl Disk for GateDisk {
-    fn path(&self) -> &Path {
-        self.inner.path()
-    }
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(self.wrap(self.inner.create(name)?))
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(self.wrap(self.inner.open(name, access)?))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.inner.rename(from, to)
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.inner.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.inner.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.gate.pass()?;
-        self.inner.sync()
-    }
     /// Snapshots live in the subdirectory, which bypasses the gate: their files are written before
     /// the batch that refers to them.
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.inner.subdir(name)
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.inner.open_dir(name)
-    }
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.inner.lock(name)
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.inner.free_space()
-    }
-}
-
-impl File for GateFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_at(buf, offset)
-    }
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.inner.write_at(buf, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.gate.pass()?;
-        self.inner.sync_data()
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        self.gate.pass()?;
-        self.inner.sync_all()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
-    }
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.inner.allocate(len)
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
-        self.inner.as_std()
+    fn for_subdirectory(&self) -> Option<Self> {
+        None
     }
 }
 
 pub fn open_log(id: u64, dir: &Path, gate: &Arc<Gate>, segment: u64) -> RaftLog {
     let inner = Arc::new(RealDisk::open_or_create(dir).unwrap());
-    let disk = Arc::new(GateDisk { inner, gate: Arc::clone(gate) });
+    let disk = InterceptedDisk::wrap(inner, Arc::clone(gate));
     let options = Options::new().segment_size(segment);
     RaftOptions::new().node_id(id).wal(options).open_on(disk).unwrap()
 }

@@ -1,11 +1,11 @@
 //! A disk wrapper that reports directory operations to a callback.
 
-use std::fmt;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
-use seawall::io::{Access, Disk, File, Lock};
+use seawall::io::{Access, Disk};
+
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 /// The kind of call that is about to be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,75 +19,32 @@ pub enum Call {
 }
 
 /// Invokes the callback before each such call, including those in subdirectories.
-#[derive(Clone)]
-pub struct WatchedDisk {
-    inner: Arc<dyn Disk>,
-    told: Arc<dyn Fn(Call) + Send + Sync>,
-}
+pub type WatchedDisk = InterceptedDisk<Watcher>;
 
 impl WatchedDisk {
     pub fn watch(inner: Arc<dyn Disk>, told: impl Fn(Call) + Send + Sync + 'static) -> Arc<dyn Disk> {
-        Arc::new(WatchedDisk { inner, told: Arc::new(told) })
+        InterceptedDisk::wrap(inner, Watcher { told: Arc::new(told) })
     }
 }
 
-impl fmt::Debug for WatchedDisk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
-    }
+#[derive(Clone)]
+pub struct Watcher {
+    told: Arc<dyn Fn(Call) + Send + Sync>,
 }
 
-impl Disk for WatchedDisk {
-    fn path(&self) -> &Path {
-        self.inner.path()
-    }
-
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        (self.told)(Call::Change);
-        self.inner.create(name)
-    }
-
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        if access == Access::ReadWrite {
-            (self.told)(Call::Change);
+impl Interceptor for Watcher {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match op {
+            Op::Create
+            | Op::Open(Access::ReadWrite)
+            | Op::Rename { .. }
+            | Op::Remove
+            | Op::SyncDirectory
+            | Op::SyncPath => (self.told)(Call::Change),
+            Op::Subdir => (self.told)(Call::Subdir),
+            Op::Lock => (self.told)(Call::Lock),
+            _ => {}
         }
-        self.inner.open(name, access)
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        (self.told)(Call::Change);
-        self.inner.rename(from, to)
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        (self.told)(Call::Change);
-        self.inner.remove(name)
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.inner.list()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        (self.told)(Call::Change);
-        self.inner.sync()
-    }
-
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        (self.told)(Call::Subdir);
-        Ok(Arc::new(WatchedDisk { inner: self.inner.subdir(name)?, ..self.clone() }))
-    }
-
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(Arc::new(WatchedDisk { inner: self.inner.open_dir(name)?, ..self.clone() }))
-    }
-
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        (self.told)(Call::Lock);
-        self.inner.lock(name)
-    }
-
-    fn free_space(&self) -> io::Result<u64> {
-        self.inner.free_space()
+        call()
     }
 }

@@ -7,18 +7,18 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::{GetEntriesContext, Storage as _};
 use seawall::io::sim::{Rng, SimDisk};
-use seawall::io::{Access, Allocated, Disk, File, Lock};
+use seawall::io::{Disk, File};
 use seawall::raft::{Error, GroupStorage, Node, NodeError};
 
 use super::Sabotage;
 use super::events::{Checked, Event, Kind, Violation};
 use super::nodes::Cluster;
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
@@ -87,87 +87,37 @@ impl ReadFaults {
 }
 
 /// A disk wrapper that injects a process's read faults.
-#[derive(Debug)]
-pub struct ReadFaultDisk {
-    disk: Arc<dyn Disk>,
-    read_faults: Arc<ReadFaults>,
-}
+pub type ReadFaultDisk = InterceptedDisk<Arc<ReadFaults>>;
 
 impl ReadFaultDisk {
     pub fn of(disk: &SimDisk, read_faults: &Arc<ReadFaults>) -> Arc<dyn Disk> {
-        ReadFaultDisk::around(Arc::new(disk.clone()), read_faults)
-    }
-
-    fn around(disk: Arc<dyn Disk>, read_faults: &Arc<ReadFaults>) -> Arc<dyn Disk> {
-        Arc::new(ReadFaultDisk { disk, read_faults: Arc::clone(read_faults) })
-    }
-
-    fn file(&self, name: &str, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(ReadFaultFile { name: name.to_owned(), file, read_faults: Arc::clone(&self.read_faults) })
+        InterceptedDisk::wrap(Arc::new(disk.clone()), Arc::clone(read_faults))
     }
 }
 
-impl Disk for ReadFaultDisk {
-    fn path(&self) -> &Path {
-        self.disk.path()
-    }
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.disk.create(name).map(|file| self.file(name, file))
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        if let Some(ReadFault { what: What::Snapshot, places, .. }) = self.read_faults.now()
+impl Interceptor for Arc<ReadFaults> {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if matches!(op, Op::Open(_))
+            && let Some(ReadFault { what: What::Snapshot, places, .. }) = self.now()
             && places.iter().any(|(begin, _)| name.starts_with(begin))
         {
             return Err(io::Error::from_raw_os_error(24));
         }
-        self.disk.open(name, access).map(|file| self.file(name, file))
+        call()
     }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.disk.remove(name)
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.disk.sync()
-    }
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(ReadFaultDisk::around(self.disk.subdir(name)?, &self.read_faults))
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(ReadFaultDisk::around(self.disk.open_dir(name)?, &self.read_faults))
-    }
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.disk.lock(name)
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.disk.free_space()
-    }
-}
 
-#[derive(Debug)]
-struct ReadFaultFile {
-    name: String,
-    file: Arc<dyn File>,
-    read_faults: Arc<ReadFaults>,
-}
-
-impl File for ReadFaultFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let n = self.file.read_at(buf, offset)?;
-        let rot = self.read_faults.rot.lock();
-        let is_paused = *self.read_faults.paused.lock();
-        for (_, at) in rot.iter().filter(|(name, _)| *name == self.name && !is_paused) {
+    fn read_at(&self, file: &dyn File, name: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        let n = file.read_at(buf, offset)?;
+        let rot = self.rot.lock();
+        let is_paused = *self.paused.lock();
+        for (_, at) in rot.iter().filter(|(other, _)| other == name && !is_paused) {
             // Two bits, because one in a header would be corrected.
             if let Some(byte) = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize)) {
                 *byte ^= 6;
             }
         }
-        let Some(ReadFault { what, places, .. }) = self.read_faults.now() else { return Ok(n) };
-        for (_, at) in places.iter().filter(|(name, _)| *name == self.name) {
+        let Some(ReadFault { what, places, .. }) = self.now() else { return Ok(n) };
+        for (_, at) in places.iter().filter(|(other, _)| other == name) {
             let within = at.checked_sub(offset).and_then(|at| buf[..n].get_mut(at as usize));
             match (what, within) {
                 (What::Damage, Some(byte)) => *byte ^= 1,
@@ -177,28 +127,11 @@ impl File for ReadFaultFile {
         }
         Ok(n)
     }
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        let n = self.file.write_at(buf, offset)?;
-        self.read_faults.heal(&self.name, offset..offset + n as u64);
+
+    fn write_at(&self, file: &dyn File, name: &str, buf: &[u8], offset: u64) -> io::Result<usize> {
+        let n = file.write_at(buf, offset)?;
+        self.heal(name, offset..offset + n as u64);
         Ok(n)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        self.file.sync_all()
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
-    }
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.file.allocate(len)
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
-        self.file.as_std()
     }
 }
 

@@ -10,12 +10,13 @@
 //! turn.
 
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use seawall::format::superblock;
 use seawall::io::sim::SimDisk;
-use seawall::io::{Access, Allocated, Disk, File, Lock};
+use seawall::io::{Disk, File};
+
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 /// The sync to skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,11 +82,14 @@ pub fn disk(disk: &SimDisk) -> Arc<dyn Disk> {
 }
 
 /// A directory on a disk that skips one kind of sync.
-#[derive(Debug)]
-pub struct SkipSyncDisk {
-    disk: Arc<dyn Disk>,
+pub type SkipSyncDisk = InterceptedDisk<SyncSkipper>;
+
+/// The state of one handle on a directory or a file.
+#[derive(Clone, Debug)]
+pub struct SyncSkipper {
     forgets: SkippedSync,
     directory: Arc<Mutex<Directory>>,
+    last: Arc<Mutex<Last>>,
 }
 
 /// The changes to a directory since its last sync.
@@ -106,21 +110,7 @@ enum Change {
 
 impl SkipSyncDisk {
     pub fn on(disk: Arc<dyn Disk>, forgets: SkippedSync) -> Arc<dyn Disk> {
-        Arc::new(SkipSyncDisk { disk, forgets, directory: Arc::default() })
-    }
-
-    fn directory(&self) -> MutexGuard<'_, Directory> {
-        self.directory.lock().unwrap()
-    }
-
-    fn file(&self, name: &str, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(SkipSyncFile {
-            file,
-            name: name.to_owned(),
-            forgets: self.forgets,
-            directory: Arc::clone(&self.directory),
-            last: Mutex::new(Last::Nothing),
-        })
+        InterceptedDisk::wrap(disk, SyncSkipper::new(forgets))
     }
 }
 
@@ -148,72 +138,6 @@ fn which(changes: &[Change]) -> Option<SkippedSync> {
     })
 }
 
-impl Disk for SkipSyncDisk {
-    fn path(&self) -> &Path {
-        self.disk.path()
-    }
-
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        let file = self.disk.create(name)?;
-        self.directory().changes.push(Change::Made { name: name.to_owned() });
-        Ok(self.file(name, file))
-    }
-
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(self.file(name, self.disk.open(name, access)?))
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.disk.rename(from, to)?;
-        self.directory().changes.push(Change::Renamed { from: from.to_owned(), to: to.to_owned() });
-        Ok(())
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.disk.remove(name)?;
-        self.directory().changes.push(Change::Removed);
-        Ok(())
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        let Directory { changes, put_off } = std::mem::take(&mut *self.directory());
-        if which(&changes) != Some(self.forgets) {
-            self.disk.sync()?;
-        }
-        put_off.iter().try_for_each(|file| file.sync_all())
-    }
-
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(SkipSyncDisk::on(self.disk.subdir(name)?, self.forgets))
-    }
-
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        Ok(SkipSyncDisk::on(self.disk.open_dir(name)?, self.forgets))
-    }
-
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.disk.lock(name)
-    }
-
-    fn free_space(&self) -> io::Result<u64> {
-        self.disk.free_space()
-    }
-}
-
-/// A file on a disk that skips one kind of sync.
-#[derive(Debug)]
-struct SkipSyncFile {
-    file: Arc<dyn File>,
-    name: String,
-    forgets: SkippedSync,
-    directory: Arc<Mutex<Directory>>,
-    last: Mutex<Last>,
-}
-
 /// The last operation on a file through one handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Last {
@@ -235,7 +159,15 @@ impl Last {
     }
 }
 
-impl SkipSyncFile {
+impl SyncSkipper {
+    fn new(forgets: SkippedSync) -> Self {
+        SyncSkipper { forgets, directory: Arc::default(), last: Arc::new(Mutex::new(Last::Nothing)) }
+    }
+
+    fn directory(&self) -> MutexGuard<'_, Directory> {
+        self.directory.lock().unwrap()
+    }
+
     fn set_last(&self, last: Last) {
         *self.last.lock().unwrap() = last;
     }
@@ -245,59 +177,73 @@ impl SkipSyncFile {
     }
 }
 
-impl File for SkipSyncFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        match self.file.read_at(buf, offset) {
+impl Interceptor for SyncSkipper {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if op == Op::SetLen {
+            self.set_last(Last::Cut);
+        }
+        let done = call()?;
+        let change = match op {
+            Op::Create => Change::Made { name: name.to_owned() },
+            Op::Rename { to } => Change::Renamed { from: name.to_owned(), to: to.to_owned() },
+            Op::Remove => Change::Removed,
+            _ => return Ok(done),
+        };
+        self.directory().changes.push(change);
+        Ok(done)
+    }
+
+    fn read_at(&self, file: &dyn File, _: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        match file.read_at(buf, offset) {
             Err(e) if e.kind() != io::ErrorKind::Interrupted && self.forgets == F::ReadError => Ok(0),
             done => done,
         }
     }
 
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
+    fn write_at(&self, file: &dyn File, _: &str, buf: &[u8], offset: u64) -> io::Result<usize> {
         self.set_last(Last::wrote(buf, offset));
-        self.file.write_at(buf, offset)
+        file.write_at(buf, offset)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self, file: &Arc<dyn File>, name: &str) -> io::Result<()> {
         let which = match self.last() {
-            _ if self.name == superblock::FILE_NAME => Some(F::SuperblockSync),
-            Last::WroteBlock if is_segment(&self.name) => Some(F::BlockSync),
+            _ if name == superblock::FILE_NAME => Some(F::SuperblockSync),
+            Last::WroteBlock if is_segment(name) => Some(F::BlockSync),
             _ => None,
         };
-        if which == Some(self.forgets) { Ok(()) } else { self.file.sync_data() }
+        if which == Some(self.forgets) { Ok(()) } else { file.sync_data() }
     }
 
-    fn sync_all(&self) -> io::Result<()> {
+    fn sync_all(&self, file: &Arc<dyn File>, name: &str) -> io::Result<()> {
         let which = match self.last() {
-            Last::WroteFirstPage if is_segment(&self.name) => Some(F::SegmentSync),
+            Last::WroteFirstPage if is_segment(name) => Some(F::SegmentSync),
             // A footer's body is the last thing written to a segment, which is then truncated after
             // it.
-            Last::Cut if is_segment(&self.name) => Some(F::FooterBody),
-            _ if is_copy(&self.name) && self.forgets == F::RewriteOrder => {
-                self.directory.lock().unwrap().put_off.push(Arc::clone(&self.file));
+            Last::Cut if is_segment(name) => Some(F::FooterBody),
+            _ if is_copy(name) && self.forgets == F::RewriteOrder => {
+                self.directory().put_off.push(Arc::clone(file));
                 Some(F::RewriteOrder)
             }
-            _ if is_copy(&self.name) => Some(F::RewriteSync),
-            _ if self.name.ends_with(".snap.tmp") => Some(F::SnapshotSync),
+            _ if is_copy(name) => Some(F::RewriteSync),
+            _ if name.ends_with(".snap.tmp") => Some(F::SnapshotSync),
             _ => None,
         };
-        if which == Some(self.forgets) { Ok(()) } else { self.file.sync_all() }
+        if which == Some(self.forgets) { Ok(()) } else { file.sync_all() }
     }
 
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
+    fn sync_directory(&self, disk: &dyn Disk) -> io::Result<()> {
+        let Directory { changes, put_off } = std::mem::take(&mut *self.directory());
+        if which(&changes) != Some(self.forgets) {
+            disk.sync()?;
+        }
+        put_off.iter().try_for_each(|file| file.sync_all())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.set_last(Last::Cut);
-        self.file.set_len(len)
+    fn for_file(&self) -> Self {
+        SyncSkipper { directory: Arc::clone(&self.directory), ..SyncSkipper::new(self.forgets) }
     }
 
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.file.allocate(len)
-    }
-
-    fn as_std(&self) -> Option<&std::fs::File> {
-        self.file.as_std()
+    fn for_subdirectory(&self) -> Option<Self> {
+        Some(SyncSkipper::new(self.forgets))
     }
 }

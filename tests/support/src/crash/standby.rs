@@ -11,14 +11,14 @@
 //! Some opens hit a failing disk. The log is then reopened with both disks healthy.
 
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use seawall::Wal;
 use seawall::io::sim::Rng;
-use seawall::io::{Access, Allocated, Disk, Failover, File, Lock, Pair};
+use seawall::io::{Disk, Failover, Pair};
 
 use super::{NotOpened, Step, Subject, Wrong};
+use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 /// Runs a subject on a primary and a standby that both inject faults.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ fn pair(disk: &dyn Disk) -> io::Result<(Arc<dyn Disk>, Arc<Health>)> {
         disks: [0, 1].map(|n| FaultyDisk::of(seed ^ n)),
     });
     let [first, second] = [(first, 0), (second, 1)].map(|(disk, which)| {
-        Arc::new(AilingDisk { disk, which, health: Arc::clone(&health) }) as Arc<dyn Disk>
+        InterceptedDisk::wrap(disk, FaultInjector { which, health: Arc::clone(&health) }) as Arc<dyn Disk>
     });
     Ok((Arc::new(Pair::new(first, second, Failover::NEVER)), health))
 }
@@ -134,85 +134,30 @@ impl Health {
     }
 }
 
-#[derive(Debug)]
-struct AilingDisk {
-    disk: Arc<dyn Disk>,
+/// Injects the faults of one of the two disks.
+#[derive(Clone)]
+struct FaultInjector {
     which: usize,
     health: Arc<Health>,
 }
 
-impl AilingDisk {
-    fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(FaultyFile { file, which: self.which, health: Arc::clone(&self.health) })
+impl Interceptor for FaultInjector {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match op {
+            Op::Create
+            | Op::Rename { .. }
+            | Op::Remove
+            | Op::SyncDirectory
+            | Op::Write
+            | Op::SyncData
+            | Op::SyncAll
+            | Op::SetLen
+            | Op::Allocate => self.health.call(self.which, call),
+            _ => call(),
+        }
     }
-}
 
-impl Disk for AilingDisk {
-    fn path(&self) -> &Path {
-        self.disk.path()
-    }
-    fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        self.health.call(self.which, || self.disk.create(name)).map(|file| self.file(file))
-    }
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        self.disk.open(name, access).map(|file| self.file(file))
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.health.call(self.which, || self.disk.rename(from, to))
-    }
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.health.call(self.which, || self.disk.remove(name))
-    }
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.disk.list()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.health.call(self.which, || self.disk.sync())
-    }
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.disk.subdir(name)
-    }
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.disk.open_dir(name)
-    }
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.disk.lock(name)
-    }
-    fn free_space(&self) -> io::Result<u64> {
-        self.disk.free_space()
-    }
-}
-
-#[derive(Debug)]
-struct FaultyFile {
-    file: Arc<dyn File>,
-    which: usize,
-    health: Arc<Health>,
-}
-
-impl File for FaultyFile {
-    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(buf, offset)
-    }
-    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        self.health.call(self.which, || self.file.write_at(buf, offset))
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.health.call(self.which, || self.file.sync_data())
-    }
-    fn sync_all(&self) -> io::Result<()> {
-        self.health.call(self.which, || self.file.sync_all())
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.health.call(self.which, || self.file.set_len(len))
-    }
-    fn allocate(&self, len: u64) -> io::Result<Allocated> {
-        self.health.call(self.which, || self.file.allocate(len))
-    }
-    fn as_std(&self) -> Option<&std::fs::File> {
+    fn for_subdirectory(&self) -> Option<Self> {
         None
     }
 }
