@@ -41,12 +41,26 @@ fn names_in(call: &str) -> BTreeSet<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
+fn mutants_in(directory: &str) -> BTreeSet<String> {
+    let code = code_in(directory);
+    code.split("mutant!(").skip(1).flat_map(|rest| names_in(inside(rest))).collect()
+}
+
 #[test]
 fn each_code_mutant_has_a_row() {
-    let code = code_in("src");
-    let calls = code.split("mutant!(").skip(1);
-    let found: BTreeSet<String> = calls.flat_map(|rest| names_in(inside(rest))).collect();
-    assert_eq!(found, names(IN_THE_CODE));
+    assert_eq!(mutants_in("src"), names(IN_THE_CODE));
+}
+
+/// The archive's controls are compiled only with `--cfg mutation`, so an ordinary build would not
+/// notice a missing one.
+#[test]
+fn each_mutant_of_the_archive_has_a_negative_control() {
+    let model = code_in("crates/archive/tests/model");
+    let mutants = mutants_in("crates/archive/src");
+    assert!(!mutants.is_empty());
+    for name in mutants {
+        assert!(model.contains(&format!("{name}, ")), "{name} is missing in crates/archive/tests/model");
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -58,7 +58,7 @@ fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<(Vec
     for _ in 0..ATTEMPTS {
         let names = client.list(prefix)?;
         let is_listed = names.iter().any(|name| name == sentinel);
-        if is_listed || Mutant::TrustListing.is_on() || client.get(sentinel)?.is_none() {
+        if mutant!(is_listed, TrustListing => true) || client.get(sentinel)?.is_none() {
             return Ok((names, is_listed));
         }
     }

@@ -84,7 +84,6 @@ mod gap;
 mod group_scan;
 mod layout;
 mod local_archiver_state;
-#[cfg_attr(not(feature = "mutants"), allow(unreachable_pub))]
 mod mutant;
 mod restorable_times;
 mod restore;
@@ -98,7 +97,7 @@ mod writer;
 pub use current_timeline::promote;
 pub use error::{Error, Result};
 pub use gap::Gap;
-#[cfg(feature = "mutants")]
+#[cfg(mutation)]
 #[doc(hidden)]
 pub use mutant::Mutant;
 pub use restore::{Plan, Restored, moments, restore};

@@ -1,9 +1,34 @@
 //! Negative controls for the model test: each [`Mutant`] disables one safeguard.
 //!
-//! Without the feature `mutants`, which only this package's tests enable, none can be selected and
-//! the checks compile to nothing.
+//! The notation is that of the library's `mutant!`, and an ordinary build likewise compiles only
+//! the correct code. With `--cfg mutation`, a test selects a mutant for its own thread.
+
+/// Expands to the correct code.
+#[cfg(not(mutation))]
+macro_rules! mutant {
+    ($name:ident => $more:expr) => {};
+    ($right:expr, $name:ident => $wrong:expr) => {
+        $right
+    };
+}
+
+/// Expands to the correct code, or to a mutant's code if that mutant is selected.
+#[cfg(mutation)]
+macro_rules! mutant {
+    ($name:ident => $more:expr) => {
+        if crate::mutant::Mutant::$name.is_selected() {
+            $more
+        }
+    };
+    ($right:expr, $name:ident => $wrong:expr) => {
+        if crate::mutant::Mutant::$name.is_selected() { $wrong } else { $right }
+    };
+}
+
+pub(crate) use mutant;
 
 /// A safeguard to disable.
+#[cfg(mutation)]
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
@@ -48,25 +73,19 @@ pub enum Mutant {
     HideUnrecordedClaim,
 }
 
-#[cfg(feature = "mutants")]
+#[cfg(mutation)]
 thread_local! {
     static SELECTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
+#[cfg(mutation)]
 impl Mutant {
     /// Selects the mutant for the current thread.
-    #[cfg(feature = "mutants")]
     pub fn select(mutant: Option<Mutant>) {
         SELECTED.set(mutant);
     }
 
-    #[cfg(feature = "mutants")]
-    pub(crate) fn is_on(self) -> bool {
+    pub(crate) fn is_selected(self) -> bool {
         SELECTED.get() == Some(self)
-    }
-
-    #[cfg(not(feature = "mutants"))]
-    pub(crate) const fn is_on(self) -> bool {
-        false
     }
 }

@@ -11,7 +11,7 @@ use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::restorable_times::{self, Span};
 use crate::time::{Millis, Seconds};
 
@@ -142,8 +142,7 @@ fn at<'a>(
         // A restore "as of now" right after a run of the archiver must not depend on when the clock
         // ticks over.
         (Some(_), None) if Millis::from(time).is_within_a_second_of(latest.until_ms) => Ok((latest, None)),
-        (Some(_), None) if Mutant::RoundDownPastEnd.is_on() => Ok((latest, None)),
-        (Some(_), None) => Err(beyond_end(latest)),
+        (Some(_), None) => mutant!(Err(beyond_end(latest)), RoundDownPastEnd => Ok((latest, None))),
         (None, _) => Err(Error::NoMoment),
         (Some(before), Some(after)) => Err(match end_of_gap(catalog, after.point, second) {
             Some(point) => gap_before(catalog, point),

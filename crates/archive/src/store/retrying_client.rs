@@ -9,7 +9,7 @@ use std::thread;
 use super::Store;
 use crate::error::{Error, MISSING, Result, UNREADABLE, panic_message};
 use crate::layout::SENTINELS;
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 
 /// Attempts to read an object before it counts as corrupt: bytes may be garbled in transit.
 const ATTEMPTS: usize = 3;
@@ -59,10 +59,11 @@ impl<'a> Client<'a> {
     }
 
     pub(crate) fn put(self, name: &str, bytes: &[u8]) -> Result<()> {
-        match guarded(|| self.store.put(name, bytes)) {
-            Err(e) if Mutant::SwallowPanic.is_on() && e.to_string().contains("panicked") => Ok(()),
-            done => done.map_err(Error::store("write", name)),
-        }
+        let done = guarded(|| self.store.put(name, bytes));
+        mutant!(SwallowPanic => if done.as_ref().is_err_and(|e| e.to_string().contains("panicked")) {
+            return Ok(());
+        });
+        done.map_err(Error::store("write", name))
     }
 
     /// Creates the object unless it exists. Returns whether the object now has these bytes. The
@@ -121,7 +122,7 @@ impl<'a> Client<'a> {
     /// Whether the store works: it finds that an object is absent, and reads a sentinel unless the
     /// archive has none.
     fn reads_other_than(self, name: &str) -> bool {
-        if Mutant::UnreadableIsOutage.is_on() || !self.get(ABSENT).is_ok_and(|found| found.is_none()) {
+        if mutant!(!self.get(ABSENT).is_ok_and(|found| found.is_none()), UnreadableIsOutage => true) {
             return false;
         }
         let others: Vec<_> =

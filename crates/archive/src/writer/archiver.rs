@@ -24,7 +24,7 @@ use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::Link;
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::store::{Cancellable, Client, Deadline, Store};
 use crate::time::{Millis, Seconds};
 
@@ -269,8 +269,8 @@ impl Archiver {
             (Some(age), Ok(_)) if self.expiry.is_due(self.log.wal().now().into(), age.into()) => {
                 self.expire(age, Trigger::Schedule)
             }
-            (Some(age), Err(Error::Store { op: "write", .. })) if !Mutant::ExpireOnlyAfterSuccess.is_on() => {
-                self.expire(age, Trigger::FailedWrite)
+            (Some(age), Err(Error::Store { op: "write", .. })) => {
+                mutant!(self.expire(age, Trigger::FailedWrite), ExpireOnlyAfterSuccess => Ok(0))
             }
             _ => Ok(0),
         };

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::restorable_times::LONGEST_INTERVAL;
 use crate::time::Seconds;
 
@@ -110,8 +110,9 @@ pub(super) fn link(
         && contents.side_files == before.map_or(&[][..], |before| &before.contents.side_files);
     let has_all_snapshots =
         has_same_snapshots || before.is_some_and(|b| Some(b.point.end) == snapshots_since);
-    let mut link = match contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))? {
-        false if !Mutant::IgnoreGaps.is_on() => Link::Gap,
+    let is_linked = contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))?;
+    let mut link = match mutant!(is_linked, IgnoreGaps => true) {
+        false => Link::Gap,
         _ if has_all_snapshots => Link::Complete,
         _ => Link::Unproven,
     };
@@ -187,8 +188,7 @@ impl Timestamps {
 
     fn step_to(&mut self, time: Seconds) {
         let is_jump = self.first.is_some()
-            && time.saturating_sub(self.last) > LONGEST_INTERVAL
-            && !Mutant::TrustClock.is_on();
+            && mutant!(time.saturating_sub(self.last) > LONGEST_INTERVAL, TrustClock => false);
         self.are_plausible &= time >= self.last && !is_jump;
         self.last = time;
     }

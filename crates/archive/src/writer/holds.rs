@@ -12,7 +12,7 @@ use seawall::format::segment::parse_file_name;
 use seawall::{Capture, CapturedSegment, FilesBeside, Hold, Lsn, Source, Wal};
 
 use crate::error::{Error, Result};
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 
 /// How often the watchdog thread checks that the data retained for the archiver is within its size
 /// limit.
@@ -72,7 +72,7 @@ impl Holds {
         // How much of the log is archived is not known before the first run. Whatever lies further
         // back than the limit is archived already, or is beyond the limit.
         let wal = log.wal();
-        let first = if Mutant::RetainWholeLog.is_on() { Lsn::ZERO } else { limit_behind(wal, limit) };
+        let first = mutant!(limit_behind(wal, limit), RetainWholeLog => Lsn::ZERO);
         let backlog = Some((wal.hold(first.max(wal.first_lsn()))?, wal.next_lsn()));
         let shared = Arc::new(Shared { log, limit, held: Mutex::new(Held { backlog, ..Held::default() }) });
         let watchdog = Some(Watchdog::start(Arc::clone(&shared)));
@@ -164,7 +164,7 @@ impl Shared {
             held.backlog = None;
             held.snapshots = None;
         }
-        if let Some((hold, _)) = held.backlog.as_ref().filter(|_| !Mutant::RetainWholeLog.is_on()) {
+        if let Some((hold, _)) = mutant!(held.backlog.as_ref(), RetainWholeLog => None) {
             hold.advance(limit_behind(wal, self.limit));
         }
         // Bytes that the log has released, and that only the current run keeps on disk.

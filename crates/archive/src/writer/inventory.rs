@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::error::{Result, tolerate_damage};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts};
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -124,8 +124,9 @@ impl Inventory {
         let due = self.due_for_listing(survey);
         let has_loss = self.list(client, &due)?;
         self.is_new_session = false;
+        let has_loss = self.scrub(client, survey)? || has_loss;
         // Whatever removed one object, such as a lifecycle rule, has probably removed others.
-        if (self.scrub(client, survey)? || has_loss) && !Mutant::SkipPresenceCheck.is_on() {
+        if mutant!(has_loss, SkipPresenceCheck => false) {
             let listed: BTreeSet<&str> = due.into_iter().collect();
             self.list(client, &keys.difference(&listed).copied().collect::<Vec<_>>())?;
         }
@@ -135,12 +136,12 @@ impl Inventory {
     fn due_for_listing<'a>(&mut self, survey: Survey<'a>) -> Vec<&'a str> {
         let Survey { files, segments, .. } = survey;
         let count = match survey.depth {
-            _ if Mutant::SkipPresenceCheck.is_on() => 0,
             Depth::Everything => files.len(),
             Depth::Sample if self.is_new_session => LISTED_AFTER_ATTACH,
             Depth::Sample if self.quiet_runs > QUIET_RUNS => 0,
             Depth::Sample => LISTED_PER_RUN,
         };
+        mutant!(SkipPresenceCheck => return Vec::new());
         let start = self.listing_cursor.unwrap_or(0) % files.len().max(1);
         self.listing_cursor = Some(start + count);
         // A bucket's lifecycle rule removes the oldest objects first.
@@ -178,10 +179,10 @@ impl Inventory {
         let results = client.map(&due, |(key, part)| tolerate_damage(part.read(client, key).map(drop)))?;
         let mut has_loss = false;
         for ((key, part), result) in due.iter().zip(results) {
-            let Some(e) = result.err().filter(|e| !e.is_missing() || !Mutant::SkipPresenceCheck.is_on())
-            else {
+            let Err(e) = result else { continue };
+            mutant!(SkipPresenceCheck => if e.is_missing() {
                 continue;
-            };
+            });
             self.parts.remove(key, *part);
             has_loss |= e.is_missing();
             // An unreadable part may be readable later, and older restore points may need it then.
@@ -194,7 +195,7 @@ impl Inventory {
 
     fn due_for_scrubbing(&mut self, survey: Survey<'_>) -> Vec<(String, Part)> {
         let parts = self.parts.iter().flat_map(|(key, parts)| parts.iter().map(move |part| (key, *part)));
-        let parts: Vec<(&str, Part)> = parts.filter(|_| !Mutant::SkipScrub.is_on()).collect();
+        let parts: Vec<(&str, Part)> = mutant!(parts.collect(), SkipScrub => Vec::new());
         let stored: u64 =
             parts.iter().map(|(_, part)| part.stored).chain(self.unlisted.values().copied()).sum();
         let budget = SCRUB_BYTES

@@ -14,7 +14,7 @@ use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Link, Point, PointId};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
-use crate::mutant::Mutant;
+use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
 
@@ -139,7 +139,7 @@ impl Session {
         // An unreadable identity shows that the volume is mounted. `attach` has tried to replace
         // it.
         let is_there = found.map_or_else(|e| e.is_unreadable(), |identity| identity.archive == self.archive);
-        Ok(is_there || Mutant::SkipIdentity.is_on())
+        Ok(mutant!(is_there, SkipIdentity => true))
     }
 
     /// Whether the session can be used for another run.
@@ -161,7 +161,7 @@ impl Session {
     fn holds_claim(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         loop {
             match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
-                Ok(claim) if claim.timeline != self.id.timeline || Mutant::SkipFence.is_on() => {
+                Ok(claim) if mutant!(claim.timeline != self.id.timeline, SkipFence => true) => {
                     let is_alive =
                         self.own_head().is_none_or(|head| now <= head.point.until() + head.point.lease);
                     self.observe(claim.newest, is_alive);

@@ -6,6 +6,7 @@
 //!
 //! The long form is `SEAWALL_HISTORIES=100000 cargo test --release -p seawall-archive --test
 //! model`. `SEAWALL_SEED` sets the first seed, and `SEAWALL_TRACE` prints the actions.
+//! The negative controls need `--cfg mutation`; `.ci/run mutations` runs them.
 
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
@@ -26,8 +27,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use operations::{Action, Operations};
+#[cfg(mutation)]
 use seawall_archive::Mutant;
-use world::{Outcome, Tally, Trouble, World};
+use world::{Outcome, Tally, World};
 
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
@@ -105,8 +107,10 @@ fn histories_that_once_failed_pass() {
 
 /// Each safeguard is needed: without it, the oracle fails for some history.
 #[test]
+#[cfg(mutation)]
 fn every_negative_control_is_detected() {
     use Mutant::*;
+    use world::Trouble;
     let controls = [
         (TrustListing, Trouble::StoreFault, "the latest restore point has"),
         (SkipIdentity, Trouble::Unmount, "empty mount point"),
@@ -143,6 +147,7 @@ fn every_negative_control_is_detected() {
 
 /// The same for the safeguards that only the second search exercises.
 #[test]
+#[cfg(mutation)]
 fn every_negative_control_of_the_operations_is_detected() {
     use Action::*;
     let controls: [(Mutant, &[Action], &str); 4] = [
