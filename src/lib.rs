@@ -121,6 +121,8 @@ pub use wal::{SegmentInfo, Wal};
 
 // Hidden items are for the other packages of this repository, and may change in any release.
 #[doc(hidden)]
+pub use util::random::random_u64;
+#[doc(hidden)]
 pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
 pub use wal::commit::{Placement, RecentBatches, SubmitOptions, Submitter, Wait};

@@ -16,7 +16,7 @@ use super::position::Position;
 use super::state::State;
 use super::stream_tag::{self, Tag};
 use crate::util::mutant::mutant;
-use crate::wal::manager::random_salt;
+use crate::util::random::random_u64;
 
 /// The field that holds an auxiliary group's value.
 pub(crate) const VALUE: Field = Field::ALL[0];
@@ -68,5 +68,5 @@ pub(crate) fn number_in(state: &State) -> Option<u64> {
 
 /// A random id with the top bit set, so that it is never 0 and has a fixed length as a varint.
 pub(crate) fn random_id() -> u64 {
-    random_salt() | TOP_BIT
+    random_u64() | TOP_BIT
 }

@@ -391,6 +391,25 @@ pub fn write_all_at(file: &dyn File, buf: &[u8], offset: u64) -> io::Result<()> 
     Ok(())
 }
 
+/// Gives the file `name` the contents `bytes` atomically, by way of the file `temporary`. The
+/// change is durable once the caller has synced the directory.
+///
+/// # Errors
+/// Any OS error.
+#[doc(hidden)]
+pub fn replace_file(disk: &dyn Disk, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+    // An interrupted call may have left the temporary file behind.
+    match disk.remove(temporary) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
+        _ => {}
+    }
+    let file = disk.create(temporary)?;
+    write_all_at(&*file, bytes, 0)?;
+    file.sync_all()?;
+    drop(file);
+    disk.rename(temporary, name)
+}
+
 /// Size of a single read or write in large transfers.
 pub(crate) const PIECE: usize = 1 << 20;
 

@@ -40,7 +40,7 @@ use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
 use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::manager::random_salt;
+use crate::util::random::random_u64;
 use crate::wal::recovery::take_lock;
 use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
 use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, clear_footer};
@@ -346,7 +346,7 @@ impl Plan {
             predecessor,
             previous: last.member.header.previous_digest(),
             id: self.prefix.highest_id.next(),
-            salt: random_salt(),
+            salt: random_u64(),
             mmap: false,
             version: segment.generation.version,
         };

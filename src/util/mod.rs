@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod counter;
 pub(crate) mod mutant;
 pub(crate) mod prefetch;
+pub(crate) mod random;
 #[cfg(feature = "serde")]
 pub(crate) mod serialize;
 pub(crate) mod size_conversions;

@@ -16,9 +16,9 @@ use crate::format::record::RecordHeader;
 use crate::format::segment::{Generation, Predecessor, SegmentHeader};
 use crate::io::{Access, read_full_at, write_all_at};
 use crate::lsn::Lsn;
+use crate::util::random::random_u64;
 use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::Wal;
-use crate::wal::manager::random_salt;
 use crate::wal::recovery::RESTORED;
 use crate::wal::segment::{check_block, decompress_block, move_block};
 
@@ -103,7 +103,7 @@ impl SplitBlock {
                 (old.id.next(), Some(Predecessor { id: old.id, end: header.lsn, digest: header.previous }))
             }
         };
-        let salt = random_salt();
+        let salt = random_u64();
         let first_lsn = header.lsn;
         let generation = Generation { id, salt, first_lsn, recycled: false, before: None, ..*old };
         move_block(&mut block, kept, &identity, &generation.identity(), header.previous);

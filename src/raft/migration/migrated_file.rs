@@ -15,7 +15,7 @@ use std::io;
 use std::path::Path;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::io::{Access, Disk, read_exact_at, sync_names, write_all_at};
+use crate::io::{Access, Disk, read_exact_at, replace_file, sync_names};
 use crate::util::size_conversions::in_memory;
 
 const VERSION: u32 = 1;
@@ -115,16 +115,8 @@ impl Record {
     /// # Errors
     /// [`Error::Io`].
     pub fn write(&self, old: &dyn Disk) -> Result<()> {
-        let write = || {
-            if old.list()?.iter().any(|name| name == TEMPORARY) {
-                old.remove(TEMPORARY)?;
-            }
-            let file = old.create(TEMPORARY)?;
-            write_all_at(&*file, self.to_string().as_bytes(), 0)?;
-            file.sync_all()?;
-            old.rename(TEMPORARY, Self::FILE_NAME)
-        };
-        write().map_err(Error::at("write", old.path_of(Self::FILE_NAME)))?;
+        replace_file(old, TEMPORARY, Self::FILE_NAME, self.to_string().as_bytes())
+            .map_err(Error::at("write", old.path_of(Self::FILE_NAME)))?;
         sync_names(old)
     }
 }

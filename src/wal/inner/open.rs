@@ -9,10 +9,11 @@ use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Dirs, Disk, Lock};
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::random::random_u64;
 use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
 use crate::wal::commit::{Pipeline, PipelineParts};
-use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts, random_salt};
+use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
@@ -34,14 +35,14 @@ impl Log {
         let _span = span!(INFO, "open", dir = disk.path().display().to_string());
         let recover = || -> Result<Opened, E> {
             let is_replaceable = summarizer.as_ref().and_then(|layer| layer.replaceable());
-            let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_salt)?;
+            let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_u64)?;
             let found = FoundLog::of(disk, &opened, options);
             if options.is_encrypted() {
                 found.segments().iter().try_for_each(SegmentReader::check_keys)?;
             }
             accept(&found)?;
             drop(found);
-            opened.settle(&dirs, options, &mut random_salt)?;
+            opened.settle(&dirs, options, &mut random_u64)?;
             Ok(opened)
         };
         let opened = recover().inspect_err(|e: &E| {

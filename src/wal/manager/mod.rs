@@ -82,7 +82,6 @@ use file_check::FileCheck;
 pub use hold::Hold;
 pub(crate) use hold::Holds;
 use jobs::Jobs;
-pub(crate) use next_segment::random_salt;
 use prepared_segments::Preallocator;
 use quarantine::Quarantine;
 pub(crate) use recycle_pool::ReleasedSegment;

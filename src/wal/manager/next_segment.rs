@@ -16,6 +16,7 @@ use crate::format::{DATA_START, align_up};
 use crate::io::{Disk, reset_timeouts};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
+use crate::util::random::random_u64;
 use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
 use crate::wal::segment::{Plan, RESERVE_FILE, Segment, SpacePool, Unprepared, prepare};
@@ -230,7 +231,7 @@ impl SegmentManager {
             first_lsn: Lsn::ZERO,
             capacity,
             block_align: self.options.block_align,
-            salt: mutant!(random_salt(), Salt => 1),
+            salt: mutant!(random_u64(), Salt => 1),
             mmap: self.options.mmap,
             pool,
             fill: true,
@@ -270,14 +271,4 @@ impl SegmentManager {
         self.reserve
             .replenish(wanted, shrink, tracker, is_new_log, || self.recycler.delete_one_pooled(tracker))
     }
-}
-
-/// Returns a salt that no earlier generation of any file has used. The randomness comes from the
-/// seeds of the standard library's hash maps.
-pub(crate) fn random_salt() -> u64 {
-    use std::hash::{BuildHasher as _, Hasher as _};
-    let mut hasher = std::collections::hash_map::RandomState::new().build_hasher();
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    hasher.write_u128(now.as_nanos());
-    hasher.finish()
 }

@@ -2,7 +2,7 @@
 
 use super::envelope::{self, LAYOUT};
 use crate::error::Result;
-use crate::store::{Client, random};
+use crate::store::Client;
 use crate::time::Seconds;
 
 /// The prefix of the identity, claims, promotions and manifests.
@@ -34,7 +34,10 @@ pub(crate) struct Identity {
 
 impl Identity {
     pub(crate) fn new(log: String) -> Identity {
-        Identity { archive: u128::from(random()) << 64 | u128::from(random() | 1), log }
+        Identity {
+            archive: u128::from(seawall::random_u64()) << 64 | u128::from(seawall::random_u64() | 1),
+            log,
+        }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -76,7 +79,8 @@ impl Claim {
 
     /// Stores this claim under `epoch`. Returns `false` if another archiver already has that epoch.
     pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
-        let nonce = if self.is_unrecorded { random() | UNRECORDED } else { random() >> 1 };
+        let nonce =
+            if self.is_unrecorded { seawall::random_u64() | UNRECORDED } else { seawall::random_u64() >> 1 };
         let body = format!("timeline {}\nnewest {}\nnonce {nonce:016x}\n", self.timeline, self.newest);
         client.put_if_absent(&Claim::name(epoch), &envelope::encode(&body))
     }

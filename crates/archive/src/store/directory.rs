@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use seawall::io::{Disk as _, RealDisk, sync_file};
 
-use super::{Store, get_then_put, random};
+use super::{Store, get_then_put};
 
 /// A store in a directory: on another disk, or on a network share.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ impl Directory {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
             _ => {}
         }
-        let staged = staging.join(format!("{:016x}{UNFINISHED}", random()));
+        let staged = staging.join(format!("{:016x}{UNFINISHED}", seawall::random_u64()));
         let path = self.path.join(name);
         let parent = path.parent().unwrap_or(&self.path);
         let place = || fs::create_dir_all(parent).and_then(|()| publish(&staged, &path));

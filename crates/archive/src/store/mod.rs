@@ -82,9 +82,3 @@ fn get_then_put(store: &(impl Store + ?Sized), name: &str, bytes: &[u8]) -> io::
         Err(e) => Err(e),
     }
 }
-
-/// A random number for identities and temporary names. The OS seeds `RandomState`.
-pub(crate) fn random() -> u64 {
-    use std::hash::{BuildHasher as _, RandomState};
-    RandomState::new().hash_one((std::time::SystemTime::now(), std::process::id()))
-}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use seawall::io::{Access, Disk, read_exact_at, write_all_at};
+use seawall::io::{Access, Disk, read_exact_at, replace_file};
 
 use super::error::{FormatError, IdentityError};
 use crate::wire::cursor::{Cursor, put_u32};
@@ -84,16 +84,7 @@ pub(crate) fn read_unless_corrupt<T: FileFormat>(disk: &dyn Disk) -> Result<Opti
 
 fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
     let dir = disk.subdir(DIRECTORY)?;
-    let temporary = format!("{name}.tmp");
-    match dir.remove(&temporary) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
-        _ => {}
-    }
-    let file = dir.create(&temporary)?;
-    write_all_at(&*file, bytes, 0)?;
-    file.sync_all()?;
-    drop(file);
-    dir.rename(&temporary, name)?;
+    replace_file(&*dir, &format!("{name}.tmp"), name, bytes)?;
     dir.sync()
 }
 
