@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use seawall_example_kv::client::Client;
 use seawall_example_kv::cluster::Cluster;
 use seawall_example_kv::members_key;
 use seawall_example_kv::report::{NodeReport, table};
+use seawall_example_kv::scenario::{Differences, Scenario};
 
 use crate::args::Trial;
 use crate::input::{self, Input};
@@ -59,12 +60,14 @@ pub(crate) fn run(trial: &Trial) -> Fallible<bool> {
         input.skipped
     );
     let scale = if trial.quick { QUICK } else { FULL };
-    let mut scenario = Scenario::new(Cluster::new(data, &NODES)?, scale.snapshot_every);
-    scenario.cold_start()?;
-    scenario.load_and_kill_leaders(&input, &scale)?;
-    scenario.catch_up_by_snapshot(&input, &scale)?;
-    scenario.kill_all()?;
-    scenario.verdict()
+    let args = vec!["--snapshot-every".to_owned(), scale.snapshot_every.to_string()];
+    let scenario = &mut Scenario::new(Cluster::new(data, &NODES)?, &ALL, move |_| args.clone());
+    let acknowledged = &Acknowledged::default();
+    cold_start(scenario, acknowledged)?;
+    load_and_kill_leaders(scenario, acknowledged, &input, &scale)?;
+    catch_up_by_snapshot(scenario, acknowledged, &input, &scale)?;
+    kill_all(scenario, acknowledged)?;
+    verdict(scenario, acknowledged)
 }
 
 /// The acknowledged writes, all of which must be present at the end.
@@ -73,229 +76,190 @@ type Acknowledged = Mutex<BTreeMap<String, Arc<[u8]>>>;
 /// A key and its value.
 type Item = (String, Arc<[u8]>);
 
-/// The state of a running crash test.
-struct Scenario {
-    cluster: Cluster,
-    /// Extra command-line arguments for each node.
-    args: Vec<String>,
-    client: Client,
-    acknowledged: Arc<Acknowledged>,
-    begun: Instant,
+fn lock(acknowledged: &Acknowledged) -> MutexGuard<'_, BTreeMap<String, Arc<[u8]>>> {
+    acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Scenario {
-    fn new(cluster: Cluster, snapshot_every: u64) -> Self {
-        let client = Client::new(&cluster.addresses);
-        let args = vec!["--snapshot-every".to_owned(), snapshot_every.to_string()];
-        Scenario { cluster, args, client, acknowledged: Arc::default(), begun: Instant::now() }
+fn cold_start(scenario: &mut Scenario, acknowledged: &Acknowledged) -> Fallible<()> {
+    for id in NODES {
+        scenario.start(id)?;
     }
-
-    fn say(&self, what: &str) {
-        println!("{:>6.2} s  {what}", self.begun.elapsed().as_secs_f64());
-    }
-
-    fn wait_for_leaders(&mut self) -> Fallible<Vec<NodeReport>> {
-        self.cluster.wait_for_leaders(&mut self.client, &ALL)
-    }
-
-    fn wait_until_equal(&mut self) -> Fallible<Vec<NodeReport>> {
-        self.cluster.wait_until_equal(&mut self.client, &ALL)
-    }
-
-    fn cold_start(&mut self) -> Fallible<()> {
-        for id in NODES {
-            self.cluster.start(id, &self.args)?;
+    let reports = scenario.wait_for_leaders()?;
+    scenario.say("cold start: every group has a leader");
+    for group in groups() {
+        let of = reports.iter().filter_map(|r| r.groups.get(&group));
+        let (term, leader) = of.map(|g| (g.term, g.leader)).max().unwrap_or_default();
+        println!("            group {group}: node {leader} leads in term {term}");
+        if term > MAX_TERMS + scenario.elapsed().as_secs() {
+            return Err(format!("group {group} needed {term} terms to elect a leader").into());
         }
-        let reports = self.wait_for_leaders()?;
-        self.say("cold start: every group has a leader");
-        for group in groups() {
-            let of = reports.iter().filter_map(|r| r.groups.get(&group));
-            let (term, leader) = of.map(|g| (g.term, g.leader)).max().unwrap_or_default();
-            println!("            group {group}: node {leader} leads in term {term}");
-            if term > MAX_TERMS + self.begun.elapsed().as_secs() {
-                return Err(format!("group {group} needed {term} terms to elect a leader").into());
-            }
+    }
+    for (id, at) in scenario.cluster.addresses.clone() {
+        let key = format!("{META_PREFIX}node/{id}");
+        let value = at.to_string();
+        scenario.client.put(id, &key, value.as_bytes(), PUT_WITHIN)?;
+        lock(acknowledged).insert(key, value.into_bytes().into());
+    }
+    Ok(())
+}
+
+fn load_and_kill_leaders(
+    scenario: &mut Scenario,
+    acknowledged: &Acknowledged,
+    input: &Input,
+    scale: &Scale,
+) -> Fallible<()> {
+    // Store every file with its path as the key, then again under other names as often as the
+    // scale requires.
+    let mut items: Vec<Item> =
+        input.files.iter().map(|(k, v)| (k.clone(), Arc::from(v.as_slice()))).collect();
+    let files = items.clone();
+    for round in 1.. {
+        if items.len() >= scale.puts || input.bytes * (round + 1) > MAX_BYTES {
+            break;
         }
-        for (id, at) in self.cluster.addresses.clone() {
-            let key = format!("{META_PREFIX}node/{id}");
-            let value = at.to_string();
-            self.client.put(id, &key, value.as_bytes(), PUT_WITHIN)?;
-            self.lock().insert(key, value.into_bytes().into());
-        }
+        items.extend(files.iter().map(|(k, v)| (format!("copy/{round}/{k}"), Arc::clone(v))));
+    }
+    scenario.say(&format!("load: {} puts, through all three nodes", items.len()));
+    let begun = Instant::now();
+    load(scenario, acknowledged, &items, scale.kills, |scenario| {
+        let victim = scenario.busiest()?;
+        scenario.cluster.kill(victim)?;
+        scenario.say(&format!("SIGKILL to node {victim}, which leads the most groups"));
+        let killed = Instant::now();
+        scenario.wait_for_leaders()?;
+        let took = killed.elapsed().as_millis();
+        scenario.say(&format!("the other two have a leader in every group after {took} ms"));
+        scenario.start(victim)?;
+        scenario.say(&format!("node {victim} is started again"));
         Ok(())
-    }
+    })?;
+    let took = begun.elapsed().as_secs_f64();
+    scenario.wait_until_equal()?;
+    scenario.say(&format!("loaded in {took:.1} s, and all three have caught up"));
+    Ok(())
+}
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Arc<[u8]>>> {
-        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The node that leads the most groups.
-    fn busiest(&mut self) -> Fallible<u64> {
-        let reports = self.wait_for_leaders()?;
-        Ok(reports.iter().max_by_key(|r| r.leads()).map(|r| r.id).ok_or("no node answers")?)
-    }
-
-    fn load_and_kill_leaders(&mut self, input: &Input, scale: &Scale) -> Fallible<()> {
-        // Store every file with its path as the key, then again under other names as often as the
-        // scale requires.
-        let mut items: Vec<Item> =
-            input.files.iter().map(|(k, v)| (k.clone(), Arc::from(v.as_slice()))).collect();
-        let files = items.clone();
-        for round in 1.. {
-            if items.len() >= scale.puts || input.bytes * (round + 1) > MAX_BYTES {
-                break;
+/// Stores all items from several concurrent clients. Calls `midway` `times` times, evenly
+/// spread over the load.
+fn load(
+    scenario: &mut Scenario,
+    acknowledged: &Acknowledged,
+    items: &[Item],
+    times: usize,
+    mut midway: impl FnMut(&mut Scenario) -> Fallible<()>,
+) -> Fallible<()> {
+    let next = AtomicUsize::new(0);
+    let done = AtomicUsize::new(0);
+    let addresses = scenario.cluster.addresses.clone();
+    thread::scope(|scope| {
+        let workers: Vec<_> = (0..WORKERS)
+            .map(|_| scope.spawn(|| put_all(items, &next, &done, &addresses, acknowledged)))
+            .collect();
+        let mut shown = 0;
+        let mut happened = 0;
+        let followed = loop {
+            let count = done.load(Ordering::Relaxed);
+            show_progress(count, items.len(), &mut shown);
+            let due = happened < times && count * (times + 1) >= items.len() * (happened + 1);
+            let step = if due { midway(scenario) } else { scenario.cluster.check() };
+            happened += usize::from(due);
+            if step.is_err() || workers.iter().all(thread::ScopedJoinHandle::is_finished) {
+                break step;
             }
-            items.extend(files.iter().map(|(k, v)| (format!("copy/{round}/{k}"), Arc::clone(v))));
-        }
-        self.say(&format!("load: {} puts, through all three nodes", items.len()));
-        let begun = Instant::now();
-        self.load(&items, scale.kills, |scenario| {
-            let victim = scenario.busiest()?;
-            scenario.cluster.kill(victim)?;
-            scenario.say(&format!("SIGKILL to node {victim}, which leads the most groups"));
-            let killed = Instant::now();
-            scenario.wait_for_leaders()?;
-            let took = killed.elapsed().as_millis();
-            scenario.say(&format!("the other two have a leader in every group after {took} ms"));
-            scenario.cluster.start(victim, &scenario.args)?;
-            scenario.say(&format!("node {victim} is started again"));
-            Ok(())
-        })?;
-        let took = begun.elapsed().as_secs_f64();
-        self.wait_until_equal()?;
-        self.say(&format!("loaded in {took:.1} s, and all three have caught up"));
-        Ok(())
-    }
-
-    /// Stores all items from several concurrent clients. Calls `midway` `times` times, evenly
-    /// spread over the load.
-    fn load(
-        &mut self,
-        items: &[Item],
-        times: usize,
-        mut midway: impl FnMut(&mut Self) -> Fallible<()>,
-    ) -> Fallible<()> {
-        let next = AtomicUsize::new(0);
-        let done = AtomicUsize::new(0);
-        let addresses = self.cluster.addresses.clone();
-        let acknowledged = Arc::clone(&self.acknowledged);
-        thread::scope(|scope| {
-            let workers: Vec<_> = (0..WORKERS)
-                .map(|_| scope.spawn(|| put_all(items, &next, &done, &addresses, &acknowledged)))
-                .collect();
-            let mut shown = 0;
-            let mut happened = 0;
-            let followed = loop {
-                let count = done.load(Ordering::Relaxed);
-                show_progress(count, items.len(), &mut shown);
-                let due = happened < times && count * (times + 1) >= items.len() * (happened + 1);
-                let step = if due { midway(self) } else { self.cluster.check() };
-                happened += usize::from(due);
-                if step.is_err() || workers.iter().all(thread::ScopedJoinHandle::is_finished) {
-                    break step;
-                }
-                thread::sleep(Duration::from_millis(2));
-            };
-            // Stop the clients from starting items that would not be checked.
-            next.store(items.len(), Ordering::Relaxed);
-            let ended =
-                workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| "a client panicked")?);
-            followed.and(ended)
-        })
-    }
-
-    fn catch_up_by_snapshot(&mut self, input: &Input, scale: &Scale) -> Fallible<()> {
-        let leader = self.busiest()?;
-        let away = NODES.into_iter().find(|id| *id != leader).ok_or("no follower")?;
-        let before = self.client.status(away)?;
-        self.cluster.kill(away)?;
-        self.wait_for_leaders()?;
-        self.say(&format!("SIGKILL to node {away}; it stays down"));
-        let mut round = 0;
-        let compacted = |reports: &[NodeReport]| {
-            before.groups.iter().filter(|(id, _)| **id != crate::node::META).all(|(id, old)| {
-                reports.iter().filter_map(|r| r.groups.get(id)).all(|now| now.first > old.last + 1)
-            })
+            thread::sleep(Duration::from_millis(2));
         };
-        loop {
-            round += 1;
-            let most = (scale.snapshot_every as usize * 6).max(40);
-            let again = input.files.iter().cycle().take(most).enumerate();
-            let items: Vec<Item> =
-                again.map(|(n, (k, v))| (format!("away/{round}/{n}/{k}"), Arc::from(v.as_slice()))).collect();
-            self.load(&items, 0, |_| Ok(()))?;
-            // Snapshots are saved in the background.
-            thread::sleep(Duration::from_millis(200));
-            let running: Vec<u64> = self.cluster.running.keys().copied().collect();
-            let reports: Vec<_> = running.iter().filter_map(|id| self.client.status(*id).ok()).collect();
-            if reports.len() == 2 && compacted(&reports) {
-                break;
-            }
-            if round >= 10 {
-                return Err("the other nodes did not compact".into());
-            }
-        }
-        self.say("the other two have compacted beyond its last entry");
-        self.cluster.start(away, &self.args)?;
-        self.wait_until_equal()?;
-        let received: u64 = self.client.status(away)?.groups.values().map(|g| g.received).sum();
-        self.say(&format!("node {away} is back, through {received} snapshots"));
-        if received == 0 {
-            return Err(format!("node {away} should have needed a snapshot").into());
-        }
-        Ok(())
-    }
+        // Stop the clients from starting items that would not be checked.
+        next.store(items.len(), Ordering::Relaxed);
+        let ended =
+            workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| "a client panicked")?);
+        followed.and(ended)
+    })
+}
 
-    fn kill_all(&mut self) -> Fallible<()> {
-        for id in NODES {
-            self.cluster.kill(id)?;
+fn catch_up_by_snapshot(
+    scenario: &mut Scenario,
+    acknowledged: &Acknowledged,
+    input: &Input,
+    scale: &Scale,
+) -> Fallible<()> {
+    let before = scenario.kill_follower()?;
+    let away = before.id;
+    scenario.wait_for_leaders()?;
+    scenario.say(&format!("SIGKILL to node {away}; it stays down"));
+    let mut round = 0;
+    let compacted = |reports: &[NodeReport]| {
+        before.groups.iter().filter(|(id, _)| **id != crate::node::META).all(|(id, old)| {
+            reports.iter().filter_map(|r| r.groups.get(id)).all(|now| now.first > old.last + 1)
+        })
+    };
+    loop {
+        round += 1;
+        let most = (scale.snapshot_every as usize * 6).max(40);
+        let again = input.files.iter().cycle().take(most).enumerate();
+        let items: Vec<Item> =
+            again.map(|(n, (k, v))| (format!("away/{round}/{n}/{k}"), Arc::from(v.as_slice()))).collect();
+        load(scenario, acknowledged, &items, 0, |_| Ok(()))?;
+        // Snapshots are saved in the background.
+        thread::sleep(Duration::from_millis(200));
+        let running: Vec<u64> = scenario.running();
+        let reports: Vec<_> = running.iter().filter_map(|id| scenario.client.status(*id).ok()).collect();
+        if reports.len() == 2 && compacted(&reports) {
+            break;
         }
-        self.say("SIGKILL to all three");
-        for id in NODES {
-            self.cluster.start(id, &self.args)?;
+        if round >= 10 {
+            return Err("the other nodes did not compact".into());
         }
-        let begun = Instant::now();
-        self.wait_for_leaders()?;
-        self.wait_until_equal()?;
-        let took = begun.elapsed().as_millis();
-        self.say(&format!("all three started again, elected and caught up in {took} ms"));
-        let key = format!("{META_PREFIX}survived");
-        let value = b"everything".to_vec();
-        self.client.put(1, &key, &value, PUT_WITHIN)?;
-        self.lock().insert(key, value.into());
-        Ok(())
     }
+    scenario.say("the other two have compacted beyond its last entry");
+    scenario.start(away)?;
+    scenario.wait_until_equal()?;
+    let received: u64 = scenario.client.status(away)?.groups.values().map(|g| g.received).sum();
+    scenario.say(&format!("node {away} is back, through {received} snapshots"));
+    if received == 0 {
+        return Err(format!("node {away} should have needed a snapshot").into());
+    }
+    Ok(())
+}
 
-    fn verdict(&mut self) -> Fallible<bool> {
-        let reports = self.wait_until_equal()?;
-        println!("\n{}", table(&reports, crate::node::name_of));
-        let mut lost = 0;
-        let mut wrong = 0;
-        for id in NODES {
-            let mut found = self.client.dump(id)?;
-            groups().for_each(|group| drop(found.remove(&members_key(group))));
-            let expected = self.lock();
-            let missing = expected.keys().filter(|key| !found.contains_key(*key)).count();
-            let other = found
-                .iter()
-                .filter(|(key, value)| expected.get(*key).is_none_or(|right| **right != ***value))
-                .count();
-            println!(
-                "  node {id}: {} keys compared byte for byte, {missing} lost, {other} wrong",
-                expected.len()
-            );
-            lost += missing;
-            wrong += other;
-        }
-        let acknowledged = self.lock().len();
-        let good = lost == 0 && wrong == 0;
-        println!(
-            "\n{}: acknowledged {acknowledged}, lost {lost}, wrong {wrong}, in {:.1} s",
-            if good { "PASSED" } else { "FAILED" },
-            self.begun.elapsed().as_secs_f64()
-        );
-        Ok(good)
+fn kill_all(scenario: &mut Scenario, acknowledged: &Acknowledged) -> Fallible<()> {
+    for id in NODES {
+        scenario.cluster.kill(id)?;
     }
+    scenario.say("SIGKILL to all three");
+    for id in NODES {
+        scenario.start(id)?;
+    }
+    let begun = Instant::now();
+    scenario.wait_for_leaders()?;
+    scenario.wait_until_equal()?;
+    let took = begun.elapsed().as_millis();
+    scenario.say(&format!("all three started again, elected and caught up in {took} ms"));
+    let key = format!("{META_PREFIX}survived");
+    let value = b"everything".to_vec();
+    scenario.client.put(1, &key, &value, PUT_WITHIN)?;
+    lock(acknowledged).insert(key, value.into());
+    Ok(())
+}
+
+fn verdict(scenario: &mut Scenario, acknowledged: &Acknowledged) -> Fallible<bool> {
+    let reports = scenario.wait_until_equal()?;
+    println!("\n{}", table(&reports, crate::node::name_of));
+    let mut differences = Differences::default();
+    for id in NODES {
+        let mut found = scenario.client.dump(id)?;
+        groups().for_each(|group| drop(found.remove(&members_key(group))));
+        differences.add(id, &found, &lock(acknowledged));
+    }
+    let Differences { lost, wrong } = differences;
+    let acknowledged = lock(acknowledged).len();
+    let good = lost == 0 && wrong == 0;
+    println!(
+        "\n{}: acknowledged {acknowledged}, lost {lost}, wrong {wrong}, in {:.1} s",
+        if good { "PASSED" } else { "FAILED" },
+        scenario.elapsed().as_secs_f64()
+    );
+    Ok(good)
 }
 
 /// One client's loop: takes items from the shared list and stores them.
@@ -312,7 +276,7 @@ fn put_all(
         let Some((key, value)) = items.get(n) else { return Ok(()) };
         let at = NODES.get(n % NODES.len()).copied().unwrap_or(1);
         client.put(at, key, value, PUT_WITHIN)?;
-        acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), Arc::clone(value));
+        lock(acknowledged).insert(key.clone(), Arc::clone(value));
         done.fetch_add(1, Ordering::Relaxed);
     }
 }

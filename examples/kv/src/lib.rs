@@ -13,6 +13,7 @@ mod load;
 #[cfg(feature = "replica")]
 pub mod replica;
 pub mod report;
+pub mod scenario;
 pub mod trial;
 pub mod wire;
 

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use crate::Fallible;
 use crate::args::Trial;
-use crate::client::Client;
 use crate::cluster::{Cluster, Ended};
+use crate::fault::Fault;
 use crate::load::Load;
 use crate::members_key;
 use crate::report::{NodeReport, table};
+use crate::scenario::{Differences, Scenario};
 
 /// The Raft groups that every node runs. Keys are distributed among them by hash.
 pub const GROUPS: [u64; 4] = [1, 2, 3, 4];
@@ -39,26 +40,25 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
         }
     };
     let cluster = Cluster::new(data, &NODES)?;
-    let client = Client::new(&cluster.addresses);
     let load = Load::new(&cluster.addresses);
-    let fault = trial.fault.map(|fault| vec!["--fault".to_owned(), fault.name().to_owned()]);
-    let mut scenario = Scenario { cluster, client, fault: fault.unwrap_or_default(), begun: Instant::now() };
-    scenario.cold_start()?;
+    let fault = trial.fault;
+    let scenario = &mut Scenario::new(cluster, &GROUPS, move |id| node_args(id, fault));
+    cold_start(scenario)?;
     let done = load.during(|| {
         if trial.fault.is_none() {
-            scenario.kill_leaders()?;
-            scenario.catch_up_by_snapshot()?;
+            kill_leaders(scenario)?;
+            catch_up_by_snapshot(scenario)?;
         }
-        scenario.wait_for_load(&load)?;
+        wait_for_load(scenario, &load)?;
         // An injected bug shows either by the end of this step or in the final comparison.
-        scenario.kill_all()?;
+        kill_all(scenario)?;
         if trial.fault.is_none() {
-            scenario.replace_a_member()?;
-            scenario.kill_leaders()?;
+            replace_a_member(scenario)?;
+            kill_leaders(scenario)?;
         }
         Fallible::Ok(())
     });
-    match done.and_then(|()| scenario.verdict(&load)) {
+    match done.and_then(|()| verdict(scenario, &load)) {
         // Raft itself may detect the lost data first and stop the node.
         Err(e) if e.is::<Ended>() => {
             println!("\nFAILED: {e}");
@@ -68,189 +68,156 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
     }
 }
 
-/// The state of a running crash test.
-struct Scenario {
-    cluster: Cluster,
-    client: Client,
-    /// The `--fault` arguments that every node is started with; empty if no bug is injected.
-    fault: Vec<String>,
-    begun: Instant,
+/// The arguments of a node: the bug to inject, if any, and the members of a new cluster.
+fn node_args(id: u64, fault: Option<Fault>) -> Vec<String> {
+    let mut args = Vec::new();
+    if let Some(fault) = fault {
+        args.extend(["--fault".to_owned(), fault.name().to_owned()]);
+    }
+    if FIRST.contains(&id) {
+        args.extend(["--members".to_owned(), FIRST.map(|id| id.to_string()).join(",")]);
+    }
+    args
 }
 
-impl Scenario {
-    fn say(&self, what: &str) {
-        println!("{:>6.2} s  {what}", self.begun.elapsed().as_secs_f64());
+fn cold_start(scenario: &mut Scenario) -> Fallible<()> {
+    for id in FIRST {
+        scenario.start(id)?;
     }
+    scenario.wait_for_leaders()?;
+    scenario.say("cold start: every group has a leader; the load begins");
+    Ok(())
+}
 
-    fn start(&mut self, id: u64) -> Fallible<()> {
-        let mut args = self.fault.clone();
-        if FIRST.contains(&id) {
-            args.extend(["--members".to_owned(), FIRST.map(|id| id.to_string()).join(",")]);
-        }
-        self.cluster.start(id, &args)
-    }
+/// Waits until a node has caught up with the current state of the others.
+fn wait_until_caught_up(scenario: &mut Scenario, id: u64) -> Fallible<NodeReport> {
+    let reports = scenario.wait_for_leaders()?;
+    let commit =
+        |group: &u64| reports.iter().filter_map(|r| r.groups.get(group)).map(|g| g.commit).max().unwrap_or(0);
+    let targets: BTreeMap<u64, u64> = GROUPS.iter().map(|group| (*group, commit(group))).collect();
+    scenario.cluster.wait(&mut scenario.client, &format!("node {id} catches up"), |client| {
+        let report = client.status(id).ok()?;
+        let has =
+            |(group, target): (&u64, &u64)| report.groups.get(group).is_some_and(|g| g.applied >= *target);
+        targets.iter().all(has).then_some(report)
+    })
+}
 
-    fn wait_for_leaders(&mut self) -> Fallible<Vec<NodeReport>> {
-        self.cluster.wait_for_leaders(&mut self.client, &GROUPS)
-    }
-
-    fn cold_start(&mut self) -> Fallible<()> {
-        for id in FIRST {
-            self.start(id)?;
-        }
-        self.wait_for_leaders()?;
-        self.say("cold start: every group has a leader; the load begins");
-        Ok(())
-    }
-
-    /// The node that leads the most groups.
-    fn busiest(&mut self) -> Fallible<u64> {
-        let reports = self.wait_for_leaders()?;
-        Ok(reports.iter().max_by_key(|r| r.leads()).map(|r| r.id).ok_or("no node answers")?)
-    }
-
-    /// Waits until a node has caught up with the current state of the others.
-    fn wait_until_caught_up(&mut self, id: u64) -> Fallible<NodeReport> {
-        let reports = self.wait_for_leaders()?;
-        let commit = |group: &u64| {
-            reports.iter().filter_map(|r| r.groups.get(group)).map(|g| g.commit).max().unwrap_or(0)
-        };
-        let targets: BTreeMap<u64, u64> = GROUPS.iter().map(|group| (*group, commit(group))).collect();
-        self.cluster.wait(&mut self.client, &format!("node {id} catches up"), |client| {
-            let report = client.status(id).ok()?;
-            let has = |(group, target): (&u64, &u64)| {
-                report.groups.get(group).is_some_and(|g| g.applied >= *target)
-            };
-            targets.iter().all(has).then_some(report)
-        })
-    }
-
-    fn kill_leaders(&mut self) -> Fallible<()> {
-        for _ in 0..2 {
-            thread::sleep(Duration::from_millis(500));
-            let victim = self.busiest()?;
-            self.cluster.kill(victim)?;
-            let killed = Instant::now();
-            self.wait_for_leaders()?;
-            let took = killed.elapsed().as_millis();
-            self.say(&format!(
-                "SIGKILL to node {victim}, which led the most groups; others lead after {took} ms"
-            ));
-            self.start(victim)?;
-            self.wait_until_caught_up(victim)?;
-            self.say(&format!("node {victim} is back"));
-        }
-        Ok(())
-    }
-
-    fn wait_for_load(&mut self, load: &Load) -> Fallible<()> {
-        self.cluster.wait_within(LOAD_WITHIN, &mut self.client, "enough puts and reads", |_| {
-            let puts = load.puts.load(Ordering::Relaxed);
-            let reads = load.reads.load(Ordering::Relaxed);
-            (puts.min(reads) >= MIN_OPERATIONS).then_some(())
-        })
-    }
-
-    fn catch_up_by_snapshot(&mut self) -> Fallible<()> {
-        let leader = self.busiest()?;
-        let away = FIRST.into_iter().find(|id| *id != leader).ok_or("no follower")?;
-        let before = self.client.status(away)?;
-        self.cluster.kill(away)?;
-        self.say(&format!("SIGKILL to node {away}; it stays down"));
-        let others: Vec<u64> = self.cluster.running.keys().copied().collect();
-        self.cluster.wait_within(LOAD_WITHIN, &mut self.client, "compaction", |client| {
-            let reports: Vec<_> = others.iter().filter_map(|id| client.status(*id).ok()).collect();
-            let is_behind = |(id, old): (&u64, &crate::report::GroupReport)| {
-                reports.iter().filter_map(|r| r.groups.get(id)).all(|now| now.first > old.last + 1)
-            };
-            (reports.len() == others.len() && before.groups.iter().all(is_behind)).then_some(())
-        })?;
-        self.say("the others have compacted beyond its last entry");
-        self.start(away)?;
-        let received: u64 = self.wait_until_caught_up(away)?.groups.values().map(|g| g.received).sum();
-        self.say(&format!("node {away} is back, through {received} snapshots"));
-        if received < GROUPS.len() as u64 {
-            return Err(format!("node {away} should have needed a snapshot of each group").into());
-        }
-        Ok(())
-    }
-
-    fn kill_all(&mut self) -> Fallible<()> {
-        let running: Vec<u64> = self.cluster.running.keys().copied().collect();
-        for id in &running {
-            self.cluster.kill(*id)?;
-        }
-        self.say(&format!("SIGKILL to all {}", running.len()));
-        let begun = Instant::now();
-        for id in &running {
-            self.start(*id)?;
-        }
-        self.wait_for_leaders()?;
-        self.say(&format!("started again, and elected after {} ms", begun.elapsed().as_millis()));
-        Ok(())
-    }
-
-    /// Adds a member, promotes it, hands leadership over to it, and removes another one.
-    fn replace_a_member(&mut self) -> Fallible<()> {
-        self.start(JOINING)?;
-        for group in GROUPS {
-            self.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
-            // Try to kill the joining node after its first snapshot was sent, but before it has
-            // finished installing that snapshot.
-            thread::sleep(Duration::from_millis(12 * group));
-            self.cluster.kill(JOINING)?;
-            self.start(JOINING)?;
-        }
-        self.wait_until_caught_up(JOINING)?;
-        self.say(&format!(
-            "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
-            GROUPS.len()
+fn kill_leaders(scenario: &mut Scenario) -> Fallible<()> {
+    for _ in 0..2 {
+        thread::sleep(Duration::from_millis(500));
+        let victim = scenario.busiest()?;
+        scenario.cluster.kill(victim)?;
+        let killed = Instant::now();
+        scenario.wait_for_leaders()?;
+        let took = killed.elapsed().as_millis();
+        scenario.say(&format!(
+            "SIGKILL to node {victim}, which led the most groups; others lead after {took} ms"
         ));
-        self.order_all(&format!("voter {JOINING}"))?;
-        self.say(&format!("node {JOINING} is a voter"));
-        self.order_all(&format!("lead {JOINING}"))?;
-        self.say(&format!("node {JOINING} leads every group"));
-        self.order_all(&format!("remove {LEAVING}"))?;
-        self.cluster.kill(LEAVING)?;
-        self.say(&format!("node {LEAVING} was removed and stopped"));
-        Ok(())
+        scenario.start(victim)?;
+        wait_until_caught_up(scenario, victim)?;
+        scenario.say(&format!("node {victim} is back"));
     }
+    Ok(())
+}
 
-    fn order_all(&mut self, words: &str) -> Fallible<()> {
-        GROUPS.into_iter().try_for_each(|group| self.client.order(group, words, ORDER_WITHIN))
-    }
-
-    fn verdict(&mut self, load: &Load) -> Fallible<bool> {
-        let reports = self.cluster.wait_until_equal(&mut self.client, &GROUPS)?;
-        println!("\n{}", table(&reports, |group| format!("data {group}")));
-        let mut expected = load.expected();
-        let members: Vec<u64> = self.cluster.running.keys().copied().collect();
-        let members = format!("voters {members:?}, learners []").into_bytes();
-        expected.extend(GROUPS.map(|group| (members_key(group), members.clone())));
-        let mut lost = 0;
-        let mut wrong = 0;
-        for id in self.cluster.running.keys() {
-            let found = self.client.dump(*id)?;
-            let missing = expected.keys().filter(|key| !found.contains_key(*key)).count();
-            let other = found.iter().filter(|(key, value)| expected.get(*key) != Some(*value)).count();
-            println!(
-                "  node {id}: {} keys compared byte for byte, {missing} lost, {other} wrong",
-                expected.len()
-            );
-            lost += missing;
-            wrong += other;
-        }
-        let blamed = load.wrong();
-        blamed.iter().take(5).for_each(|what| println!("  {what}"));
+fn wait_for_load(scenario: &mut Scenario, load: &Load) -> Fallible<()> {
+    scenario.cluster.wait_within(LOAD_WITHIN, &mut scenario.client, "enough puts and reads", |_| {
         let puts = load.puts.load(Ordering::Relaxed);
         let reads = load.reads.load(Ordering::Relaxed);
-        let good = lost == 0 && wrong == 0 && blamed.is_empty();
-        println!(
-            "\n{}: acknowledged {puts}, lost {lost}, wrong {wrong}; reads {reads}, stale or failed {}; in {:.1} s",
-            if good { "PASSED" } else { "FAILED" },
-            blamed.len(),
-            self.begun.elapsed().as_secs_f64()
-        );
-        Ok(good)
+        (puts.min(reads) >= MIN_OPERATIONS).then_some(())
+    })
+}
+
+fn catch_up_by_snapshot(scenario: &mut Scenario) -> Fallible<()> {
+    let before = scenario.kill_follower()?;
+    let away = before.id;
+    scenario.say(&format!("SIGKILL to node {away}; it stays down"));
+    let others: Vec<u64> = scenario.running();
+    scenario.cluster.wait_within(LOAD_WITHIN, &mut scenario.client, "compaction", |client| {
+        let reports: Vec<_> = others.iter().filter_map(|id| client.status(*id).ok()).collect();
+        let is_behind = |(id, old): (&u64, &crate::report::GroupReport)| {
+            reports.iter().filter_map(|r| r.groups.get(id)).all(|now| now.first > old.last + 1)
+        };
+        (reports.len() == others.len() && before.groups.iter().all(is_behind)).then_some(())
+    })?;
+    scenario.say("the others have compacted beyond its last entry");
+    scenario.start(away)?;
+    let received: u64 = wait_until_caught_up(scenario, away)?.groups.values().map(|g| g.received).sum();
+    scenario.say(&format!("node {away} is back, through {received} snapshots"));
+    if received < GROUPS.len() as u64 {
+        return Err(format!("node {away} should have needed a snapshot of each group").into());
     }
+    Ok(())
+}
+
+fn kill_all(scenario: &mut Scenario) -> Fallible<()> {
+    let running: Vec<u64> = scenario.running();
+    for id in &running {
+        scenario.cluster.kill(*id)?;
+    }
+    scenario.say(&format!("SIGKILL to all {}", running.len()));
+    let begun = Instant::now();
+    for id in &running {
+        scenario.start(*id)?;
+    }
+    scenario.wait_for_leaders()?;
+    scenario.say(&format!("started again, and elected after {} ms", begun.elapsed().as_millis()));
+    Ok(())
+}
+
+/// Adds a member, promotes it, hands leadership over to it, and removes another one.
+fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
+    scenario.start(JOINING)?;
+    for group in GROUPS {
+        scenario.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
+        // Try to kill the joining node after its first snapshot was sent, but before it has
+        // finished installing that snapshot.
+        thread::sleep(Duration::from_millis(12 * group));
+        scenario.cluster.kill(JOINING)?;
+        scenario.start(JOINING)?;
+    }
+    wait_until_caught_up(scenario, JOINING)?;
+    scenario.say(&format!(
+        "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
+        GROUPS.len()
+    ));
+    order_all(scenario, &format!("voter {JOINING}"))?;
+    scenario.say(&format!("node {JOINING} is a voter"));
+    order_all(scenario, &format!("lead {JOINING}"))?;
+    scenario.say(&format!("node {JOINING} leads every group"));
+    order_all(scenario, &format!("remove {LEAVING}"))?;
+    scenario.cluster.kill(LEAVING)?;
+    scenario.say(&format!("node {LEAVING} was removed and stopped"));
+    Ok(())
+}
+
+fn order_all(scenario: &mut Scenario, words: &str) -> Fallible<()> {
+    GROUPS.into_iter().try_for_each(|group| scenario.client.order(group, words, ORDER_WITHIN))
+}
+
+fn verdict(scenario: &mut Scenario, load: &Load) -> Fallible<bool> {
+    let reports = scenario.wait_until_equal()?;
+    println!("\n{}", table(&reports, |group| format!("data {group}")));
+    let mut expected = load.expected();
+    let members: Vec<u64> = scenario.running();
+    let members = format!("voters {members:?}, learners []").into_bytes();
+    expected.extend(GROUPS.map(|group| (members_key(group), members.clone())));
+    let mut differences = Differences::default();
+    for id in scenario.running() {
+        differences.add(id, &scenario.client.dump(id)?, &expected);
+    }
+    let Differences { lost, wrong } = differences;
+    let blamed = load.wrong();
+    blamed.iter().take(5).for_each(|what| println!("  {what}"));
+    let puts = load.puts.load(Ordering::Relaxed);
+    let reads = load.reads.load(Ordering::Relaxed);
+    let good = lost == 0 && wrong == 0 && blamed.is_empty();
+    println!(
+        "\n{}: acknowledged {puts}, lost {lost}, wrong {wrong}; reads {reads}, stale or failed {}; in {:.1} s",
+        if good { "PASSED" } else { "FAILED" },
+        blamed.len(),
+        scenario.elapsed().as_secs_f64()
+    );
+    Ok(good)
 }
