@@ -12,9 +12,9 @@ use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result, StreamProblem};
 use super::field::Field;
 use super::position::Position;
-use super::staged::draft::{Draft, check_start};
+use super::staged::draft::{Draft, Ends, check_start};
 use super::staged::stream_rewind::StreamRewind;
-use super::staged::{InBatch, Replaces, Staged, push_state};
+use super::staged::{InBatch, NewName, Replaces, Staged, push_state};
 use super::state::{EntryKind, Root, Start, State};
 use super::store::Store;
 use super::stream_owner::{Owner, VALUE, new_state, random_id};
@@ -133,7 +133,7 @@ impl WriteBatch {
         let record = push_state(&mut self.staged.records, StateKind::Created, group, &root);
         let nth = self.staged.create(group, &root, replaces);
         if let Some(tag) = root.state.tag().filter(|tag| tag.role != Role::UntaggedStream) {
-            self.staged.names.push((nth, tag.key.into()));
+            self.staged.names.push(NewName { nth, key: tag.key.into() });
         }
         let change = Change::State(StateKind::Created, record, Arc::new(root));
         self.staged.note(nth, &change, Touched::ALL)
@@ -181,7 +181,7 @@ impl WriteBatch {
             self.staged.note(nth, &Change::Truncate(from), Touched::only(ConflictSet::Log))?;
             let at = Position { index: from, term: 0 };
             self.staged.records.push_labelled(label(Kind::Truncated, group, at), &[]);
-            self.note_rewind(nth, from, self.draft(nth)?.ends().1)?;
+            self.note_rewind(nth, from, self.draft(nth)?.ends().last)?;
         }
         Ok(())
     }
@@ -317,7 +317,7 @@ impl WriteBatch {
     fn check_tag(&self, nth: usize, new: Option<Tag<'_>>) -> Result<()> {
         let group = &self.draft(nth)?.group;
         let is_tagged = |tag: &Tag<'_>| tag.role != Role::UntaggedStream;
-        let is_created_with_tag = self.staged.names.iter().any(|(created, _)| *created == nth);
+        let is_created_with_tag = self.staged.names.iter().any(|name| name.nth == nth);
         if is_created_with_tag
             || group.contents.read().state().tag().filter(is_tagged) != new.filter(is_tagged)
         {
@@ -380,7 +380,7 @@ impl WriteBatch {
     /// The last purged entry and the last entry of the group in slot `nth`, including this batch's
     /// changes.
     #[inline]
-    pub(crate) fn ends(&self, nth: usize) -> Result<(Option<Position>, Option<Position>)> {
+    pub(crate) fn ends(&self, nth: usize) -> Result<Ends> {
         Ok(self.draft(nth)?.ends())
     }
 
@@ -510,7 +510,7 @@ impl WriteBatch {
             self.staged.groups().iter().any(|g| Arc::ptr_eq(&g.draft.group, group) && g.draft.is_removed())
         };
         let mut in_this_batch = HashMap::new();
-        for (nth, key) in &self.staged.names {
+        for NewName { nth, key } in &self.staged.names {
             let draft = self.draft(*nth)?;
             if draft.is_removed() {
                 continue;

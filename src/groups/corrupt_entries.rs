@@ -5,6 +5,7 @@ use std::ops::{ControlFlow, Range};
 use super::error::{Error, Result};
 use super::group::Group;
 use super::position::Position;
+use super::purge::purger::WriteKind;
 use super::purge::replace_corrupt_entry::{Rewrite, rewrite};
 use super::read::is_unreadable;
 use super::state::EntryKind;
@@ -23,7 +24,7 @@ impl Group {
         let contents = self.read()?;
         let at = |index| Some(Position { index, term: contents.term(index)? });
         let mut found: Vec<Position> =
-            contents.live_tombstones().filter_map(|(index, ..)| at(index)).collect();
+            contents.live_tombstones().filter_map(|tombstone| at(tombstone.index)).collect();
         drop(contents);
         found.extend(self.known_corrupt(0..u64::MAX, usize::MAX));
         found.sort_unstable_by_key(|at| at.index);
@@ -84,7 +85,7 @@ impl Group {
         store.check_opener()?;
         let done = rewrite(store, self.contents(), at, copy)?;
         if let (Rewrite::Submitted, Some(purger)) = (done, self.shared().purger()) {
-            purger.submitted(store.wal.next_lsn(), true);
+            purger.submitted(store.wal.next_lsn(), WriteKind::FreesSpace);
         }
         Ok(done)
     }

@@ -30,5 +30,5 @@ pub(crate) use super::store::Accept;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{Contents, Versions};
-pub(crate) use super::verify::verify_for;
+pub(crate) use super::verify::{Verified, verify_for};
 pub(crate) use super::worker::{Stop, Worker};

@@ -27,7 +27,7 @@ use super::error::{ContentProblem, Error, Result};
 use super::index::SegmentPositions;
 use super::summary::builder::States;
 use super::summary::decode::Effects;
-use super::summary::{Before, Effect, Suffix, builder};
+use super::summary::{Before, Effect, RootRecord, Suffix, builder};
 use super::table::GroupTable;
 use super::table::shared_group::{Contents, SharedGroup};
 use crate::error::Error as LogError;
@@ -382,7 +382,7 @@ fn apply(
         return Ok(());
     }
     let group = group.get_or_insert_default();
-    if let Some((record, root)) = &effect.root {
+    if let Some(RootRecord { record, root }) = &effect.root {
         match effect.before {
             Before::EntriesGone => group.reset(root.clone(), *record),
             Before::Unchanged | Before::Gone => group.restate(root.clone(), *record),
@@ -398,8 +398,8 @@ fn apply(
             problem: ContentProblem::Order,
         })?;
     }
-    for (index, lsn, tombstone) in &effect.tombstones {
-        group.tombstones.insert(*index, *lsn, *tombstone);
+    for record in &effect.tombstones {
+        group.tombstones.insert(record.index, record.lsn, record.body);
     }
     match &effect.suffix {
         Suffix::Unchanged => {}
@@ -425,13 +425,14 @@ mod tests {
     use super::*;
     use crate::groups::field::Field;
     use crate::groups::index::location::RecordLocation;
+    use crate::groups::index::terms::TermRun;
     use crate::groups::position::Position;
     use crate::groups::state::{EntryKind, Root, State};
     use crate::groups::{GroupLog, GroupOptions};
     use crate::{Options, Wal};
 
     /// The result of replay for one group: its State, the State's location, terms and LSNs.
-    type Shape = (u64, Root, Option<RecordLocation>, Vec<(u64, u64)>, Option<u64>, Vec<Lsn>);
+    type Shape = (u64, Root, Option<RecordLocation>, Vec<TermRun>, Option<u64>, Vec<Lsn>);
 
     fn shapes(merged: Merged) -> Vec<Shape> {
         let shape = |(id, group): (u64, Contents)| {

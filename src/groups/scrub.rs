@@ -11,6 +11,7 @@ use super::error::Result;
 use super::group::Group;
 use super::options::ScrubSchedule;
 use super::position::Position;
+use super::purge::purger::WriteKind;
 use super::purge::replace_corrupt_entry::seal;
 use super::read::entry_kind;
 use super::shared::Shared;
@@ -132,6 +133,6 @@ fn segment(
         // The next append seals it, and so does the next pass.
         event!(warn, target: "seawall::groups", error = e.to_string(), "cannot seal a corrupt segment");
     }
-    shared.purger().inspect(|purger| purger.submitted(wal.next_lsn(), true));
+    shared.purger().inspect(|purger| purger.submitted(wal.next_lsn(), WriteKind::FreesSpace));
     Some(problem)
 }

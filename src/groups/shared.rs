@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
-use super::purge::purger::Purger;
+use super::purge::purger::{Purger, WriteKind};
 use super::purge::{Purged, purge};
 use super::scrubber::Scrubber;
 use super::state::State;
@@ -93,7 +93,8 @@ impl Shared {
         let how = SubmitOptions::new().flush(flush).from_reserve(batch.may_use_reserve());
         let ticket = batch.submit(how, wait, lost)?;
         if let (Some(ticket), Some(purger)) = (&ticket, &self.purger) {
-            purger.submitted(ticket.end(), batch.frees_space());
+            let write = if batch.frees_space() { WriteKind::FreesSpace } else { WriteKind::Ordinary };
+            purger.submitted(ticket.end(), write);
         }
         Ok(ticket)
     }

@@ -77,8 +77,16 @@ pub fn verify_on(
         let ReadableGroups { view, problems, missing } = GroupView::readable(log)?;
         Ok(((view.groups().len(), missing), problems))
     };
-    let (log, (groups, missing), problems) = verify_for(disk, options, progress, look)?;
+    let Verified { log, seen: (groups, missing), problems } = verify_for(disk, options, progress, look)?;
     Ok(GroupVerifyReport { log, groups, problems, unchecked: missing.into_iter().collect() })
+}
+
+/// The result of [`verify_for`].
+pub(crate) struct Verified<T, E> {
+    pub(crate) log: VerifyReport,
+    /// The result of the last read pass over the groups.
+    pub(crate) seen: T,
+    pub(crate) problems: Vec<E>,
 }
 
 /// Verifies the WAL and its owner, then runs `look` until its findings cannot be caused by a
@@ -88,7 +96,7 @@ pub(crate) fn verify_for<T: Default, E: Problem>(
     options: &Options,
     progress: impl FnMut(VerifyProgress),
     look: impl Fn(&LogView) -> Result<(T, Vec<E>), E>,
-) -> Result<(VerifyReport, T, Vec<E>), E> {
+) -> Result<Verified<T, E>, E> {
     let log = verify_on_with(disk, progress)?;
     options.check_owner(disk.path(), log.owner)?;
     let pass = read_until_confirmed(disk, || match LogView::open_damaged_on(disk) {
@@ -104,7 +112,7 @@ pub(crate) fn verify_for<T: Default, E: Problem>(
         }
         Err(e) => Err(e.into()),
     })?;
-    Ok((log, pass.seen, pass.problems))
+    Ok(Verified { log, seen: pass.seen, problems: pass.problems })
 }
 
 /// The result of one read pass over the groups.

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::codec::tombstone::TombstoneRecord;
 use super::codec::{Kind, StateKind};
 use super::error::{ContentProblem, Error, Result};
 use super::position::Position;
@@ -203,7 +204,7 @@ pub(super) fn tombstones<'a>(
     group: u64,
     contents: &'a Contents,
 ) -> impl Iterator<Item = Corruption> + 'a {
-    contents.live_tombstones().filter_map(move |(index, lsn, _)| {
+    contents.live_tombstones().filter_map(move |TombstoneRecord { index, lsn, .. }| {
         let segment = log.segments().iter().rfind(|segment| segment.first_lsn() <= lsn)?;
         Some(segment.tombstone_error(lsn, Label { stream: group, sequence: index, ..Label::default() }))
     })

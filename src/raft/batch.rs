@@ -458,8 +458,8 @@ impl WriteBatch {
     /// The bounds of the log of the group in slot `nth`, including this batch's changes.
     #[inline]
     fn extent(&self, group: u64, nth: usize) -> Result<Extent> {
-        let (purged, last) = self.groups.ends(nth)?;
-        Ok(Extent::of(group, purged, last))
+        let ends = self.groups.ends(nth)?;
+        Ok(Extent::of(group, ends.purged, ends.last))
     }
 
     /// Stores the updated view after its operation was staged.

@@ -34,7 +34,8 @@ impl CopyPlan {
     /// As [`DropPlan::of`](super::repair::DropPlan::of), or if `source` has no log.
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &RaftOptions) -> Result<CopyPlan> {
         let entries = below::CopyPlan::of(disk, source, &options.below()?)?;
-        let files = SnapshotFiles::of(source, entries.source.0.uuid())?.with_keys(entries.source.0.keys());
+        let files =
+            SnapshotFiles::of(source, entries.source.view.uuid())?.with_keys(entries.source.view.keys());
         let mut snapshots = Vec::new();
         let mut copies = Vec::new();
         for (group, (lost, _)) in lost_snapshots(disk, &entries.damage)? {
@@ -93,7 +94,7 @@ impl CopyPlan {
 /// the snapshot's last entry and has the same term for it.
 fn find(plan: &below::CopyPlan, files: &SnapshotFiles, group: u64) -> Result<SnapshotSource, &'static str> {
     let ours = plan.damage.groups.get(&group);
-    let theirs = plan.source.1.get(&group);
+    let theirs = plan.source.groups.get(&group);
     let (ours, theirs) = ours.zip(theirs).ok_or("the other log does not have the group")?;
     let file = state_fields::decode(theirs.state()).ok().and_then(|fixed| fixed.snapshot());
     let file = file.ok_or("the other log has no snapshot")?;

@@ -20,7 +20,7 @@ use super::snapshot::{self, SnapshotFiles, is_snapshot};
 use super::state::SnapshotRef;
 use super::view::RaftView;
 use crate::error::{CorruptionReason, Error as LogError};
-use crate::groups::raft_interface::{Problem, verify_for};
+use crate::groups::raft_interface::{Problem, Verified, verify_for};
 use crate::groups::{GroupView, ReadableGroups};
 use crate::io::Disk;
 use crate::{LogView, Verdict, VerifyProgress, VerifyReport, open_log};
@@ -83,7 +83,8 @@ pub fn verify_on(
     options: &RaftOptions,
     progress: impl FnMut(VerifyProgress),
 ) -> Result<RaftVerifyReport> {
-    let (mut log, seen, problems) = verify_for(disk, &options.below()?, progress, |view| look(disk, view))?;
+    let Verified { mut log, seen, problems } =
+        verify_for(disk, &options.below()?, progress, |view| look(disk, view))?;
     log.foreign.extend(foreign(disk)?);
     let Seen { groups, snapshots, missing } = seen;
     Ok(RaftVerifyReport { log, groups, snapshots, problems, unchecked: missing.into_iter().collect() })

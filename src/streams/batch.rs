@@ -121,7 +121,7 @@ impl<'a> StreamBatch<'a> {
             let consumer = consumer.as_ref().map_err(Error::clone)?;
             let nth = stream.group().add_to(batch)?;
             batch.depend_on(nth)?;
-            let end = batch.ends(nth)?.1.map_or(0, end_offset);
+            let end = batch.ends(nth)?.last.map_or(0, end_offset);
             if let Some(offset) = offset.filter(|offset| *offset > end) {
                 return Err(Error::Position { offset, end });
             }
@@ -228,7 +228,7 @@ pub(super) fn stage_append(
 ) -> Result<Range<u64>> {
     stream.group().confirm_stream();
     let nth = stream.group().add_to(batch)?;
-    let last = batch.ends(nth)?.1;
+    let last = batch.ends(nth)?.last;
     let (index, first) = last.map_or((0, 0), |last| (last.index + 1, end_offset(last)));
     let end = first.checked_add(count).filter(|_| count > 0).ok_or(Error::Count { count })?;
     batch.append_to(nth, index)?.push(end - 1 - index, EntryKind::ZERO, &[payload])?;

@@ -124,7 +124,7 @@ fn apply(
     let stage = |batch: &mut WriteBatch, expiry: &Expiry| {
         let Some(nth) = expiry.bind(batch)? else { return Ok(0) };
         let last = expiry.change;
-        let first = batch.ends(nth)?.0.map_or(0, |before| before.index + 1);
+        let first = batch.ends(nth)?.purged.map_or(0, |before| before.index + 1);
         batch.purge(expiry.stream.group().id(), last)?;
         Ok((last.index + 1).saturating_sub(first))
     };

@@ -25,6 +25,14 @@ const HAS_HEADER: u8 = 1;
 const DATED: u8 = 2;
 const QUARANTINED: u8 = 4;
 
+/// A tombstone in the log, and the index of the entry that it stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) struct TombstoneRecord {
+    pub(in crate::groups) index: u64,
+    pub(in crate::groups) lsn: Lsn,
+    pub(in crate::groups) body: Tombstone,
+}
+
 /// The placeholder for an entry whose record (the original) was unreadable when its segment was
 /// freed. It keeps what is known about that record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

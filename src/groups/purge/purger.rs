@@ -32,6 +32,13 @@ pub(in crate::groups) struct Purger {
     worker: Worker<Schedule>,
 }
 
+/// Whether a write makes older records obsolete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::groups) enum WriteKind {
+    Ordinary,
+    FreesSpace,
+}
+
 /// The purge schedule.
 #[derive(Debug)]
 struct Schedule {
@@ -74,8 +81,9 @@ impl Purger {
         Ok(Purger { worker })
     }
 
-    /// Reports the new end of the log; `frees` says whether the submitted batch frees space.
-    pub(in crate::groups) fn submitted(&self, end: Lsn, frees: bool) {
+    /// Reports the new end of the log after a write.
+    pub(in crate::groups) fn submitted(&self, end: Lsn, write: WriteKind) {
+        let frees = write == WriteKind::FreesSpace;
         let schedule = self.worker.shared();
         let appended = end.get() >= schedule.due.load(Ordering::Relaxed);
         if !appended && !frees {

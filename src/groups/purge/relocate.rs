@@ -61,7 +61,7 @@ use crate::Error as LogError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::record::DATE;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::index::Written;
@@ -241,7 +241,7 @@ impl<'a> Relocation<'a> {
                 }
                 self.states.push((Arc::clone(group), lsn));
             }
-            for (index, term, from) in yielding(live_entries(group, &lsns)) {
+            for LiveEntry { index, term, lsn: from } in yielding(live_entries(group, &lsns)) {
                 let (kind, date, content) = match entries.read(group.id, Position { index, term }, from)? {
                     Read::Intact(kind, record) => {
                         (kind, reader.date_of(&record, &mut last), Content::of(&reader, record))
@@ -290,7 +290,8 @@ impl<'a> Relocation<'a> {
         let mut failed = BTreeSet::new();
         for group in self.store.groups.all() {
             let tombstones: Vec<_> = group.contents.read().live_tombstones().collect();
-            for (index, from, tombstone) in tombstones.into_iter().filter(|(_, lsn, _)| *lsn < below) {
+            for record in tombstones.into_iter().filter(|record| record.lsn < below) {
+                let TombstoneRecord { index, lsn: from, body: tombstone } = record;
                 let Some((id, _)) = tombstone.original().filter(|(id, _)| !failed.contains(id)) else {
                     continue;
                 };
@@ -531,15 +532,22 @@ impl Restated<'_> {
     }
 }
 
-/// Index, term and position of the entries that a group has in this part of the log, ascending by
-/// index.
-fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<(u64, u64, Lsn)> {
+struct LiveEntry {
+    index: u64,
+    term: u64,
+    lsn: Lsn,
+}
+
+/// The entries that a group has in this part of the log, ascending by index.
+fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<LiveEntry> {
     let contents = group.contents.read();
     if contents.gone {
         return Vec::new();
     }
     let found = contents.positions.within(lsns).into_iter();
-    found.filter_map(|(index, lsn)| Some((index, contents.terms.get(index)?, lsn))).collect()
+    found
+        .filter_map(|(index, lsn)| Some(LiveEntry { index, term: contents.terms.get(index)?, lsn }))
+        .collect()
 }
 
 fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> RecordLocation {

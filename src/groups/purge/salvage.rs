@@ -161,7 +161,7 @@ pub(super) fn unneeded_quarantines(store: &Store) -> Vec<SegmentId> {
     }
     let mut originals: HashMap<SegmentId, Vec<Lsn>> = HashMap::new();
     for group in store.groups.all() {
-        for (id, lsn) in group.contents.read().live_tombstones().filter_map(|(.., body)| body.original()) {
+        for (id, lsn) in group.contents.read().live_tombstones().filter_map(|record| record.body.original()) {
             originals.entry(id).or_default().push(lsn);
         }
     }

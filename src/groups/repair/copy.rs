@@ -46,11 +46,26 @@ pub struct Wanted {
 #[derive(Debug)]
 pub struct CopyPlan {
     pub(crate) damage: Damage,
-    /// The other log and its groups.
-    pub(crate) source: (LogView, BTreeMap<u64, Contents>),
+    pub(crate) source: SourceLog,
     entries: Vec<Wanted>,
-    copies: Vec<(u64, Position, EntryKind, Record)>,
+    copies: Vec<EntryCopy>,
     frees_segments: bool,
+}
+
+/// The log that the copies come from.
+#[derive(Debug)]
+pub(crate) struct SourceLog {
+    pub(crate) view: LogView,
+    pub(crate) groups: BTreeMap<u64, Contents>,
+}
+
+/// An intact copy of an unreadable entry.
+#[derive(Debug)]
+struct EntryCopy {
+    group: u64,
+    at: Position,
+    kind: EntryKind,
+    record: Record,
 }
 
 impl CopyPlan {
@@ -71,14 +86,15 @@ impl CopyPlan {
         let frees_segments = heads().all(|head| head.label.is_some_and(|l| LABEL_KINDS.contains(&l.kind)));
         let entries = Vec::new();
         let copies = Vec::new();
-        let mut plan = CopyPlan { damage, source: (view, groups), entries, copies, frees_segments };
+        let mut plan =
+            CopyPlan { damage, source: SourceLog { view, groups }, entries, copies, frees_segments };
         for (group, lost) in plan.damage.lost.clone() {
             for at in
                 lost.iter().flat_map(|l| (l.first..=l.last).map(|index| Position { index, term: l.term }))
             {
                 let copy = plan.find(group, at);
                 plan.entries.push(Wanted { group, at, problem: copy.as_ref().err().copied() });
-                plan.copies.extend(copy.ok().map(|(kind, record)| (group, at, kind, record)));
+                plan.copies.extend(copy.ok().map(|(kind, record)| EntryCopy { group, at, kind, record }));
             }
         }
         Ok(plan)
@@ -86,7 +102,7 @@ impl CopyPlan {
 
     /// The source log's copy of an entry, checked against the log under repair.
     fn find(&self, group: u64, at: Position) -> Result<(EntryKind, Record), &'static str> {
-        let (view, groups) = &self.source;
+        let SourceLog { view, groups } = &self.source;
         let theirs = groups.get(&group).ok_or("the other log does not have the group")?;
         match theirs.term(at.index) {
             _ if at.index < theirs.first_index() => return Err("the other log has compacted it"),
@@ -108,7 +124,7 @@ impl CopyPlan {
         let differs = |index| {
             let at = Position { index, term: self.damage.groups.get(&group)?.term(index)? };
             let (_, ours) = read(&self.damage.view, &self.damage.groups, group, at)?;
-            let (_, theirs) = read(&self.source.0, &self.source.1, group, at)?;
+            let (_, theirs) = read(&self.source.view, &self.source.groups, group, at)?;
             Some(ours.payload() != theirs.payload())
         };
         match (index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS))
@@ -172,7 +188,7 @@ impl CopyPlan {
     }
 
     pub(crate) fn replace_entries(&self, log: &GroupLog) -> Result<()> {
-        for (group, at, kind, record) in &self.copies {
+        for EntryCopy { group, at, kind, record } in &self.copies {
             let group = log.group(*group).ok_or(Error::NoSuchGroup { group: *group })?;
             group.rewrite(*at, Some((*kind, record.payload())))?;
         }

@@ -14,6 +14,15 @@ use crate::groups::stream_tag::end_offset;
 use crate::groups::table::shared_group::{Seen, SharedGroup};
 use crate::util::mutant::mutant;
 
+/// The two ends of a group's log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ends {
+    /// The last purged entry.
+    pub(crate) purged: Option<Position>,
+    /// The last entry.
+    pub(crate) last: Option<Position>,
+}
+
 /// The subset of [`Contents`](crate::groups::table::shared_group::Contents) that validation
 /// needs. Copying the whole group would cost time proportional to its length.
 #[derive(Debug)]
@@ -54,10 +63,9 @@ impl Draft {
         self.end
     }
 
-    /// The last purged entry and the last entry.
     #[inline]
-    pub(in crate::groups) fn ends(&self) -> (Option<Position>, Option<Position>) {
-        (self.start.before(), self.last)
+    pub(in crate::groups) fn ends(&self) -> Ends {
+        Ends { purged: self.start.before(), last: self.last }
     }
 
     /// The term of an entry or of the last purged entry. If the group has changed since the batch

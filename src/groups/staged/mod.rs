@@ -23,7 +23,7 @@ use crate::groups::index::location::RecordLocation;
 use crate::groups::position::Position;
 use crate::groups::state::{Root, State};
 use crate::groups::stream_tag::Role;
-use crate::groups::summary::changes::{Change, Changes};
+use crate::groups::summary::changes::{Appended, Change, Changes};
 use crate::groups::table::shared_group::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
 use crate::util::prefetch::prefetch_spare;
 use crate::{Batch, Placement, RecordOffset};
@@ -46,9 +46,8 @@ pub(in crate::groups) struct Staged {
     /// For each change, the index of the next change to the same group. Changes to different groups
     /// are independent.
     next: Vec<Option<usize>>,
-    /// The slot and the key of each tagged group (a stream or its auxiliary group) that the batch
-    /// creates.
-    pub(in crate::groups) names: Vec<(usize, Box<[u8]>)>,
+    /// The tagged groups (streams and their auxiliary groups) that the batch creates.
+    pub(in crate::groups) names: Vec<NewName>,
     pub(in crate::groups) rewinds: Vec<StreamRewind>,
     /// The memory addresses to prefetch, one item per slot of `groups`.
     pub(in crate::groups) ahead: Prefetcher,
@@ -71,8 +70,21 @@ pub(in crate::groups) struct InBatch {
     /// Set if the batch creates the group, in which case no other batch may have created it. Says
     /// whether the batch first removes an earlier group with this id.
     pub(in crate::groups) created: Option<Replaces>,
-    /// The first and the last change to the group.
-    changes: Option<(usize, usize)>,
+    changes: Option<ChangeList>,
+}
+
+/// The first and the last change to a group; `Staged::next` links those between.
+#[derive(Clone, Copy, Debug)]
+struct ChangeList {
+    first: usize,
+    last: usize,
+}
+
+/// The key of the new group in slot `nth`.
+#[derive(Debug)]
+pub(in crate::groups) struct NewName {
+    pub(in crate::groups) nth: usize,
+    pub(in crate::groups) key: Box<[u8]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,13 +228,13 @@ impl Staged {
         group.depends.add(depends);
         group.touched.add(touched);
         let first = match group.changes {
-            Some((first, last)) => {
+            Some(ChangeList { first, last }) => {
                 *self.next.get_mut(last).ok_or_else(no_such_number)? = Some(number);
                 first
             }
             None => number,
         };
-        group.changes = Some((first, number));
+        group.changes = Some(ChangeList { first, last: number });
         prefetch_spare(&self.next, 1);
         self.next.push(None);
         Ok(group.id())
@@ -259,10 +271,10 @@ impl Staged {
         at: &Placement,
         lost: &mut dyn FnMut(u64, &State),
     ) {
-        let first = in_batch.changes.map(|(first, _)| first);
+        let first = in_batch.changes.map(|list| list.first);
         let numbers = std::iter::successors(first, |number| self.next.get(*number).copied().flatten());
         for number in numbers {
-            if let Some((_, term, entries)) = self.changes.appended(number, at.lsn()) {
+            if let Some(Appended { term, entries, .. }) = self.changes.appended(number, at.lsn()) {
                 contents.append(term, entries);
                 continue;
             }

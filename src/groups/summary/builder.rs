@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::changes::{Change, Changes};
-use super::{Before, Effect, EntryRange, SegmentSummary, Suffix};
+use super::changes::{Appended, Change, Changes};
+use super::{Before, Effect, EntryRange, RootRecord, SegmentSummary, Suffix};
 use crate::error::Error as LogError;
 use crate::groups::codec::state_record::decode_root;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::error::{ContentProblem, Error, Result};
 use crate::groups::id_map::ById;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::index::terms::Terms;
+use crate::groups::index::terms::{TermRun, Terms};
 use crate::groups::index::{Adjacent, SegmentPositions, Slice, Width};
 use crate::groups::position::Position;
 use crate::groups::state::{Root, Start, State};
@@ -47,7 +47,7 @@ pub(in crate::groups) fn summarize_changes(
     let mut groups = preallocated_for(changes);
     for piece in changes {
         for number in yielding(0..piece.count()) {
-            let done = if let Some((group, term, entries)) = piece.appended(number, Lsn::ZERO) {
+            let done = if let Some(Appended { group, term, entries }) = piece.appended(number, Lsn::ZERO) {
                 groups.entry(group).or_default().append(term, entries)
             } else if let Some((group, change)) = piece.get(number, Lsn::ZERO) {
                 groups.entry(group).or_default().add(change)
@@ -65,7 +65,7 @@ fn preallocated_for(changes: &[Changes]) -> ById<EffectBuilder> {
     let mut appended: ById<usize> = ById::default();
     for piece in changes {
         for number in yielding(0..piece.count()) {
-            if let Some((group, _, entries)) = piece.appended(number, Lsn::ZERO) {
+            if let Some(Appended { group, entries, .. }) = piece.appended(number, Lsn::ZERO) {
                 *appended.entry(group).or_default() += entries.sizes.len();
             }
         }
@@ -184,11 +184,13 @@ fn assemble(groups: ById<EffectBuilder>, segment: &SegmentReader) -> Result<Segm
     for (group, mut of) in yielding(groups) {
         let mut at = body.len() / width.bytes();
         of.effect.relocated = of.relocated_ranges(at);
-        of.tombstones.retain(|(index, lsn, _)| of.relocated.get(index).is_some_and(|(at, _)| at.lsn == *lsn));
+        of.tombstones.retain(|tombstone| {
+            of.relocated.get(&tombstone.index).is_some_and(|entry| entry.record.lsn == tombstone.lsn)
+        });
         of.effect.tombstones = std::mem::take(&mut of.tombstones);
         at += of.relocated.len();
         of.effect.suffix = of.suffix(at);
-        for place in of.relocated.values().map(|(place, _)| place).chain(&of.appended) {
+        for place in of.relocated.values().map(|entry| &entry.record).chain(&of.appended) {
             let distance = within(place.lsn)?.to_le_bytes();
             // `distance` is little-endian, so its first four bytes hold the whole value if it fits
             // in a `u32`.
@@ -215,10 +217,16 @@ struct EffectBuilder {
     /// Terms of the appended entries.
     terms: Terms,
     appended: Vec<RecordLocation>,
-    /// The entries that were relocated, with their terms.
-    relocated: BTreeMap<u64, (RecordLocation, u64)>,
-    /// The index and LSN of each tombstone, even if its entry has been removed since.
-    tombstones: Vec<(u64, Lsn, Tombstone)>,
+    /// The entries that were relocated, by index.
+    relocated: BTreeMap<u64, RelocatedEntry>,
+    /// Each tombstone, even if its entry has been removed since.
+    tombstones: Vec<TombstoneRecord>,
+}
+
+#[derive(Debug)]
+struct RelocatedEntry {
+    record: RecordLocation,
+    term: u64,
 }
 
 impl EffectBuilder {
@@ -253,7 +261,11 @@ impl EffectBuilder {
                 return self.append(term, Adjacent { first, lsn, sizes });
             }
             Change::Relocate(at, record, tombstone) => {
-                self.tombstones.extend(tombstone.map(|tombstone| (at.index, record.lsn, *tombstone)));
+                self.tombstones.extend(tombstone.map(|body| TombstoneRecord {
+                    index: at.index,
+                    lsn: record.lsn,
+                    body: *body,
+                }));
                 return self.relocate(at, record);
             }
             Change::Set(field, at, bytes) => self.effect.state.set_stored(field, at, bytes),
@@ -331,12 +343,12 @@ impl EffectBuilder {
     fn relocate(&mut self, at: Position, record: RecordLocation) -> Result<(), ContentProblem> {
         check_index(at.index)?;
         let replaced = self.cut.is_some_and(|first| at.index >= first);
-        let is_tombstone = |old: Lsn| self.tombstones.iter().rev().any(|(_, lsn, _)| *lsn == old);
+        let is_tombstone = |old: Lsn| self.tombstones.iter().rev().any(|tombstone| tombstone.lsn == old);
         if replaced
             || self
                 .relocated
-                .insert(at.index, (record, at.term))
-                .is_some_and(|(old, _)| !is_tombstone(old.lsn))
+                .insert(at.index, RelocatedEntry { record, term: at.term })
+                .is_some_and(|old| !is_tombstone(old.record.lsn))
         {
             return Err(ContentProblem::Order);
         }
@@ -356,7 +368,8 @@ impl EffectBuilder {
             self.terms.clear();
             self.relocated.clear();
         }
-        self.effect = Effect { before, root: Some((record, root.clone())), ..Effect::default() };
+        self.effect =
+            Effect { before, root: Some(RootRecord { record, root: root.clone() }), ..Effect::default() };
     }
 
     /// The segment's effect on the end of the group's log; the positions of its entries begin at
@@ -376,22 +389,22 @@ impl EffectBuilder {
     /// The relocated entries as ranges of consecutive ones, whose positions begin at number `at`.
     fn relocated_ranges(&self, at: usize) -> Vec<EntryRange> {
         let mut ranges: Vec<EntryRange> = Vec::new();
-        for (n, (index, (place, term))) in self.relocated.iter().enumerate() {
+        for (n, (index, RelocatedEntry { record: place, term })) in self.relocated.iter().enumerate() {
             if let Some(range) = ranges.last_mut()
                 && range.slice.first.checked_add(u64::from(range.slice.count)) == Some(*index)
-                && let Some((_, last)) = range.terms.last().copied()
+                && let Some(last) = range.terms.last().copied()
             {
                 range.slice.count += 1;
                 range.slice.bytes =
                     range.slice.bytes.and_then(|bytes| bytes.checked_add(u64::from(place.bytes)));
-                if last != *term {
-                    range.terms.push((*index, *term));
+                if last.term != *term {
+                    range.terms.push(TermRun { first: *index, term: *term });
                 }
                 continue;
             }
             let slice =
                 Slice { first: *index, count: 1, at: in_header(at + n), bytes: Some(u64::from(place.bytes)) };
-            ranges.push(EntryRange { slice, terms: vec![(*index, *term)] });
+            ranges.push(EntryRange { slice, terms: vec![TermRun { first: *index, term: *term }] });
         }
         ranges
     }

@@ -92,6 +92,13 @@ struct Step {
     change: ChangeWith<Range<usize>, Range<usize>>,
 }
 
+/// Entries of one term that a change appends to a group.
+pub(in crate::groups) struct Appended<'a> {
+    pub(in crate::groups) group: u64,
+    pub(in crate::groups) term: u64,
+    pub(in crate::groups) entries: Adjacent<'a>,
+}
+
 impl Changes {
     /// An empty list with capacity for as many changes as this one holds.
     pub(in crate::groups) fn with_same_capacity(&self) -> Changes {
@@ -210,7 +217,7 @@ impl Changes {
     /// The fast path of [`Changes::get`]: the group, term and entries of a change that is an append.
     /// These stay in registers, whereas a `Change` is built and copied on the stack.
     #[inline(always)]
-    pub(in crate::groups) fn appended(&self, number: usize, start: Lsn) -> Option<(u64, u64, Adjacent<'_>)> {
+    pub(in crate::groups) fn appended(&self, number: usize, start: Lsn) -> Option<Appended<'_>> {
         let Step { group, change: ChangeWith::Append { first, term, lsn, sizes } } =
             self.steps.get(number)?
         else {
@@ -218,7 +225,7 @@ impl Changes {
         };
         let lsn = start.plus(lsn.get());
         let sizes = part(&self.sizes, sizes);
-        Some((*group, *term, Adjacent { first: *first, lsn, sizes }))
+        Some(Appended { group: *group, term: *term, entries: Adjacent { first: *first, lsn, sizes } })
     }
 
     #[inline(always)]

@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use super::{
     ALL_FLAGS, Before, CUT, Effect, EntryRange, FIELDS, FRESH, PURGED, RANGE_CUTS, RANGE_SIZED, REMOVED,
-    RESET, ROOT, SegmentSummary, Suffix, TOMBSTONES, VERSION, WITH_TOMBSTONES,
+    RESET, ROOT, RootRecord, SegmentSummary, Suffix, TOMBSTONES, VERSION, WITH_TOMBSTONES,
 };
 use crate::groups::codec::state_record::decode_root;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::error::ContentProblem;
 use crate::groups::index::location::RecordLocation;
+use crate::groups::index::terms::TermRun;
 use crate::groups::index::{SegmentPositions, Slice, Width};
 use crate::groups::position::Position;
 use crate::groups::primitives::Cursor;
@@ -181,7 +182,7 @@ fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, Cont
     let mut effect = Effect { before, removed: flags & REMOVED != 0, ..Effect::default() };
     if flags & ROOT != 0 {
         let record = RecordLocation { lsn: Lsn::new(cursor.u64()?), bytes: cursor.u32()? };
-        effect.root = Some((record, decode_root(sized(cursor)?)?));
+        effect.root = Some(RootRecord { record, root: decode_root(sized(cursor)?)? });
     }
     if flags & CUT != 0 {
         effect.suffix = Suffix::Cut(cursor.u64()?);
@@ -207,13 +208,17 @@ fn take_effect(cursor: &mut Cursor<'_>, positions: usize) -> Result<Effect, Cont
 }
 
 #[cold]
-fn take_tombstones(cursor: &mut Cursor<'_>) -> Result<Vec<(u64, Lsn, Tombstone)>, ContentProblem> {
+fn take_tombstones(cursor: &mut Cursor<'_>) -> Result<Vec<TombstoneRecord>, ContentProblem> {
     let count = cursor.count(20)?;
     if count == 0 {
         return Err(ContentProblem::Field("tombstones"));
     }
     (0..count)
-        .map(|_| Ok((cursor.u64()?, Lsn::new(cursor.u64()?), Tombstone::decode(sized(cursor)?)?)))
+        .map(|_| {
+            let index = cursor.u64()?;
+            let lsn = Lsn::new(cursor.u64()?);
+            Ok(TombstoneRecord { index, lsn, body: Tombstone::decode(sized(cursor)?)? })
+        })
         .collect()
 }
 
@@ -231,7 +236,7 @@ fn take_ranges(
         if flags & !(RANGE_CUTS | RANGE_SIZED) != 0 || matches!(effect.suffix, Suffix::Replaced(_)) {
             return Err(ContentProblem::Field("range flags"));
         }
-        let range = take_range(cursor, flags & RANGE_SIZED != 0, positions)?;
+        let range = take_range(cursor, flags, positions)?;
         if range.slice.first < end {
             return Err(ContentProblem::Field("ranges"));
         }
@@ -255,26 +260,22 @@ fn sized<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], ContentProblem> {
     cursor.bytes(len)
 }
 
-fn take_range(
-    cursor: &mut Cursor<'_>,
-    is_sized: bool,
-    positions: usize,
-) -> Result<EntryRange, ContentProblem> {
+fn take_range(cursor: &mut Cursor<'_>, flags: u8, positions: usize) -> Result<EntryRange, ContentProblem> {
     let first = cursor.u64()?;
     let count = cursor.u32()?;
     let at = cursor.u32()?;
-    let bytes = if is_sized { Some(cursor.u64()?) } else { None };
+    let bytes = if flags & RANGE_SIZED != 0 { Some(cursor.u64()?) } else { None };
     let runs = cursor.count(16)?;
     let mut terms = Vec::with_capacity(runs);
     for _ in 0..runs {
-        terms.push((cursor.u64()?, cursor.u64()?));
+        terms.push(TermRun { first: cursor.u64()?, term: cursor.u64()? });
     }
     // Every index of the range has a position and a term; readers rely on this.
     let end = first.checked_add(u64::from(count)).ok_or(ContentProblem::Field("entries"))?;
     let inside = at.checked_add(count).is_some_and(|e| e as usize <= positions);
     let covered =
-        terms.first().map(|run| run.0) == Some(first) && terms.last().is_some_and(|run| run.0 < end);
-    let rising = terms.iter().zip(terms.iter().skip(1)).all(|(a, b)| a.0 < b.0);
+        terms.first().map(|run| run.first) == Some(first) && terms.last().is_some_and(|run| run.first < end);
+    let rising = terms.iter().zip(terms.iter().skip(1)).all(|(a, b)| a.first < b.first);
     if count == 0 || !inside || !covered || !rising {
         return Err(ContentProblem::Field("entries"));
     }

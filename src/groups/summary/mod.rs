@@ -45,13 +45,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::codec::state_record::encode_root;
-use super::codec::tombstone::Tombstone;
+use super::codec::tombstone::TombstoneRecord;
 use super::index::location::RecordLocation;
+use super::index::terms::TermRun;
 use super::index::{SegmentPositions, Slice, Width};
 use super::position::Position;
 use super::primitives::Put;
 use super::state::{Root, State};
-use crate::{Lsn, Summary};
+use crate::Summary;
 
 const VERSION: u16 = 1;
 const WITH_TOMBSTONES: u16 = 2;
@@ -101,14 +102,14 @@ pub(super) struct Effect {
     pub(super) before: Before,
     /// The group does not exist after this segment; nothing else is set then.
     pub(super) removed: bool,
-    pub(super) root: Option<(RecordLocation, Root)>,
+    pub(super) root: Option<RootRecord>,
     pub(super) purged: Option<Position>,
     /// The fields that changed.
     pub(super) state: State,
     /// The entries relocated into the segment, ascending.
     pub(super) relocated: Vec<EntryRange>,
-    /// The index, LSN and body of the relocated entries that are tombstones.
-    pub(super) tombstones: Vec<(u64, Lsn, Tombstone)>,
+    /// The relocated entries that are tombstones.
+    pub(super) tombstones: Vec<TombstoneRecord>,
     pub(super) suffix: Suffix,
 }
 
@@ -123,14 +124,20 @@ impl Effect {
     }
 }
 
+/// A group's State record: its location and its contents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct RootRecord {
+    pub(super) record: RecordLocation,
+    pub(super) root: Root,
+}
+
 /// Consecutive entries of one group in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct EntryRange {
     /// The entries' slice of the segment's array of record positions, and the size of their
     /// records.
     pub(super) slice: Slice,
-    /// The term runs: first index, term.
-    pub(super) terms: Vec<(u64, u64)>,
+    pub(super) terms: Vec<TermRun>,
 }
 
 /// The net effect of a segment.
@@ -161,7 +168,7 @@ impl SegmentSummary {
 fn put_effect(out: &mut Vec<u8>, effect: &Effect) {
     out.put_u16(flags_of(effect));
     out.put_len(effect.ranges().count());
-    if let Some((record, root)) = &effect.root {
+    if let Some(RootRecord { record, root }) = &effect.root {
         let root = encode_root(root);
         out.put_u64(record.lsn.get());
         out.put_u32(record.bytes);
@@ -182,8 +189,8 @@ fn put_effect(out: &mut Vec<u8>, effect: &Effect) {
     }
     if !effect.tombstones.is_empty() {
         out.put_len(effect.tombstones.len());
-        for (index, lsn, tombstone) in &effect.tombstones {
-            let body = tombstone.encode();
+        for TombstoneRecord { index, lsn, body } in &effect.tombstones {
+            let body = body.encode();
             out.put_u64(*index);
             out.put_u64(lsn.get());
             out.put_len(body.len());
@@ -208,7 +215,7 @@ fn put_range(out: &mut Vec<u8>, flags: u8, range: &EntryRange) {
         out.put_u64(bytes);
     }
     out.put_len(range.terms.len());
-    for (first, term) in &range.terms {
+    for TermRun { first, term } in &range.terms {
         out.put_u64(*first);
         out.put_u64(*term);
     }
@@ -236,31 +243,32 @@ fn flags_of(effect: &Effect) -> u16 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SegmentId;
+    use crate::groups::codec::tombstone::Tombstone;
     use crate::groups::error::ContentProblem;
     use crate::groups::field::Field;
     use crate::groups::state::Start;
+    use crate::{Lsn, SegmentId};
     use bytes::Bytes;
     use proptest::prelude::*;
 
     fn range(first: u64, count: u32, at: u32, bytes: Option<u64>, terms: Vec<(u64, u64)>) -> EntryRange {
-        EntryRange { slice: Slice { first, count, at, bytes }, terms }
+        EntryRange { slice: Slice { first, count, at, bytes }, terms: TermRun::all(&terms) }
     }
 
     fn sample() -> SegmentSummary {
         let root = Root { start: Start { first: 1, term_before: 0 }, state: State::new() };
         let full = Effect {
             before: Before::EntriesGone,
-            root: Some((RecordLocation { lsn: Lsn::new(70), bytes: 80 }, root)),
+            root: Some(RootRecord { record: RecordLocation { lsn: Lsn::new(70), bytes: 80 }, root }),
             state: State::new().with(Field::ALL[0], Position { index: 9, term: 3 }, &[1]),
             purged: Some(Position { index: 4, term: 2 }),
             relocated: vec![range(1, 1, 4, Some(56), vec![(1, 1)]), range(3, 2, 5, Some(120), vec![(3, 2)])],
             suffix: Suffix::Replaced(range(5, 3, 1, Some(168), vec![(5, 2), (7, 1)])),
-            tombstones: vec![(
-                3,
-                Lsn::new(384),
-                Tombstone::without_header(SegmentId::new(1), Lsn::new(8), 16),
-            )],
+            tombstones: vec![TombstoneRecord {
+                index: 3,
+                lsn: Lsn::new(384),
+                body: Tombstone::without_header(SegmentId::new(1), Lsn::new(8), 16),
+            }],
             removed: false,
         };
         let cut = Effect { suffix: Suffix::Cut(0), ..Effect::default() };
@@ -352,7 +360,7 @@ mod tests {
             let effect = summary.effects.get_mut(&7).unwrap();
             spoil(effect);
             let range = appended(effect);
-            range.terms[0].0 = range.slice.first;
+            range.terms[0].first = range.slice.first;
             let refused = SegmentSummary::decode(SegmentId::new(2), &summary.encode()).unwrap_err();
             assert_eq!(refused, ContentProblem::Field("ranges"));
         }

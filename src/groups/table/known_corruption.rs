@@ -31,14 +31,21 @@ pub(crate) struct FileReference {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// Orders entries by group, and then by index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct EntryId {
+    group: u64,
+    index: u64,
+}
+
 /// The corrupt entries and protocol files that were found since the log was opened and have not
 /// been repaired. A group's lock may be taken while a lock here is held.
 #[derive(Debug)]
 pub(in crate::groups) struct KnownCorruption {
     /// False until corruption is first found, so that an intact log takes no lock.
     has_found: AtomicBool,
-    /// The LSN of each corrupt entry, by group and index.
-    entries: Mutex<BTreeMap<(u64, u64), Lsn>>,
+    /// The LSN of each corrupt entry.
+    entries: Mutex<BTreeMap<EntryId, Lsn>>,
     /// The state field that refers to a corrupt protocol file, by group.
     files: Mutex<BTreeMap<u64, FileReference>>,
     /// The end of the newest segment with corrupt bytes, which a purge should free.
@@ -66,7 +73,8 @@ impl Default for KnownCorruption {
 impl KnownCorruption {
     pub(in crate::groups) fn add_entry(&self, group: u64, index: u64, lsn: Lsn) {
         let mut entries = self.entries.lock();
-        let is_new = entries.len() < MAX_ENTRIES && entries.insert((group, index), lsn) != Some(lsn);
+        let is_new =
+            entries.len() < MAX_ENTRIES && entries.insert(EntryId { group, index }, lsn) != Some(lsn);
         drop(entries);
         self.count(is_new);
     }
@@ -82,7 +90,7 @@ impl KnownCorruption {
     }
 
     pub(in crate::groups) fn remove_entry(&self, group: u64, index: u64) {
-        self.entries.lock().remove(&(group, index));
+        self.entries.lock().remove(&EntryId { group, index });
     }
 
     /// The first `most` corrupt entries of `group` in `range`.
@@ -99,14 +107,15 @@ impl KnownCorruption {
         }
         let mut entries = self.entries.lock();
         let contents = group.contents.read();
-        for (&(_, index), lsn) in entries.range((group.id, range.start)..(group.id, range.end)) {
+        let id = |index| EntryId { group: group.id, index };
+        for (&EntryId { index, .. }, lsn) in entries.range(id(range.start)..id(range.end)) {
             match contents.term(index).filter(|_| contents.lsn(index) == Some(*lsn)) {
                 Some(_) if live.len() == most => break,
                 Some(term) => live.push(Position { index, term }),
                 None => stale.push(index),
             }
         }
-        stale.into_iter().for_each(|index| _ = entries.remove(&(group.id, index)));
+        stale.into_iter().for_each(|index| _ = entries.remove(&id(index)));
         live
     }
 
@@ -124,7 +133,7 @@ impl KnownCorruption {
         get: impl Fn(u64) -> Option<Arc<SharedGroup>>,
         ranges: &mut Vec<StreamRange>,
     ) {
-        let mut ids: Vec<u64> = self.entries.lock().keys().map(|(group, _)| *group).collect();
+        let mut ids: Vec<u64> = self.entries.lock().keys().map(|entry| entry.group).collect();
         ids.extend(self.files.lock().keys());
         ids.sort_unstable();
         ids.dedup();
@@ -132,7 +141,7 @@ impl KnownCorruption {
             let Some(group) = get(id) else {
                 // The corrupt entries of a removed group would count against `MAX_ENTRIES` for
                 // ever.
-                self.entries.lock().retain(|(other, _), _| *other != id);
+                self.entries.lock().retain(|entry, _| entry.group != id);
                 self.files.lock().remove(&id);
                 continue;
             };

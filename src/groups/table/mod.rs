@@ -19,6 +19,7 @@ use crate::Label;
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::PAGE;
 use crate::groups::codec::Kind;
+use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::stream_tag::{self, Role};
@@ -131,7 +132,7 @@ impl GroupTable {
         const MAX_RANGES: usize = 100;
         let mut ranges = Vec::from_iter(others);
         for group in self.all() {
-            for (index, ..) in group.contents.read().live_tombstones() {
+            for TombstoneRecord { index, .. } in group.contents.read().live_tombstones() {
                 StreamRange::extend(&mut ranges, group.id, index);
             }
         }

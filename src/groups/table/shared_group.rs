@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::RwLock;
 
 use super::tombstones::Tombstones;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind};
 use crate::groups::entry_waiters::EntryWaiters;
 use crate::groups::error::{Error, Missing, Result};
@@ -250,8 +250,8 @@ impl Contents {
     /// or a purge that covers them follows.
     pub(in crate::groups) fn push_mapped(&mut self, range: &EntryRange, from: &Arc<SegmentPositions>) {
         self.positions.push_mapped(range.slice, from);
-        for (index, term) in &range.terms {
-            self.terms.push(*index, *term);
+        for run in &range.terms {
+            self.terms.push(run.first, run.term);
         }
     }
 
@@ -277,7 +277,7 @@ impl Contents {
         terms.put(first, end, &range.terms);
         // Terms are stored as runs of entries with the same term, so it is enough to compare the
         // beginnings of runs.
-        let begins: Vec<u64> = self.terms.runs().chain(terms.runs()).map(|(index, _)| index).collect();
+        let begins: Vec<u64> = self.terms.runs().chain(terms.runs()).map(|run| run.first).collect();
         for held in self.positions.overlaps(first, end) {
             let looked_at = begins.iter().copied().filter(|index| held.contains(index)).chain([held.start]);
             for index in looked_at {
@@ -429,7 +429,7 @@ impl Contents {
     }
 
     /// The index, LSN and body of the entries that are tombstones, ascending.
-    pub(in crate::groups) fn live_tombstones(&self) -> impl Iterator<Item = (u64, Lsn, Tombstone)> + '_ {
+    pub(in crate::groups) fn live_tombstones(&self) -> impl Iterator<Item = TombstoneRecord> + '_ {
         self.tombstones.live(&self.positions).filter(|_| !self.gone)
     }
 
@@ -448,8 +448,9 @@ impl Contents {
     /// The first entry of a stream whose offsets do not increase.
     pub(in crate::groups) fn first_falling_offset(&self) -> Option<u64> {
         self.state().tag()?.name()?;
-        let before = std::iter::once(self.root.start.term_before).chain(self.terms.runs().map(|run| run.1));
-        self.terms.runs().zip(before).find(|((_, term), before)| term < before).map(|((index, _), _)| index)
+        let before =
+            std::iter::once(self.root.start.term_before).chain(self.terms.runs().map(|run| run.term));
+        self.terms.runs().zip(before).find(|(run, before)| run.term < *before).map(|(run, _)| run.first)
     }
 
     /// Checks that replay produced a complete group.
@@ -476,6 +477,7 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::index::terms::TermRun;
 
     fn written(index: u64, lsn: u64) -> Written {
         Written { index, lsn: Lsn::new(lsn), size: 48 }
@@ -549,7 +551,7 @@ mod tests {
     }
 
     fn range(first: u64, count: u32, terms: &[(u64, u64)]) -> EntryRange {
-        EntryRange { slice: Slice { first, count, at: 0, bytes: None }, terms: terms.to_vec() }
+        EntryRange { slice: Slice { first, count, at: 0, bytes: None }, terms: TermRun::all(terms) }
     }
 
     fn array() -> Arc<SegmentPositions> {
@@ -585,7 +587,7 @@ mod tests {
         assert_eq!(group.last(), Some(Position { index: 5, term: 2 }));
         group.push(3, written(6, 700).alone());
         assert_eq!(group.last(), Some(Position { index: 6, term: 3 }));
-        assert_eq!(group.terms.runs().collect::<Vec<_>>(), [(1, 1), (5, 2), (6, 3)]);
+        assert_eq!(group.terms.runs().collect::<Vec<_>>(), TermRun::all(&[(1, 1), (5, 2), (6, 3)]));
     }
 
     #[test]

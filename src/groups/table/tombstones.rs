@@ -6,30 +6,27 @@
 use std::collections::BTreeMap;
 
 use crate::Lsn;
-use crate::groups::codec::tombstone::Tombstone;
+use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::index::Positions;
 
-/// The LSN and body of tombstones by index, live or not.
+/// The tombstones by index, live or not.
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::box_collection)] // nearly all groups have none, and then this takes one word
-pub(in crate::groups) struct Tombstones(Option<Box<BTreeMap<u64, (Lsn, Tombstone)>>>);
+pub(in crate::groups) struct Tombstones(Option<Box<BTreeMap<u64, TombstoneRecord>>>);
 
 impl Tombstones {
-    pub(in crate::groups) fn insert(&mut self, index: u64, lsn: Lsn, tombstone: Tombstone) {
-        self.0.get_or_insert_default().insert(index, (lsn, tombstone));
+    pub(in crate::groups) fn insert(&mut self, index: u64, lsn: Lsn, body: Tombstone) {
+        self.0.get_or_insert_default().insert(index, TombstoneRecord { index, lsn, body });
     }
 
     pub(super) fn get(&self, index: u64, positions: &Positions) -> Option<Tombstone> {
-        let (lsn, tombstone) = self.0.as_ref()?.get(&index)?;
-        (positions.lsn(index) == Some(*lsn)).then_some(*tombstone)
+        let record = self.0.as_ref()?.get(&index)?;
+        (positions.lsn(index) == Some(record.lsn)).then_some(record.body)
     }
 
-    /// The index, LSN and body of the live tombstones, by ascending index.
-    pub(super) fn live<'a>(
-        &'a self,
-        positions: &'a Positions,
-    ) -> impl Iterator<Item = (u64, Lsn, Tombstone)> + 'a {
-        let all = self.0.iter().flat_map(|all| all.iter()).map(|(index, (lsn, body))| (*index, *lsn, *body));
-        all.filter(|(index, lsn, _)| positions.lsn(*index) == Some(*lsn))
+    /// The live tombstones, by ascending index.
+    pub(super) fn live<'a>(&'a self, positions: &'a Positions) -> impl Iterator<Item = TombstoneRecord> + 'a {
+        let all = self.0.iter().flat_map(|all| all.values().copied());
+        all.filter(|record| positions.lsn(record.index) == Some(record.lsn))
     }
 }
