@@ -59,11 +59,24 @@ const WHEN_DRAINED: ReserveUse = ReserveUse::Leaving { quarters: 1, pages: 0 };
 /// ```
 #[derive(Default)]
 pub struct StreamBatch<'a> {
-    appends: Vec<(Stream, Payload<'a>, u64)>,
-    /// For each change of a consumer position: the stream, the consumer's name (an error if it is
-    /// invalid), and the new offset (`None` removes the position).
-    positions: Vec<(Stream, Result<String>, Option<u64>)>,
+    appends: Vec<Append<'a>>,
+    positions: Vec<PositionChange>,
     removals: Vec<Stream>,
+}
+
+struct Append<'a> {
+    stream: Stream,
+    payload: Payload<'a>,
+    /// The number of offsets that the record takes.
+    count: u64,
+}
+
+struct PositionChange {
+    stream: Stream,
+    /// The consumer's name; an error if it is invalid.
+    consumer: Result<String>,
+    /// `None` removes the position.
+    offset: Option<u64>,
 }
 
 type Payload<'a> = Box<dyn AsRef<[u8]> + Send + Sync + 'a>;
@@ -81,7 +94,7 @@ impl fmt::Debug for StreamBatch<'_> {
 impl<'a> StreamBatch<'a> {
     /// Appends a record that takes `count` offsets.
     pub fn append(&mut self, stream: &Stream, payload: impl AsRef<[u8]> + Send + Sync + 'a, count: u64) {
-        self.appends.push((stream.clone(), Box::new(payload), count));
+        self.appends.push(Append { stream: stream.clone(), payload: Box::new(payload), count });
     }
 
     /// Stores the next offset that `consumer` will read from this stream. It may move backwards,
@@ -95,12 +108,14 @@ impl<'a> StreamBatch<'a> {
     /// to another quarter. Neither takes the part that `trim` needs for many streams, and an
     /// unchanged position takes no space.
     pub fn set_position(&mut self, stream: &Stream, consumer: impl AsRef<str>, offset: u64) {
-        self.positions.push((stream.clone(), checked_copy(consumer.as_ref()), Some(offset)));
+        let consumer = checked_copy(consumer.as_ref());
+        self.positions.push(PositionChange { stream: stream.clone(), consumer, offset: Some(offset) });
     }
 
     /// Removes a consumer's position, if it has one.
     pub fn remove_position(&mut self, stream: &Stream, consumer: impl AsRef<str>) {
-        self.positions.push((stream.clone(), checked_copy(consumer.as_ref()), None));
+        let consumer = checked_copy(consumer.as_ref());
+        self.positions.push(PositionChange { stream: stream.clone(), consumer, offset: None });
     }
 
     /// Removes a stream with its records and consumer positions, after the batch's other
@@ -110,14 +125,14 @@ impl<'a> StreamBatch<'a> {
     }
 
     fn stage(&self, log: &GroupLog, batch: &mut WriteBatch) -> Result<Vec<Range<u64>>> {
-        let append = |(stream, payload, count): &(Stream, Payload<'_>, u64)| {
+        let append = |Append { stream, payload, count }: &Append<'_>| {
             stage_append(batch, stream, (**payload).as_ref(), *count)
         };
         let offsets = self.appends.iter().map(append).collect::<Result<_>>()?;
         // The last operation on a position wins.
         let mut positions = BTreeMap::new();
         let mut reserve = WHEN_DRAINED;
-        for (stream, consumer, offset) in &self.positions {
+        for PositionChange { stream, consumer, offset } in &self.positions {
             let consumer = consumer.as_ref().map_err(Error::clone)?;
             let nth = stream.group().add_to(batch)?;
             batch.depend_on(nth)?;
@@ -152,7 +167,8 @@ impl<'a> StreamBatch<'a> {
     }
 
     fn concerns(&self, group: u64) -> bool {
-        let streams = self.appends.iter().map(|op| &op.0).chain(self.positions.iter().map(|op| &op.0));
+        let streams =
+            self.appends.iter().map(|op| &op.stream).chain(self.positions.iter().map(|op| &op.stream));
         streams.chain(&self.removals).any(|stream| stream.group().id() == group)
     }
 }

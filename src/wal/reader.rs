@@ -1,5 +1,6 @@
 //! Iterators over a log ([`Iter`], [`Follow`]) and a random-access [`Reader`].
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::Result;
@@ -32,7 +33,7 @@ struct Cursor {
     block: Lsn,
     /// The unread part of the current block: the LSN of the next record, and the end of the
     /// records.
-    rest: Option<(Lsn, Lsn)>,
+    rest: Option<Range<Lsn>>,
 }
 
 impl Cursor {
@@ -47,7 +48,7 @@ impl Cursor {
     fn next(&mut self) -> Result<Option<Record>> {
         self.log.opener.check()?;
         loop {
-            let Some((at, end)) = self.rest.take().filter(|(at, end)| at < end) else {
+            let Some(Range { start: at, end }) = self.rest.take().filter(|rest| !rest.is_empty()) else {
                 if self.next_block()? {
                     continue;
                 }
@@ -56,12 +57,12 @@ impl Cursor {
             let segment = self.log.table().find(at).ok_or_else(|| self.log.released(at))?;
             if at < self.from {
                 let (_, next): (RecordHead, Lsn) = segment.read_head(at, end)?;
-                self.rest = Some((next, end));
+                self.rest = Some(next..end);
                 continue;
             }
             let record = segment.read_record(at, end, self.log.decoder())?;
             let size = record_len(u64::from(record.stored_len()), record.label().is_some());
-            self.rest = Some((at.plus(size), end));
+            self.rest = Some(at.plus(size)..end);
             return Ok(Some(record));
         }
     }
@@ -88,7 +89,7 @@ impl Cursor {
             let span = span?;
             self.block = blocks.position();
             if span.records > 0 && span.end > self.from {
-                self.rest = Some((span.start, span.end));
+                self.rest = Some(span.start..span.end);
                 return Ok(true);
             }
         }

@@ -14,8 +14,8 @@ use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::TailPolicy;
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
-    Catalog, ChainSegment, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by, scan_sealed,
-    scan_tail, walk, witness,
+    Catalog, ChainSegment, Counts, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by,
+    scan_sealed, scan_tail, walk, witness,
 };
 use crate::wal::segment::{Segment, SuperblockFile, last_block_end, load_footer};
 
@@ -137,7 +137,7 @@ fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRep
     let mut bad_footer = false;
     if let Some(footer) = footer {
         bad_footer = match &scanned {
-            Ok((blocks, records)) => !footer.agrees_with(*blocks, *records),
+            Ok(counts) => !footer.agrees_with(counts.blocks, counts.records),
             Err(_) => !footer.is_whole(),
         };
         if footer.footer.digest == end.digest {
@@ -147,7 +147,7 @@ fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRep
             report.add(segment.damage(end.end, end.end, CorruptionReason::Footer));
         }
     }
-    let (blocks, records) = match scanned {
+    let counts = match scanned {
         Ok(counted) => counted,
         Err(Error::Corruption(first)) => {
             report.add(*first);
@@ -159,7 +159,7 @@ fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRep
     if bad_footer {
         report.add(segment.damage(end.end, end.end, CorruptionReason::Footer));
     }
-    report.segments.push(segment_check(segment, end.end, (blocks, records), has_footer));
+    report.segments.push(SegmentCheck { footer: has_footer, ..segment_check(segment, end.end, counts) });
     Ok(())
 }
 
@@ -170,7 +170,7 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
         Ok(tail_scan) => {
             report.end_lsn = tail_scan.end();
             if let (Some(newest), Some(counted)) = (newest, tail_scan.newest_counts()) {
-                report.segments.push(segment_check(&newest.segment, tail_scan.end(), counted, false));
+                report.segments.push(segment_check(&newest.segment, tail_scan.end(), counted));
             }
             report.torn = tail_scan.into_cuts();
         }
@@ -188,7 +188,11 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
                 found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
             }
             report.end_lsn = end;
-            report.segments.push(segment_check(segment, end, (found.blocks, found.records), false));
+            report.segments.push(segment_check(
+                segment,
+                end,
+                Counts { blocks: found.blocks, records: found.records },
+            ));
         }
         Err(e) => return Err(e),
     }
@@ -228,10 +232,12 @@ fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut V
             let proven = in_file.max(own).max(sb.durable);
             let found = walk(segment, previous, unchained.end, None)?;
             found.damage.into_iter().filter(|d| d.lsns.start < proven).for_each(|d| report.add(d));
-            (found.blocks, found.records)
+            Counts { blocks: found.blocks, records: found.records }
         }
     };
-    report.segments.push(segment_check(segment, unchained.end, counted, footer.is_some()));
+    report
+        .segments
+        .push(SegmentCheck { footer: footer.is_some(), ..segment_check(segment, unchained.end, counted) });
     Ok(())
 }
 
@@ -242,20 +248,21 @@ fn all_damage(
     end: Lsn,
     witness: Witness,
     report: &mut VerifyReport,
-) -> Result<(u64, u64)> {
+) -> Result<Counts> {
     let found = walk(segment, previous, end, Some(witness))?;
     found.damage.into_iter().for_each(|d| report.add(d));
-    Ok((found.blocks, found.records))
+    Ok(Counts { blocks: found.blocks, records: found.records })
 }
 
-fn segment_check(segment: &Segment, end: Lsn, (blocks, records): (u64, u64), footer: bool) -> SegmentCheck {
+/// The report of a segment without a footer.
+fn segment_check(segment: &Segment, end: Lsn, counts: Counts) -> SegmentCheck {
     SegmentCheck {
         file: segment.name.clone(),
         id: segment.id(),
         first_lsn: segment.first_lsn(),
         end_lsn: end,
-        blocks,
-        records,
-        footer,
+        blocks: counts.blocks,
+        records: counts.records,
+        footer: false,
     }
 }

@@ -26,8 +26,8 @@ pub(super) struct Identity {
 impl Identity {
     /// Parses a snapshot file's name.
     pub(super) fn named(uuid: LogUuid, name: &str) -> Option<Identity> {
-        let (group, index, term, serial) = parse_name(name)?;
-        Some(Identity { uuid, group, file: SnapshotRef { at: Position { index, term }, serial } })
+        let (group, file) = parse_name(name)?;
+        Some(Identity { uuid, group, file })
     }
 
     pub(super) fn name(&self) -> String {
@@ -82,18 +82,20 @@ impl Identity {
 /// The serial number in a snapshot file's name, temporary or not; `None` for a name of another
 /// form.
 pub(super) fn parse_serial(name: &str) -> Option<u64> {
-    parse_name(name.strip_suffix(TEMPORARY).unwrap_or(name)).map(|(_, _, _, serial)| serial)
+    parse_name(name.strip_suffix(TEMPORARY).unwrap_or(name)).map(|(_, file)| file.serial)
 }
 
-/// Parses the group, index, term and serial from a file name.
-fn parse_name(name: &str) -> Option<(u64, u64, u64, u64)> {
+/// Parses the group and the snapshot from a file name.
+fn parse_name(name: &str) -> Option<(u64, SnapshotRef)> {
     let number = |n: &str| {
         let is_one = n.len() == 16 && n.bytes().all(|b| b.is_ascii_hexdigit());
         is_one.then(|| u64::from_str_radix(n, 16).ok()).flatten()
     };
     let numbers: Option<Vec<u64>> = name.strip_suffix(SUFFIX)?.split('-').map(number).collect();
     match numbers.as_deref() {
-        Some([group, index, term, serial]) => Some((*group, *index, *term, *serial)),
+        Some(&[group, index, term, serial]) => {
+            Some((group, SnapshotRef { at: Position { index, term }, serial }))
+        }
         _ => None,
     }
 }

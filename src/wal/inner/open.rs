@@ -8,7 +8,7 @@ use super::{Closer, FoundLog, Log};
 use crate::error::{Error, Result};
 use crate::io::Opener;
 use crate::io::{Dirs, Disk, Lock};
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::Lsn;
 use crate::util::random::random_u64;
 use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
@@ -17,6 +17,7 @@ use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
+use crate::wal::recovery::MissingFooter;
 use crate::wal::recovery::{self, Opened};
 use crate::wal::segment::{Progress, SegmentReader, SegmentSource as _, SpacePool, Summarizer};
 use crate::wal::stall_detector::Monitor;
@@ -55,7 +56,7 @@ impl Log {
             pair.enable_timeouts(move || progress.is_urgent());
         }
         log.segments.request(initial.next_segment, SpacePool::Ordinary);
-        for (id, end, digest) in initial.footers {
+        for MissingFooter { id, end, digest } in initial.footers {
             log.segments.request_footer(id, end, digest);
         }
         options.observed.notify(|o| o.opened(&log.recovery));
@@ -147,7 +148,7 @@ struct InitialWork {
     /// The first LSN of the next segment.
     next_segment: Lsn,
     /// The sealed segments without a footer, each with its end and the digest of its last block.
-    footers: Vec<(SegmentId, Lsn, u32)>,
+    footers: Vec<MissingFooter>,
 }
 
 fn trace_recovery(disk: &dyn Disk, report: &Recovery) {

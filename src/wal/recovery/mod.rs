@@ -65,6 +65,7 @@ use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::options::Checked;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
+use scan::BlockBoundary;
 
 pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
 pub(crate) use file_classification::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
@@ -82,7 +83,7 @@ use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
 pub(crate) use segment_chain::{Catalog, ChainSegment};
 use tail::Tail;
-pub(crate) use tail::{ScanOptions, scan_sealed, scan_tail};
+pub(crate) use tail::{Counts, ScanOptions, scan_sealed, scan_tail};
 
 /// A recovered log. Its directory is unchanged until [`Opened::settle`].
 #[derive(Debug)]
@@ -107,8 +108,7 @@ pub(crate) struct Opened {
     /// Files replaced by an empty segment that is itself being dropped. They must be removed first,
     /// or they would rejoin the log once that empty segment is gone.
     excluded: Vec<String>,
-    /// The sealed segments, each with its end and the digest of its last block.
-    ends: Vec<(Arc<Segment>, Lsn, u32)>,
+    ends: Vec<SealedSegment>,
     /// Unfinished files of an interrupted open.
     temporaries: Vec<String>,
     /// The standby that is being detached.
@@ -218,18 +218,49 @@ impl Opened {
         self.superblock.move_in_place(dirs)
     }
 
-    /// The sealed segments that lack a footer and may get one, as id, end, and digest of the last
-    /// block. A footer implies that the successor has a durable block, so a segment with an empty
-    /// successor gets none.
-    pub(crate) fn without_footer(&self) -> Vec<(SegmentId, Lsn, u32)> {
+    /// The sealed segments that lack a footer and may get one. A footer implies that the successor
+    /// has a durable block, so a segment with an empty successor gets none.
+    pub(crate) fn without_footer(&self) -> Vec<MissingFooter> {
         let successors = self.segments.iter().skip(1);
         self.ends
             .iter()
             .zip(successors)
-            .filter(|((segment, ..), successor)| segment.footer().is_none() && !successor.is_sealed_empty())
-            .map(|((segment, end, digest), _)| (segment.id(), *end, *digest))
+            .filter(|(sealed, successor)| sealed.segment.footer().is_none() && !successor.is_sealed_empty())
+            .map(|(sealed, _)| MissingFooter {
+                id: sealed.segment.id(),
+                end: sealed.end,
+                digest: sealed.digest,
+            })
             .collect()
     }
+}
+
+#[derive(Debug)]
+struct SealedSegment {
+    segment: Arc<Segment>,
+    end: Lsn,
+    /// The digest of the last block.
+    digest: u32,
+}
+
+impl SealedSegment {
+    fn all(catalog: &Catalog) -> Vec<SealedSegment> {
+        let sealed = catalog.sealed().map(|(member, last)| SealedSegment {
+            segment: Arc::clone(&member.segment),
+            end: last.end,
+            digest: last.digest,
+        });
+        sealed.collect()
+    }
+}
+
+/// A sealed segment that still needs its footer.
+#[derive(Debug)]
+pub(crate) struct MissingFooter {
+    pub(crate) id: SegmentId,
+    pub(crate) end: Lsn,
+    /// The digest of the last block.
+    pub(crate) digest: u32,
 }
 
 /// The source of UUIDs and salts. It is a parameter so that tests are repeatable.
@@ -285,7 +316,7 @@ pub(crate) fn open(
         report,
         history: catalog.history.clone(),
         corrupt: tail_scan.corrupt,
-        ends: catalog.sealed().map(|(m, p)| (Arc::clone(&m.segment), p.end, p.digest)).collect(),
+        ends: SealedSegment::all(&catalog),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
         quarantined: catalog.quarantined,
         excluded: Vec::new(),
@@ -387,7 +418,7 @@ impl Tail {
     fn copy(self, dirs: &Dirs, options: &Checked, random: Random<'_>, opened: &mut Opened) -> Result<()> {
         let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
-        let Some((start, previous)) = unproven else {
+        let Some(BlockBoundary { lsn: start, digest: previous }) = unproven else {
             mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
             return Ok(());
         };
@@ -441,7 +472,11 @@ impl Tail {
             opened.segments.pop();
             opened.leftovers.replaced.push(self.segment.name.clone());
         } else {
-            opened.ends.push((Arc::clone(&self.segment), start, previous));
+            opened.ends.push(SealedSegment {
+                segment: Arc::clone(&self.segment),
+                end: start,
+                digest: previous,
+            });
         }
         opened.segments.push(segment);
         opened.copied = Some(copied);

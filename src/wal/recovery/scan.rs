@@ -24,6 +24,13 @@ pub(crate) enum Stop {
     Torn(BlockCorruption),
 }
 
+/// The LSN at which a block starts, and the digest of the block before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BlockBoundary {
+    pub(crate) lsn: Lsn,
+    pub(crate) digest: u32,
+}
+
 /// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scan {
@@ -41,8 +48,8 @@ pub(crate) struct Scan {
     pub(crate) witness: Option<Witness>,
     /// The last block is a marker block: an empty block that only proves its predecessor durable.
     pub(crate) ends_with_marker: bool,
-    /// The blocks that no later block proves durable, each as its LSN and its predecessor's digest.
-    pub(crate) unproven: VecDeque<(Lsn, u32)>,
+    /// The starts of the blocks that no later block proves durable.
+    pub(crate) unproven: VecDeque<BlockBoundary>,
     /// The blocks that count as valid despite corruption.
     pub(crate) corrupt: Vec<CorruptBlock>,
 }
@@ -114,7 +121,7 @@ impl Scan {
     }
 
     fn accept(&mut self, header: &BlockHeader, digest: u32, align: u32) {
-        self.unproven.push_back((self.end, self.digest));
+        self.unproven.push_back(BlockBoundary { lsn: self.end, digest: self.digest });
         self.add_evidence(header);
         self.end = self.end.plus(header.padded_len(align));
         self.digest = digest;
@@ -127,7 +134,7 @@ impl Scan {
     fn add_evidence(&mut self, header: &BlockHeader) {
         let evidence = Witness { source: WitnessSource::Block(header.lsn), durable: header.durable };
         self.witness = Some(evidence.better(self.witness));
-        while self.unproven.front().is_some_and(|(lsn, _)| *lsn < header.durable) {
+        while self.unproven.front().is_some_and(|block| block.lsn < header.durable) {
             self.unproven.pop_front();
         }
     }

@@ -6,6 +6,7 @@
 //! be part of the log.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub(crate) struct ChainSegment {
 pub(crate) struct Stray {
     pub(crate) segment: Arc<Segment>,
     /// The LSN range of its first valid block.
-    pub(crate) block: (Lsn, Lsn),
+    pub(crate) block: Range<Lsn>,
     /// The durability evidence in its blocks.
     pub(crate) witness: Witness,
 }
@@ -304,7 +305,7 @@ fn find_stray(
     search_from(&*candidate.file, &generation, generation.first_lsn, |landmark| {
         let evidence = match landmark {
             Landmark::Block(h) => {
-                first.get_or_insert((h.lsn, h.lsn.plus(h.padded_len(generation.block_align))));
+                first.get_or_insert(h.lsn..h.lsn.plus(h.padded_len(generation.block_align)));
                 Witness { source: WitnessSource::Block(h.lsn), durable: h.durable }
             }
             Landmark::Footer(end) => Witness { source: WitnessSource::Footer, durable: end },
@@ -313,7 +314,7 @@ fn find_stray(
     })
     .map_err(io)?;
     let Some(witness) = witness else { return Ok(None) };
-    let block = first.unwrap_or((generation.first_lsn, witness.durable));
+    let block = first.unwrap_or(generation.first_lsn..witness.durable);
     let segment = Arc::new(Segment::new(generation, candidate.file, candidate.name, path, mmap)?);
     Ok(Some(Stray { segment, block, witness }))
 }

@@ -1,10 +1,11 @@
 //! The tail scan: reads footers, scans the segments that have none, and decides where the log ends.
 //! This module only reads.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
-use super::scan::{Scan, Stop, scan, scan_accepting};
+use super::scan::{BlockBoundary, Scan, Stop, scan, scan_accepting};
 use super::segment_chain::{Catalog, ChainSegment};
 use super::tail_verdict::{Facts, Found, Proof, Verdict, Within, decide};
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
@@ -35,15 +36,28 @@ pub(crate) struct TailScan {
     blocks: u64,
     records: u64,
     /// Blocks and records in the newest segment.
-    newest: Option<(u64, u64)>,
+    newest: Option<Counts>,
+}
+
+/// The numbers of intact blocks and records in a segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counts {
+    pub(crate) blocks: u64,
+    pub(crate) records: u64,
+}
+
+impl Counts {
+    fn of(scan: &Scan) -> Counts {
+        Counts { blocks: scan.blocks, records: scan.records }
+    }
 }
 
 /// The newest segment, its end, and the part that must be rewritten.
 pub(super) struct Tail {
     pub(super) segment: Arc<Segment>,
     pub(super) end: Lsn,
-    /// The first block that is not proven durable, and the digest of the preceding block.
-    pub(super) unproven: Option<(Lsn, u32)>,
+    /// The start of the first block that is not proven durable.
+    pub(super) unproven: Option<BlockBoundary>,
     /// The segment's header, if even the header is not proven durable. The segment that recovery
     /// rewrites the blocks into then replaces this one and takes over its predecessor.
     pub(super) replaces: Option<SegmentHeader>,
@@ -70,7 +84,7 @@ impl TailScan {
         self.scanned += 1;
         self.blocks += scan.blocks;
         self.records += scan.records;
-        self.newest = Some((scan.blocks, scan.records));
+        self.newest = Some(Counts::of(scan));
         self.corrupt.extend_from_slice(&scan.corrupt);
     }
 
@@ -83,13 +97,14 @@ impl TailScan {
         scan: &Scan,
         witness: Witness,
     ) -> Result<bool> {
-        let (end, digest) = drop_unproven_marker(scan, witness.durable);
+        let BlockBoundary { lsn: end, digest } = drop_unproven_marker(scan, witness.durable);
         let proven = header_is_proven(newest, before, witness.durable);
         if end == newest.segment.first_lsn() && !proven {
             self.drop_newest(newest, witness)?;
             return before.map_or(Ok(false), |before| has_block_at(&before.segment, self.tip.end));
         }
-        let unproven = scan.unproven.iter().find(|(lsn, _)| *lsn >= witness.durable && *lsn < end).copied();
+        let unproven =
+            scan.unproven.iter().find(|block| (witness.durable..end).contains(&block.lsn)).copied();
         self.tip = Tip { segment: Some(newest.segment.id()), end, digest };
         let replaces = (!proven).then_some(newest.header);
         self.tail = Some(Tail { segment: Arc::clone(&newest.segment), end, unproven, replaces });
@@ -123,7 +138,7 @@ impl TailScan {
     }
 
     /// Blocks and records in the newest segment.
-    pub(crate) fn newest_counts(&self) -> Option<(u64, u64)> {
+    pub(crate) fn newest_counts(&self) -> Option<Counts> {
         self.newest
     }
 
@@ -342,10 +357,10 @@ fn header_is_proven(newest: &ChainSegment, before: Option<&ChainSegment>, durabl
 
 /// The end of the log and the digest there. If the last block is an empty marker block that is not
 /// proven durable, it is dropped instead of rewritten, because it holds no data.
-fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> (Lsn, u32) {
+fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> BlockBoundary {
     match scan.unproven.back() {
-        Some((lsn, previous)) if scan.ends_with_marker && *lsn >= proven => (*lsn, *previous),
-        _ => (scan.end, scan.digest),
+        Some(marker) if scan.ends_with_marker && marker.lsn >= proven => *marker,
+        _ => BlockBoundary { lsn: scan.end, digest: scan.digest },
     }
 }
 
@@ -382,8 +397,8 @@ fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut Tai
 
 /// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
 /// records.
-pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<(u64, u64)> {
-    scan_sealed_accepting(member, end, None).map(|scan| (scan.blocks, scan.records))
+pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<Counts> {
+    scan_sealed_accepting(member, end, None).map(|scan| Counts::of(&scan))
 }
 
 fn scan_sealed_accepting(
@@ -487,7 +502,7 @@ fn check_strays(
     tail_scan: &mut TailScan,
 ) -> Result<()> {
     for stray in &catalog.strays {
-        let (start, block_end) = stray.block;
+        let Range { start, end: block_end } = stray.block;
         let witness = stray.witness;
         let verdict = decide(Facts::of_newest(end, witness.durable, Found::Torn, policy));
         let streams = streams(&stray.segment, start, witness.durable.max(block_end))?;

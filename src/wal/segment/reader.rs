@@ -312,7 +312,7 @@ const AHEAD: u64 = 6;
 /// The headers of a segment's records. See [`SegmentReader::heads`].
 struct Heads<'a> {
     blocks: Blocks<'a>,
-    in_block: Option<(Lsn, Lsn)>,
+    in_block: Option<Range<Lsn>>,
 }
 
 impl Iterator for Heads<'_> {
@@ -320,10 +320,10 @@ impl Iterator for Heads<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some((at, end)) = self.in_block.take().filter(|(at, end)| at < end) {
+            if let Some(Range { start: at, end }) = self.in_block.take().filter(|rest| !rest.is_empty()) {
                 let segment = self.blocks.segment;
                 return Some(segment.read_head(at, end).map(|(head, next)| {
-                    self.in_block = Some((next, end));
+                    self.in_block = Some(next..end);
                     // Each header's position depends on the previous header, so every one would be
                     // a cache miss. Guess that the next records have the same length, and prefetch.
                     segment.prefetch_header(next.plus(AHEAD * next.since(at)));
@@ -331,7 +331,7 @@ impl Iterator for Heads<'_> {
                 }));
             }
             match self.blocks.next()? {
-                Ok(span) => self.in_block = Some((span.start, span.end)),
+                Ok(span) => self.in_block = Some(span.start..span.end),
                 Err(e) => return Some(Err(e)),
             }
         }

@@ -8,6 +8,7 @@ use super::{RecordHead, Segment};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::lsn::Lsn;
+use std::ops::Range;
 
 /// The headers of a segment's records, with one error for each corrupt range. See
 /// [`SegmentReader::salvage`](super::SegmentReader::salvage).
@@ -17,7 +18,7 @@ pub struct Salvage<'a> {
     segment: &'a Segment,
     limit: Lsn,
     at: Lsn,
-    in_block: Option<(Lsn, Lsn)>,
+    in_block: Option<Range<Lsn>>,
     good: GoodBlocks,
     blocks: u64,
 }
@@ -39,7 +40,7 @@ impl<'a> Salvage<'a> {
         match self.segment.read_block_seen(from, self.limit) {
             Ok(header) => {
                 let start = from.plus(BLOCK_HEADER as u64);
-                self.in_block = Some((start, start.plus(u64::from(header.body_len))));
+                self.in_block = Some(start..start.plus(u64::from(header.body_len)));
                 self.blocks += 1;
                 self.at = from.plus(header.padded_len(self.segment.generation.block_align));
                 Ok(())
@@ -103,12 +104,12 @@ impl Iterator for Salvage<'_> {
         loop {
             // After the first invalid record header in a block, it is unknown where records start
             // in it.
-            if let Some((at, end)) = self.in_block.take().filter(|(at, end)| at < end) {
+            if let Some(Range { start: at, end }) = self.in_block.take().filter(|rest| !rest.is_empty()) {
                 let found = self.segment.read_head(at, end);
                 self.in_block = match &found {
-                    Ok((_, next)) => Some((*next, end)),
+                    Ok((_, next)) => Some(*next..end),
                     // In a compressed block, the records after a corrupt piece are still readable.
-                    Err(Error::Corruption(damage)) if damage.lsns.end > at => Some((damage.lsns.end, end)),
+                    Err(Error::Corruption(damage)) if damage.lsns.end > at => Some(damage.lsns.end..end),
                     Err(_) => None,
                 };
                 return Some(found.map(|(head, _)| head));

@@ -39,13 +39,30 @@ struct Shared {
 #[derive(Default)]
 struct Held {
     /// The state of the log, with its snapshot files, that the current run is archiving.
-    capture: Option<(Capture, SideFiles)>,
+    capture: Option<HeldCapture>,
     /// Keeps the log from freeing anything that is not archived. The LSN is the one from which the
     /// size of that backlog is measured.
-    backlog: Option<(Hold, Lsn)>,
+    backlog: Option<Backlog>,
     /// Retains the snapshots that have been replaced since a restore point. The LSN is the end of
     /// that restore point.
-    snapshots: Option<(Box<dyn FilesBeside>, Lsn)>,
+    snapshots: Option<HeldSnapshots>,
+}
+
+struct HeldCapture {
+    capture: Capture,
+    side_files: SideFiles,
+}
+
+struct Backlog {
+    hold: Hold,
+    /// The LSN from which the size of the backlog is measured.
+    from: Lsn,
+}
+
+struct HeldSnapshots {
+    files: Box<dyn FilesBeside>,
+    /// The end of the capture from which on the files are kept.
+    since: Lsn,
 }
 
 struct Watchdog {
@@ -73,7 +90,7 @@ impl Holds {
         // back than the limit is archived already, or is beyond the limit.
         let wal = log.wal();
         let first = mutant!(limit_behind(wal, limit), RetainWholeLog => Lsn::ZERO);
-        let backlog = Some((wal.hold(first.max(wal.first_lsn()))?, wal.next_lsn()));
+        let backlog = Some(Backlog { hold: wal.hold(first.max(wal.first_lsn()))?, from: wal.next_lsn() });
         let shared = Arc::new(Shared { log, limit, held: Mutex::new(Held { backlog, ..Held::default() }) });
         let watchdog = Some(Watchdog::start(Arc::clone(&shared)));
         Ok(Holds { shared, watchdog })
@@ -82,15 +99,15 @@ impl Holds {
     /// Starts a run. Returns the LSN since which no snapshot has been removed, if there is one.
     pub(super) fn begin(&self, capture: Capture, side_files: SideFiles) -> Option<Lsn> {
         let mut held = self.shared.held();
-        held.capture = Some((capture, side_files));
-        held.snapshots.as_ref().map(|(_, since)| *since)
+        held.capture = Some(HeldCapture { capture, side_files });
+        held.snapshots.as_ref().map(|snapshots| snapshots.since)
     }
 
     /// Calls `read` on the log state that the current run is archiving. Fails if that state was
     /// dropped because it retained more bytes than allowed.
     pub(super) fn with_capture<T>(&self, read: impl FnOnce(&Capture) -> Result<T>) -> Result<T> {
         match &self.shared.held().capture {
-            Some((capture, _)) => read(capture),
+            Some(HeldCapture { capture, .. }) => read(capture),
             None => Err(self.shared.too_slow()),
         }
     }
@@ -108,7 +125,7 @@ impl Holds {
 
     /// Lets the log free the oldest segment that the current run still retains.
     pub(super) fn release_segment(&self) {
-        if let Some((capture, _)) = &mut self.shared.held().capture {
+        if let Some(HeldCapture { capture, .. }) = &mut self.shared.held().capture {
             capture.let_go_of_first();
         }
     }
@@ -116,7 +133,7 @@ impl Holds {
     /// Calls `read` on the snapshot files that the current run is archiving.
     pub(super) fn with_side_files<T>(&self, read: impl FnOnce(&dyn FilesBeside) -> Result<T>) -> Result<T> {
         match &self.shared.held().capture {
-            Some((_, Some(files))) => read(&**files),
+            Some(HeldCapture { side_files: Some(files), .. }) => read(&**files),
             _ => Err(self.shared.too_slow()),
         }
     }
@@ -128,12 +145,13 @@ impl Holds {
             // The new `Hold`, which keeps the log from freeing segments, is taken before the old
             // one is dropped, so nothing is freed in between.
             let wal = self.shared.log.wal();
-            held.backlog = Some((wal.hold(end.max(wal.first_lsn()))?, end));
+            held.backlog = Some(Backlog { hold: wal.hold(end.max(wal.first_lsn()))?, from: end });
         }
-        let side_files = held.capture.take().and_then(|(_, side_files)| side_files);
+        let side_files = held.capture.take().and_then(|held| held.side_files);
         held.snapshots = None;
         side_files.iter().for_each(|files| files.let_go_of_earlier());
-        held.snapshots = side_files.filter(|_| self.watchdog.is_some()).map(|files| (files, end));
+        held.snapshots =
+            side_files.filter(|_| self.watchdog.is_some()).map(|files| HeldSnapshots { files, since: end });
         Ok(())
     }
 
@@ -158,17 +176,17 @@ impl Shared {
     fn enforce_limit(&self) {
         let mut held = self.held();
         let wal = self.log.wal();
-        let snapshots = held.snapshots.as_ref().map_or(0, |(files, _)| files.kept_bytes());
-        let backlog = held.backlog.as_ref().and_then(|(_, from)| wal.next_lsn().distance_from(*from));
+        let snapshots = held.snapshots.as_ref().map_or(0, |snapshots| snapshots.files.kept_bytes());
+        let backlog = held.backlog.as_ref().and_then(|backlog| wal.next_lsn().distance_from(backlog.from));
         if backlog.unwrap_or(0) + snapshots > self.limit {
             held.backlog = None;
             held.snapshots = None;
         }
-        if let Some((hold, _)) = mutant!(held.backlog.as_ref(), RetainWholeLog => None) {
+        if let Some(Backlog { hold, .. }) = mutant!(held.backlog.as_ref(), RetainWholeLog => None) {
             hold.advance(limit_behind(wal, self.limit));
         }
         // Bytes that the log has released, and that only the current run keeps on disk.
-        let pinned = held.capture.as_ref().and_then(|(capture, side_files)| {
+        let pinned = held.capture.as_ref().and_then(|HeldCapture { capture, side_files }| {
             let (_, first) = parse_file_name(capture.segments().next()?.name())?;
             let snapshots = side_files.as_ref().map_or(0, |files| files.kept_bytes());
             Some(wal.first_lsn().distance_from(first).unwrap_or(0) + snapshots)
