@@ -12,7 +12,7 @@ use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_memory;
 use crate::wal::codec::{Codec, Decoder};
 use crate::wal::observe::recovery_report::Cut;
-use crate::wal::options::{MAX_DECODED, Options, TailPolicy};
+use crate::wal::options::{MAX_DECODED, Options, ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
     Catalog, ScanOptions, Unchained, assumed, open_log, predecessors_since, scan_tail,
@@ -113,7 +113,7 @@ impl LogView {
             }
             Err(e) => return Err(e),
         };
-        let catalog = match Catalog::read(disk, &sb, Access::Read, false) {
+        let catalog = match Catalog::read(disk, &sb, Access::Read, ReadMode::Pread) {
             Ok(catalog) => catalog,
             Err(Error::Corruption(c)) => return Self::file_by_file(disk, &sb, *c),
             Err(e) => return Err(e),
@@ -121,8 +121,8 @@ impl LogView {
         let options = ScanOptions {
             policy: TailPolicy::Truncate,
             is_replaceable: None,
-            mmap: false,
-            cores: Cores::available(true),
+            read_mode: ReadMode::Pread,
+            cores: Cores::all(),
             newest_only: false,
         };
         let (end, closed, cuts, damage) = match scan_tail(&catalog, &sb, options) {
@@ -159,7 +159,7 @@ impl LogView {
         let mut segments = Vec::new();
         for unchained in Unchained::read(disk, sb)?.segments {
             if let (Some(end), Some(footer)) =
-                (unchained.ended, load_footer(&unchained.segment, unchained.end, false)?)
+                (unchained.ended, load_footer(&unchained.segment, unchained.end, ReadMode::Pread)?)
                 && footer.footer.digest == end.digest
             {
                 unchained.segment.set_footer(footer);

@@ -24,6 +24,13 @@ pub struct RaftView {
     groups: GroupView,
 }
 
+/// Whether a view contains the groups whose records are incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Incomplete {
+    Omit,
+    Keep,
+}
+
 impl RaftView {
     /// The groups of this log. Reads the headers of all its records.
     ///
@@ -44,7 +51,7 @@ impl RaftView {
     pub fn with_incomplete(log: &LogView) -> Result<(RaftView, Vec<Error>)> {
         let (groups, incomplete) = GroupView::with_incomplete(log)?;
         let mut incomplete: Vec<Error> = incomplete.into_iter().map(Error::from).collect();
-        let (view, wrong) = RaftView::checked(groups, true);
+        let (view, wrong) = RaftView::checked(groups, Incomplete::Omit);
         incomplete.extend(wrong);
         match incomplete.iter().position(|e| !matches!(e, Error::Incomplete { .. })) {
             Some(at) => Err(incomplete.swap_remove(at)),
@@ -69,7 +76,7 @@ impl RaftView {
     #[must_use]
     pub fn of_salvaged(groups: GroupView, wrong: Vec<crate::groups::Error>) -> (RaftView, Vec<Error>) {
         let mut wrong: Vec<Error> = wrong.into_iter().map(Error::from).collect();
-        let (view, more) = RaftView::checked(groups, false);
+        let (view, more) = RaftView::checked(groups, Incomplete::Keep);
         for e in more {
             // An incomplete group was already reported.
             let named =
@@ -94,11 +101,11 @@ impl RaftView {
 
     /// Removes the groups whose fields cannot be interpreted and, if `whole` is set, those that
     /// raft could not be started with; returns the problems too.
-    fn checked(mut groups: GroupView, whole: bool) -> (RaftView, Vec<Error>) {
+    fn checked(mut groups: GroupView, incomplete: Incomplete) -> (RaftView, Vec<Error>) {
         let wrong = |(id, contents)| validate_batch::verify_complete(id, contents).err().map(|e| (id, e));
         let wrong: Vec<(u64, Error)> = groups.contents().filter_map(wrong).collect();
         for (id, e) in &wrong {
-            if whole || matches!(e, Error::Content { .. }) {
+            if incomplete == Incomplete::Omit || matches!(e, Error::Content { .. }) {
                 groups.remove(*id);
             }
         }

@@ -41,6 +41,7 @@ use crate::inspect::view::LogView;
 use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::random::random_u64;
+use crate::wal::options::ReadMode;
 use crate::wal::recovery::take_lock;
 use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
 use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, clear_footer};
@@ -347,7 +348,7 @@ impl Plan {
             previous: last.member.header.previous_digest(),
             id: self.prefix.highest_id.next(),
             salt: random_u64(),
-            mmap: false,
+            read_mode: ReadMode::Pread,
             version: segment.generation.version,
         };
         let written = rewrite.run(SpacePool::Ordinary)?.name()?;

@@ -569,6 +569,10 @@ impl Options {
         Ok(())
     }
 
+    pub(crate) fn read_mode(&self) -> ReadMode {
+        if self.mmap { ReadMode::Mmap } else { ReadMode::Pread }
+    }
+
     pub(crate) fn check(&self) -> Result<Checked> {
         self.check_numbers()?;
         let refuse = |what: String| Err(Error::InvalidOptions { what });
@@ -637,6 +641,14 @@ pub(crate) const MAX_DECODED: usize = 16 << 20;
 /// The minimum size of the reserve, the disk space set aside for commits that free space on a full
 /// disk. Each such commit takes a block, so this is enough for a few hundred of them.
 const MIN_RESERVE_BYTES: u64 = 1 << 20;
+
+/// How a segment is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadMode {
+    /// Through a memory mapping, or with `pread` if the file cannot be mapped.
+    Mmap,
+    Pread,
+}
 
 /// Validated options, with the values derived from them.
 #[derive(Clone, Debug)]

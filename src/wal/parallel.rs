@@ -20,9 +20,10 @@ impl Cores {
 
     /// All available cores, if the log may have threads.
     pub(crate) fn available(threads: bool) -> Cores {
-        if !threads {
-            return Cores::ONE;
-        }
+        if threads { Cores::all() } else { Cores::ONE }
+    }
+
+    pub(crate) fn all() -> Cores {
         Cores(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
     }
 

@@ -25,15 +25,22 @@ use crate::time::Seconds;
 /// A longer one is taken for a jump of the clock.
 pub(crate) const LONGEST_INTERVAL: Seconds = Seconds::new(90 * 86_400);
 
+/// How much of a restore point a restore takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// The seconds lie between the previous restore point and this one, so a restore must truncate
+    /// the blocks that are newer than the requested second.
+    CutAtSecond,
+}
+
 /// The seconds `from..=to`, and how to restore them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span<'a> {
     pub(crate) from: Seconds,
     pub(crate) to: Seconds,
     pub(crate) point: &'a Point,
-    /// Whether the seconds lie between the previous restore point and `point`, so that a restore
-    /// must truncate the blocks that are newer than the requested second.
-    pub(crate) is_cut: bool,
+    pub(crate) extent: Extent,
 }
 
 /// The restore points of these timelines, in order.
@@ -111,14 +118,14 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
                 // The log was idle from the previous restore point until `start`. That is not known
                 // if `point.base` is above `previous.end`: restore points in between were lost.
                 if first_write.is_some() && point.base <= previous.end && point.is_exact() {
-                    push(&mut stretch, previous.until().next(), start, previous, false);
+                    push(&mut stretch, previous.until().next(), start, previous, Extent::Whole);
                 }
             }
             (Some(previous), None) if takes_over || start >= previous.until() => {}
             _ => all.append(&mut stretch),
         }
-        push(&mut stretch, start, point.time, point, true);
-        push(&mut stretch, point.time, point.until().next(), point, false);
+        push(&mut stretch, start, point.time, point, Extent::CutAtSecond);
+        push(&mut stretch, point.time, point.until().next(), point, Extent::Whole);
         previous = Some(point);
     }
     all.append(&mut stretch);
@@ -128,10 +135,10 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
 /// Appends a span that maps the seconds `from..end` to `point`. Existing spans are first truncated
 /// at `from`: a restore yields the state at the end of a second, so the later span wins a shared
 /// second.
-fn push<'a>(stretch: &mut Vec<Span<'a>>, from: Seconds, end: Seconds, point: &'a Point, is_cut: bool) {
+fn push<'a>(stretch: &mut Vec<Span<'a>>, from: Seconds, end: Seconds, point: &'a Point, extent: Extent) {
     if from < end {
         truncate(stretch, from);
-        stretch.push(Span { from, to: end.previous(), point, is_cut });
+        stretch.push(Span { from, to: end.previous(), point, extent });
     }
 }
 
@@ -151,14 +158,14 @@ fn without_overlaps(mut spans: Vec<Span<'_>>) -> Vec<Span<'_>> {
     let mut result = Vec::<Span<'_>>::new();
     for span in spans {
         mutant!(TrustClock => {
-            push(&mut result, span.from, span.to.next(), span.point, span.is_cut);
+            push(&mut result, span.from, span.to.next(), span.point, span.extent);
             continue;
         });
         if let Some(last) = result.last().copied().filter(|last| last.to >= span.from) {
             truncate(&mut result, span.from);
-            push(&mut result, last.from.max(span.to.next()), last.to.next(), last.point, last.is_cut);
+            push(&mut result, last.from.max(span.to.next()), last.to.next(), last.point, last.extent);
         }
-        push(&mut result, span.from.max(free), span.to.next(), span.point, span.is_cut);
+        push(&mut result, span.from.max(free), span.to.next(), span.point, span.extent);
         free = free.max(span.to.next());
     }
     result

@@ -12,7 +12,7 @@ use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::mutant;
-use crate::restorable_times::{self, Span};
+use crate::restorable_times::{self, Extent, Span};
 use crate::time::{Millis, Seconds};
 
 /// The state of the log to restore.
@@ -169,7 +169,7 @@ fn within<'a>(
         let ceiling = catalog.ceiling_below(point).unwrap_or_default();
         Some(Cut::Time { second, base: point.base, ceiling })
     };
-    if span.is_cut {
+    if span.extent == Extent::CutAtSecond {
         return Ok((span.point, cut(span.point)));
     }
     if let Some(next) = catalog.completion_of(span.point) {

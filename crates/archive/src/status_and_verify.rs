@@ -17,7 +17,7 @@ use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
 use crate::mutant::mutant;
-use crate::restorable_times::{self, Span};
+use crate::restorable_times::{self, Extent, Span};
 use crate::store::{Client, Store};
 use crate::time::Seconds;
 
@@ -389,11 +389,10 @@ impl<'a> Survey<'a> {
 
     fn ranges(&self, spans: &[Span<'_>]) -> Vec<RangeInclusive<SystemTime>> {
         let is_restorable = |span: &&Span<'_>| {
-            let successor = self
-                .catalog
-                .completion_of(span.point)
-                .filter(|next| !span.is_cut && self.has(next, |health| health.link == Link::Complete));
-            let needs_link = span.is_cut || successor.is_some();
+            let successor = self.catalog.completion_of(span.point).filter(|next| {
+                span.extent == Extent::Whole && self.has(next, |health| health.link == Link::Complete)
+            });
+            let needs_link = span.extent == Extent::CutAtSecond || successor.is_some();
             self.has(successor.unwrap_or(span.point), |health| {
                 health.has_own_files
                     && (!needs_link || (health.has_link_files && health.link == Link::Complete))

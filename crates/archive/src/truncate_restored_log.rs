@@ -58,7 +58,8 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
         disk.remove(file.name()).map_err(Error::io("remove", disk.path_of(file.name())))?;
     }
     if let Some(last) = segments.last() {
-        Segment::open(disk, last)?.trim(split.is_none())?;
+        let length = if split.is_none() { Length::Full } else { Length::OfBlocks };
+        Segment::open(disk, last)?.trim(length)?;
     }
     let fork = split.as_ref().map(|split| split.records_end);
     let split = split.map(|split| write_split(disk, &split)).transpose()?;
@@ -74,8 +75,17 @@ fn write_split(disk: &dyn Disk, split: &SplitBlock) -> Result<FileRef> {
     let created = disk.create(&name).and_then(|file| write_all_at(&*file, &split.bytes, 0));
     created.map_err(Error::io("write", disk.path_of(&name)))?;
     let file = FileRef::segment(&name, split.generation.salt, split.bytes.len() as u64);
-    Segment::open(disk, &file)?.trim(true)?;
+    Segment::open(disk, &file)?.trim(Length::Full)?;
     Ok(file)
+}
+
+/// The length of a segment's file after it is trimmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Length {
+    /// The file ends with its last block.
+    OfBlocks,
+    /// The preallocated length, which the newest segment needs.
+    Full,
 }
 
 /// A downloaded segment in the directory of the restored log.
@@ -141,10 +151,10 @@ impl<'a> Segment<'a> {
         SplitBlock::new(&self.generation, self.predecessor, block, bytes, below).ok_or_else(|| self.broken())
     }
 
-    /// Drops everything after the last block. The newest segment then gets its full length.
-    fn trim(&self, is_newest: bool) -> Result<()> {
+    /// Drops everything after the last block.
+    fn trim(&self, length: Length) -> Result<()> {
         self.file.set_len(self.archived.len).map_err(Error::io("truncate", &self.path))?;
-        if is_newest {
+        if length == Length::Full {
             self.file.set_len(self.generation.file_len()).map_err(Error::io("extend", &self.path))?;
         }
         self.file.sync_all().map_err(Error::io("fsync", &self.path))

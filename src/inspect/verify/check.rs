@@ -11,7 +11,7 @@ use crate::inspect::read_retry::{Fault as _, Location, overtaken};
 use crate::io::{Access, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::observe::recovery_report::Cut;
-use crate::wal::options::TailPolicy;
+use crate::wal::options::{ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::recovery::{
     Catalog, ChainSegment, Counts, ScanOptions, Unchained, UnchainedSegment, is_log_name, proven_by,
@@ -52,7 +52,7 @@ pub(super) fn check_under(
     meter: &mut Meter<'_>,
 ) -> Result<VerifyReport> {
     let mut report = VerifyReport { uuid: Some(sb.uuid), owner: sb.owner, ..VerifyReport::empty() };
-    match Catalog::read(disk, sb, Access::Read, false) {
+    match Catalog::read(disk, sb, Access::Read, ReadMode::Pread) {
         Ok(catalog) => in_order(&catalog, sb, &mut report, meter)?,
         Err(Error::Corruption(c)) => {
             report.add(*c);
@@ -66,7 +66,7 @@ pub(super) fn check_under(
 /// The torn tail that recovery would truncate now. Sealed segments are not read.
 pub(super) fn cuts_now(disk: &Arc<dyn Disk>) -> Result<Vec<Cut>> {
     let sb = SuperblockFile::read(disk)?;
-    let catalog = Catalog::read(disk, &sb, Access::Read, false)?;
+    let catalog = Catalog::read(disk, &sb, Access::Read, ReadMode::Pread)?;
     Ok(scan_tail(&catalog, &sb, newest_only())?.into_cuts())
 }
 
@@ -74,8 +74,8 @@ fn newest_only() -> ScanOptions {
     ScanOptions {
         policy: TailPolicy::Truncate,
         is_replaceable: None,
-        mmap: false,
-        cores: Cores::available(true),
+        read_mode: ReadMode::Pread,
+        cores: Cores::all(),
         newest_only: true,
     }
 }
@@ -131,7 +131,7 @@ fn extent(segment: &Segment, end: Lsn) -> u64 {
 /// Checks every byte of a sealed segment, including its footer.
 fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyReport) -> Result<()> {
     let segment = &member.segment;
-    let footer = load_footer(segment, end.end, false)?;
+    let footer = load_footer(segment, end.end, ReadMode::Pread)?;
     let has_footer = footer.is_some();
     let scanned = scan_sealed(member, end);
     let mut bad_footer = false;
@@ -223,7 +223,7 @@ fn file_by_file(
 fn check_unchained(unchained: &UnchainedSegment, sb: &Superblock, report: &mut VerifyReport) -> Result<()> {
     let segment = &unchained.segment;
     let previous = unchained.previous();
-    let footer = load_footer(segment, unchained.end, false)?;
+    let footer = load_footer(segment, unchained.end, ReadMode::Pread)?;
     let counted = match unchained.ended {
         Some(end) => all_damage(segment, previous, unchained.end, witness(end), report)?,
         None => {

@@ -10,6 +10,13 @@ use std::sync::Arc;
 
 use super::{DirectoryId, NameChange, Names, SimDisk, State, TOP};
 
+/// The response to a subdirectory that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IfMissing {
+    Create,
+    Fail,
+}
+
 impl SimDisk {
     /// Renames a subdirectory, durably, as `rename(2)` does. Open handles continue to work in it.
     ///
@@ -61,12 +68,14 @@ impl SimDisk {
     }
 
     /// A handle on a subdirectory, which is created if it is missing and `make` is set.
-    pub(super) fn below(&self, name: &str, make: bool) -> io::Result<SimDisk> {
+    pub(super) fn below(&self, name: &str, if_missing: IfMissing) -> io::Result<SimDisk> {
         let mut world = self.world.lock();
         let prefix = format!("{}{name}/", world.state.prefix(self.directory)?);
         let directory = match world.state.directory(&prefix) {
             Some(directory) => directory,
-            None if make || world.state.names.keys().any(|key| key.starts_with(&prefix)) => {
+            None if if_missing == IfMissing::Create
+                || world.state.names.keys().any(|key| key.starts_with(&prefix)) =>
+            {
                 world.state.add_directory(prefix)
             }
             None => return Err(io::ErrorKind::NotFound.into()),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::directory::IfMissing;
 use super::errno::{EIO, error};
 use super::fault::{Call, Fault, SyncFailure};
 use super::inode::Inode;
@@ -164,13 +165,13 @@ impl Disk for SimDisk {
 
     fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         // Directories are always durable; only the entries of files can be lost.
-        Ok(Arc::new(self.below(name, true)?))
+        Ok(Arc::new(self.below(name, IfMissing::Create)?))
     }
 
     fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
         let key = self.key(name)?;
         self.world.lock().call(Call::Open, &key, With::Nothing)?;
-        Ok(Arc::new(self.below(name, false)?))
+        Ok(Arc::new(self.below(name, IfMissing::Fail)?))
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {

@@ -163,7 +163,7 @@ impl SegmentManager {
             recycler.drain_pool();
             recycler.reuse_only_from(parts.next_id);
         }
-        let table = SegmentTable::new(parts.segments, options.mmap);
+        let table = SegmentTable::new(parts.segments, options.read_mode());
         SegmentManager {
             superblock: SharedSuperblock::new(parts.superblock),
             preallocator: Preallocator::new(parts.newest, table.newest().as_deref()),

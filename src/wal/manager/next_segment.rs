@@ -232,7 +232,7 @@ impl SegmentManager {
             capacity,
             block_align: self.options.block_align,
             salt: mutant!(random_u64(), Salt => 1),
-            mmap: self.options.mmap,
+            read_mode: self.options.read_mode(),
             pool,
             fill: true,
             recycles_filled: false,

@@ -15,7 +15,7 @@ use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::Mutex;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::wal::segment::{RESERVE_FILE, empty_reserve, make_reserve, size_of};
+use crate::wal::segment::{RESERVE_FILE, ReserveSync, empty_reserve, make_reserve, size_of};
 use crate::wal::stall_detector::CallTracker;
 
 /// The smallest piece that is split off the reserve to become a segment, or left as the remaining
@@ -163,7 +163,8 @@ impl Reserve {
         }
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
-            let made = make_reserve(&disk, wanted, dir_sync_follows(), tracker);
+            let sync = if dir_sync_follows() { ReserveSync::ByCaller } else { ReserveSync::Now };
+            let made = make_reserve(&disk, wanted, sync, tracker);
             // A failed attempt may leave no reserve at all.
             let allocated = made.as_ref().map_or(0, |allocated| *allocated);
             bytes.store(allocated, Ordering::Relaxed);
@@ -202,8 +203,8 @@ impl Reserve {
         let converted = convert(&disk, piece);
         // If the remaining reserve cannot be recreated, the request for the next segment tries
         // again, and reports the error.
-        let rest =
-            (converted.is_ok() && piece < had).then(|| make_reserve(&disk, had - piece, false, tracker));
+        let rest = (converted.is_ok() && piece < had)
+            .then(|| make_reserve(&disk, had - piece, ReserveSync::Now, tracker));
         bytes.store(rest.and_then(Result::ok).unwrap_or(0), Ordering::Relaxed);
         converted
     }

@@ -237,7 +237,7 @@ impl SegmentManager {
             &segment,
             &input,
             &reader.encrypt_summary(&summary)?,
-            self.options.mmap,
+            self.options.read_mode(),
             &self.monitor.background,
         )?;
         self.counters.segments_sealed.add(1);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::mutant::mutant;
 use crate::util::sync::RwLock;
+use crate::wal::options::ReadMode;
 use crate::wal::segment::Segment;
 
 /// The segments of a log, oldest first. All but the last are sealed.
@@ -13,19 +14,19 @@ use crate::wal::segment::Segment;
 pub(crate) struct SegmentTable {
     segments: RwLock<Vec<Arc<Segment>>>,
     /// Whether segments should be memory-mapped.
-    mmap: bool,
+    read_mode: ReadMode,
     /// Number of segments that should be mapped but are not.
     without_mapping: AtomicU64,
 }
 
 impl SegmentTable {
-    pub(crate) fn new(segments: Vec<Arc<Segment>>, mmap: bool) -> Self {
+    pub(crate) fn new(segments: Vec<Arc<Segment>>, read_mode: ReadMode) -> Self {
         assert!(
             segments.iter().rev().skip(1).all(|s| s.end().is_some()),
             "a segment before the newest is not sealed"
         );
-        let without_mapping = AtomicU64::new(count_unmapped(&segments, mmap));
-        SegmentTable { segments: RwLock::new(segments), mmap, without_mapping }
+        let without_mapping = AtomicU64::new(count_unmapped(&segments, read_mode));
+        SegmentTable { segments: RwLock::new(segments), read_mode, without_mapping }
     }
 
     /// The number of segments that are read without a mapping although the options ask for one.
@@ -44,7 +45,7 @@ impl SegmentTable {
             last.set_end(mutant!(end, CountedTwice => last.limit()));
         }
         self.without_mapping
-            .fetch_add(count_unmapped(std::slice::from_ref(&segment), self.mmap), Ordering::Relaxed);
+            .fetch_add(count_unmapped(std::slice::from_ref(&segment), self.read_mode), Ordering::Relaxed);
         segments.push(segment);
     }
 
@@ -107,14 +108,14 @@ impl SegmentTable {
         let mut segments = self.segments.write();
         assert!(count < segments.len(), "{count} of {} segments would be released", segments.len());
         let removed: Vec<_> = segments.drain(..count).collect();
-        self.without_mapping.fetch_sub(count_unmapped(&removed, self.mmap), Ordering::Relaxed);
+        self.without_mapping.fetch_sub(count_unmapped(&removed, self.read_mode), Ordering::Relaxed);
         removed
     }
 }
 
 /// Counts the segments that should be mapped but are not.
-fn count_unmapped(segments: &[Arc<Segment>], mmap: bool) -> u64 {
-    if mmap { segments.iter().filter(|s| s.lacks_mapping()).count() as u64 } else { 0 }
+fn count_unmapped(segments: &[Arc<Segment>], read_mode: ReadMode) -> u64 {
+    if read_mode == ReadMode::Mmap { segments.iter().filter(|s| s.lacks_mapping()).count() as u64 } else { 0 }
 }
 
 #[cfg(test)]
@@ -150,8 +151,12 @@ mod tests {
         let disk = RealDisk::open(dir.path()).unwrap();
         let segments = vec![segment(1, true, &disk), segment(2, false, &disk)];
         segments[0].set_end(Lsn::new(2 * 4096));
-        assert_eq!(SegmentTable::new(segments.clone(), false).without_mapping(), 0, "not requested");
-        let table = SegmentTable::new(segments, true);
+        assert_eq!(
+            SegmentTable::new(segments.clone(), ReadMode::Pread).without_mapping(),
+            0,
+            "not requested"
+        );
+        let table = SegmentTable::new(segments, ReadMode::Mmap);
         assert_eq!(table.without_mapping(), 1);
         table.push(segment(3, false, &disk), Lsn::new(3 * 4096));
         table.push(segment(4, true, &disk), Lsn::new(4 * 4096));

@@ -104,7 +104,7 @@ impl Unchained {
             damaged(PAGE as u64, CorruptionReason::SegmentHeader);
         }
         let segment =
-            Arc::new(Segment::new(generation, candidate.file, candidate.name, path.clone(), false)?);
+            Arc::new(Segment::without_mapping(generation, candidate.file, candidate.name, path.clone())?);
         let end = match ended.filter(|p| (first_lsn..=segment.limit()).contains(&p.end)) {
             Some(p) => p.end,
             None => last_block_end(&segment)?,

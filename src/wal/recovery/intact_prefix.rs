@@ -21,6 +21,7 @@ use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
+use crate::wal::options::ReadMode;
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, load_footer, search_from};
 
@@ -99,7 +100,7 @@ impl Prefix {
 }
 
 fn footer_state(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<FooterState> {
-    Ok(match load_footer(&member.segment, end, false)? {
+    Ok(match load_footer(&member.segment, end, ReadMode::Pread)? {
         Some(footer) if footer.agrees_with(counted.0, counted.1) => FooterState::Good,
         Some(_) => FooterState::Damaged,
         None => FooterState::Missing,
@@ -133,7 +134,7 @@ impl Candidates {
             return Ok(());
         };
         let path = disk.path_of(&name);
-        let segment = Arc::new(Segment::new(generation, file, name.clone(), path, false)?);
+        let segment = Arc::new(Segment::without_mapping(generation, file, name.clone(), path)?);
         match header {
             Ok(header) => self.members.push(ChainSegment { segment, header }),
             // A preallocated file without a header and without blocks was never part of the log.

@@ -289,12 +289,12 @@ pub(crate) fn open(
     let cores = Cores::available(options.threads);
     let scan_options = ScanOptions {
         policy: options.tail_policy,
-        mmap: options.mmap,
+        read_mode: options.read_mode(),
         cores,
         newest_only: false,
         is_replaceable,
     };
-    let catalog = Catalog::read(disk, &sb, Access::ReadWrite, options.mmap)?;
+    let catalog = Catalog::read(disk, &sb, Access::ReadWrite, options.read_mode())?;
     let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
     let is_lost = options.detach_standby && !evacuated.was_found;
     let lost = sb.other.filter(|other| is_lost && other.is_standby && !other.is_unused);
@@ -436,7 +436,7 @@ impl Tail {
             previous,
             id: opened.next_id,
             salt: random(),
-            mmap: options.mmap,
+            read_mode: options.read_mode(),
             version: version_of(dirs, options, opened.superblock.content()),
         };
         // An interrupted open may have left a file with the temporary name that the tail's copy

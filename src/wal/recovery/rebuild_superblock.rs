@@ -33,6 +33,7 @@ use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::codec::Decoder;
+use crate::wal::options::ReadMode;
 use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 
 /// A superblock reconstructed from the segments.
@@ -83,7 +84,7 @@ pub(crate) fn rebuild(
             return refuse(disk, &name, RepairProblem::UnknownBefore);
         };
         let path = disk.path_of(&name);
-        let segment = Segment::new(generation, candidate.file, name, path, false)?;
+        let segment = Segment::without_mapping(generation, candidate.file, name, path)?;
         if end.is_none() {
             version = generation.version;
             let proven = proven_by(&segment, header.predecessor.map(|p| p.digest))?.max(header.durable);
@@ -117,7 +118,7 @@ pub(crate) fn rebuild(
 
 /// Reads the segments as an open would with the rebuilt superblock.
 fn read_catalog(disk: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Catalog> {
-    Catalog::read(disk, superblock, Access::Read, false).map_err(|error| match error {
+    Catalog::read(disk, superblock, Access::Read, ReadMode::Pread).map_err(|error| match error {
         Error::Corruption(c) => Error::Repair { path: c.file, problem: RepairProblem::UnknownBefore },
         other => other,
     })
@@ -153,7 +154,7 @@ fn no_older(disk: &Arc<dyn Disk>, files: BTreeMap<SegmentId, Candidate>, first: 
             (_, true) => true,
             (Err(_), _) => false,
             (Ok(generation), _) => {
-                has_blocks(&Segment::new(generation, candidate.file, name.clone(), path, false)?)?
+                has_blocks(&Segment::without_mapping(generation, candidate.file, name.clone(), path)?)?
             }
         };
         if holds {

@@ -21,8 +21,10 @@ use crate::io::{
 };
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_memory;
+use crate::wal::options::ReadMode;
 use crate::wal::segment::{
-    RESERVE_FILE, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block, size_of,
+    RESERVE_FILE, ReserveSync, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block,
+    size_of,
 };
 use crate::wal::stall_detector::CallTracker;
 
@@ -40,7 +42,7 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) previous: u32,
     pub(crate) id: SegmentId,
     pub(crate) salt: u64,
-    pub(crate) mmap: bool,
+    pub(crate) read_mode: ReadMode,
     /// The log's format version.
     pub(crate) version: u32,
 }
@@ -52,7 +54,7 @@ pub(crate) struct Copied {
     disk: Arc<dyn Disk>,
     temporary: String,
     has_name: bool,
-    mmap: bool,
+    read_mode: ReadMode,
     /// The segment that the copy becomes when it is renamed.
     pub(crate) segment: Arc<Segment>,
     /// The digest of its last block.
@@ -72,7 +74,7 @@ impl Copied {
         let file = disk.open(&made.name, Access::ReadWrite).map_err(Error::at("open", &made.path))?;
         let name = made.name.clone();
         let path = made.path.clone();
-        let named = Segment::new(made.generation, file, name, path, self.mmap)?;
+        let named = Segment::new(made.generation, file, name, path, self.read_mode == ReadMode::Mmap)?;
         named.date(made.newest_time());
         Ok(Arc::new(named))
     }
@@ -100,7 +102,7 @@ impl Rewrite<'_> {
         let copied = self.run(SpacePool::Reserve)?;
         // Best effort: the request for the first segment tries again, and reports a failure.
         let rest = had.saturating_sub(copied.segment.file_bytes());
-        drop(make_reserve(self.disk, rest, true, &CallTracker::default()));
+        drop(make_reserve(self.disk, rest, ReserveSync::ByCaller, &CallTracker::default()));
         Ok(copied)
     }
 
@@ -142,14 +144,14 @@ impl Rewrite<'_> {
             }
         };
         let path = self.disk.path_of(&name);
-        let segment = Segment::new(generation, file, name, path, self.mmap)?;
+        let segment = Segment::new(generation, file, name, path, self.read_mode == ReadMode::Mmap)?;
         // Later blocks in this segment must not have earlier timestamps.
         segment.date(time);
         Ok(Copied {
             disk: Arc::clone(self.disk),
             temporary,
             has_name: false,
-            mmap: self.mmap,
+            read_mode: self.read_mode,
             segment: Arc::new(segment),
             digest,
         })

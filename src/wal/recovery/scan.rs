@@ -256,6 +256,7 @@ fn records_after(at: Lsn, segment: &Segment) -> Result<Option<Lsn>> {
 mod tests {
     use super::*;
     use crate::io::{Access, Disk, RealDisk, write_all_at};
+    use crate::wal::options::ReadMode;
     use crate::wal::recovery::Catalog;
     use crate::wal::segment::SuperblockFile;
     use crate::{Options, Wal};
@@ -272,7 +273,7 @@ mod tests {
     fn newest(dir: &tempfile::TempDir) -> Arc<Segment> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(dir.path()).unwrap());
         let superblock = SuperblockFile::read(&disk).unwrap();
-        let catalog = Catalog::read(&disk, &superblock, Access::ReadWrite, false).unwrap();
+        let catalog = Catalog::read(&disk, &superblock, Access::ReadWrite, ReadMode::Pread).unwrap();
         Arc::clone(&catalog.members.last().unwrap().segment)
     }
 

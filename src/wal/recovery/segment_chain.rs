@@ -16,6 +16,7 @@ use crate::format::superblock::{self, Superblock};
 use crate::format::{DATA_START, PAGE, is_zero};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
+use crate::wal::options::ReadMode;
 use crate::wal::segment::{Landmark, Segment, Window, search_from};
 
 use super::history::History;
@@ -96,7 +97,12 @@ impl Reference {
 
 impl Catalog {
     /// Classifies the files of the directory. Changes nothing.
-    pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock, access: Access, mmap: bool) -> Result<Self> {
+    pub(crate) fn read(
+        disk: &Arc<dyn Disk>,
+        sb: &Superblock,
+        access: Access,
+        read_mode: ReadMode,
+    ) -> Result<Self> {
         let listing = Listing::read(disk, sb, access)?;
         for (_, damage) in listing.contradictions {
             refuse_overlap(damage)?;
@@ -124,8 +130,8 @@ impl Catalog {
             dir: disk.path().to_owned(),
         };
         check_ready(disk, sb, &candidates)?;
-        catalog.follow_chain(disk, sb, &mut candidates, mmap)?;
-        catalog.sort_rest(disk, candidates, mmap)?;
+        catalog.follow_chain(disk, sb, &mut candidates, read_mode)?;
+        catalog.sort_rest(disk, candidates, read_mode)?;
         Ok(catalog)
     }
 
@@ -142,7 +148,7 @@ impl Catalog {
         disk: &Arc<dyn Disk>,
         sb: &Superblock,
         candidates: &mut BTreeMap<SegmentId, Candidate>,
-        mmap: bool,
+        read_mode: ReadMode,
     ) -> Result<()> {
         let newest = candidates.iter().rev().find(|(_, c)| c.header.is_ok()).map(|(id, _)| *id);
         let referenced = sb.newest.filter(|id| newest.is_none_or(|n| n < *id));
@@ -152,7 +158,7 @@ impl Catalog {
                 reference.broken()?;
                 break;
             };
-            let Some(member) = candidate.into_member(disk, reference.witness, mmap)? else { break };
+            let Some(member) = candidate.into_member(disk, reference.witness, read_mode)? else { break };
             if let Some(later) = self.members.last() {
                 check_neighbours(&member, later)?;
             }
@@ -184,7 +190,7 @@ impl Catalog {
         &mut self,
         disk: &Arc<dyn Disk>,
         rest: BTreeMap<SegmentId, Candidate>,
-        mmap: bool,
+        read_mode: ReadMode,
     ) -> Result<()> {
         let newest = self.members.last().map(|m| m.segment.id());
         for (id, candidate) in rest {
@@ -201,7 +207,7 @@ impl Catalog {
             }
             let name = candidate.name.clone();
             if let (Ok(generation), true) = (candidate.generation, newest.is_none_or(|n| id > n)) {
-                self.strays.extend(find_stray(disk, generation, candidate, mmap)?);
+                self.strays.extend(find_stray(disk, generation, candidate, read_mode)?);
             }
             self.recyclable.push(name);
         }
@@ -237,7 +243,12 @@ fn check_ready(
 
 impl Candidate {
     /// Opens this file as a chain member, which `witness` proves it to be.
-    fn into_member(self, disk: &Arc<dyn Disk>, witness: Witness, mmap: bool) -> Result<Option<ChainSegment>> {
+    fn into_member(
+        self,
+        disk: &Arc<dyn Disk>,
+        witness: Witness,
+        read_mode: ReadMode,
+    ) -> Result<Option<ChainSegment>> {
         let path = disk.path_of(&self.name);
         let (generation, header) = match (self.generation, self.header) {
             (Ok(generation), Ok(header)) => (generation, header),
@@ -257,7 +268,7 @@ impl Candidate {
                 return Ok(None);
             }
         };
-        let segment = Segment::new(generation, self.file, self.name, path, mmap)?;
+        let segment = Segment::new(generation, self.file, self.name, path, read_mode == ReadMode::Mmap)?;
         Ok(Some(ChainSegment { segment: Arc::new(segment), header }))
     }
 }
@@ -289,7 +300,7 @@ fn find_stray(
     disk: &Arc<dyn Disk>,
     generation: Generation,
     candidate: Candidate,
-    mmap: bool,
+    read_mode: ReadMode,
 ) -> Result<Option<Stray>> {
     let path = disk.path_of(&candidate.name);
     let io = |e| Error::io("read", &path, e);
@@ -315,7 +326,13 @@ fn find_stray(
     .map_err(io)?;
     let Some(witness) = witness else { return Ok(None) };
     let block = first.unwrap_or(generation.first_lsn..witness.durable);
-    let segment = Arc::new(Segment::new(generation, candidate.file, candidate.name, path, mmap)?);
+    let segment = Arc::new(Segment::new(
+        generation,
+        candidate.file,
+        candidate.name,
+        path,
+        read_mode == ReadMode::Mmap,
+    )?);
     Ok(Some(Stray { segment, block, witness }))
 }
 

@@ -16,7 +16,7 @@ use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
 use crate::wal::observe::recovery_report::{Cut, Recovery};
-use crate::wal::options::TailPolicy;
+use crate::wal::options::{ReadMode, TailPolicy};
 use crate::wal::parallel::Cores;
 use crate::wal::segment::{Segment, Tip, find_streams, load_footer};
 
@@ -173,7 +173,7 @@ impl TailScan {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScanOptions {
     pub(crate) policy: TailPolicy,
-    pub(crate) mmap: bool,
+    pub(crate) read_mode: ReadMode,
     pub(crate) cores: Cores,
     /// The caller has already read the sealed segments and loaded their footers.
     pub(crate) newest_only: bool,
@@ -239,7 +239,7 @@ fn check_newest_segment(
     {
         scan = scan_accepting(&newest.segment, previous, None, scan_options.cores, Some(replaceable))?;
     }
-    if let Some(referenced) = load_footer(&newest.segment, scan.end, false)? {
+    if let Some(referenced) = load_footer(&newest.segment, scan.end, ReadMode::Pread)? {
         successor_missing(&newest.segment, referenced.footer.end)?;
     }
     judge(newest, &scan, witness, scan_options.policy, tail_scan)?;
@@ -368,7 +368,7 @@ fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> BlockBoundary {
 fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut TailScan) -> Result<()> {
     let mut without = Vec::new();
     for (member, end) in catalog.sealed() {
-        match load_footer(&member.segment, end.end, scan_options.mmap)? {
+        match load_footer(&member.segment, end.end, scan_options.read_mode)? {
             Some(footer) if footer.footer.digest == end.digest => {
                 tail_scan.blocks += footer.footer.blocks;
                 tail_scan.records += footer.footer.records;

@@ -14,6 +14,7 @@ use crate::io::mapping::Mapping;
 use crate::io::{File, read_full_at, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::in_memory;
+use crate::wal::options::ReadMode;
 use crate::wal::stall_detector::CallTracker;
 
 /// The content of a footer besides the summary.
@@ -38,10 +39,10 @@ pub(crate) fn seal(
     segment: &Arc<Segment>,
     input: &SealInput,
     summary: &Summary,
-    mmap: bool,
+    read_mode: ReadMode,
     caller: &CallTracker,
 ) -> Result<()> {
-    let sealed = write_footer(segment, input, summary, mmap, caller);
+    let sealed = write_footer(segment, input, summary, read_mode, caller);
     segment.note_file_len();
     sealed
 }
@@ -50,7 +51,7 @@ fn write_footer(
     segment: &Arc<Segment>,
     input: &SealInput,
     summary: &Summary,
-    mmap: bool,
+    read_mode: ReadMode,
     caller: &CallTracker,
 ) -> Result<()> {
     let file = &*segment.file;
@@ -83,7 +84,7 @@ fn write_footer(
     caller.call("fsync", path, || file.sync_all())?;
     write(fixed, at)?;
     caller.call("fdatasync", path, || file.sync_data())?;
-    match load_footer(segment, input.end, mmap)? {
+    match load_footer(segment, input.end, read_mode)? {
         Some(loaded) => segment.set_footer(loaded),
         // The footer was just written and synced, so failing to read it back is corruption.
         None => return Err(segment.damage(input.end, input.end, CorruptionReason::Footer).into()),
@@ -104,7 +105,7 @@ pub(crate) fn clear_footer(file: &dyn File, segment: &Segment, end: Lsn) -> Resu
 
 /// Loads the footer of a segment that ends at `end`. Returns `None` if it is missing or invalid,
 /// which only costs a scan.
-pub(crate) fn load_footer(segment: &Segment, end: Lsn, mmap: bool) -> Result<Option<LoadedFooter>> {
+pub(crate) fn load_footer(segment: &Segment, end: Lsn, read_mode: ReadMode) -> Result<Option<LoadedFooter>> {
     let io = |op| move |e| Error::io(op, &segment.path, e);
     let at = footer_offset(segment, end);
     let mut fixed = [0u8; FOOTER_HEADER];
@@ -117,7 +118,7 @@ pub(crate) fn load_footer(segment: &Segment, end: Lsn, mmap: bool) -> Result<Opt
     if at.saturating_add(footer.total_len()) > file_len {
         return Ok(None);
     }
-    let Some(bytes) = footer_bytes(segment, &footer, at, mmap)? else { return Ok(None) };
+    let Some(bytes) = footer_bytes(segment, &footer, at, read_mode)? else { return Ok(None) };
     let head_end = FOOTER_HEADER + footer.head_len as usize;
     let body_start = in_memory(footer.body_offset());
     if bytes.len() < body_start || bytes.len() < head_end {
@@ -130,9 +131,9 @@ pub(crate) fn load_footer(segment: &Segment, end: Lsn, mmap: bool) -> Result<Opt
     Ok(Some(LoadedFooter { footer, summary }))
 }
 
-fn footer_bytes(segment: &Segment, footer: &Footer, at: u64, mmap: bool) -> Result<Option<Bytes>> {
+fn footer_bytes(segment: &Segment, footer: &Footer, at: u64, read_mode: ReadMode) -> Result<Option<Bytes>> {
     let len = in_memory(footer.total_len());
-    if let (true, Some(std)) = (mmap, segment.file.as_std()) {
+    if let (ReadMode::Mmap, Some(std)) = (read_mode, segment.file.as_std()) {
         match Mapping::new(std, at, len, &segment.uses) {
             Ok(map) => return Ok(Some(map.all())),
             Err(e) => warn_unmapped(&segment.path, &e),

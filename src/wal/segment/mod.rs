@@ -73,7 +73,7 @@ pub use reader::{SegmentReader, Summarizer};
 pub(crate) use record_types::TOMBSTONE;
 use record_types::is_intact;
 pub use record_types::{Record, RecordHead, StoredRecord};
-pub(crate) use reserve_file::{RESERVE_FILE, SpacePool, empty_reserve, make_reserve};
+pub(crate) use reserve_file::{RESERVE_FILE, ReserveSync, SpacePool, empty_reserve, make_reserve};
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block_end};
 pub(crate) use superblock::{FoundSuperblock, SuperblockFile, UNFINISHED, segments_from};
@@ -175,6 +175,16 @@ fn warn_unmapped(path: &Path, e: &std::io::Error) {
 }
 
 impl Segment {
+    /// Like [`Segment::new`], for a segment that is read with `pread`.
+    pub(crate) fn without_mapping(
+        generation: Generation,
+        file: Arc<dyn File>,
+        name: String,
+        path: PathBuf,
+    ) -> Result<Self> {
+        Segment::new(generation, file, name, path, false)
+    }
+
     /// A segment over an open file that has at least the two header pages. Maps it if `mmap` is
     /// set; if mapping fails, it is read with `pread`.
     pub(crate) fn new(

@@ -17,6 +17,7 @@ use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, create_in_place, reuse_in_place, write_all_at};
 use crate::lsn::{Lsn, SegmentId};
+use crate::wal::options::ReadMode;
 use crate::wal::stall_detector::CallTracker;
 
 /// The segment to prepare.
@@ -32,7 +33,7 @@ pub(crate) struct Plan {
     pub(crate) capacity: u64,
     pub(crate) block_align: u32,
     pub(crate) salt: u64,
-    pub(crate) mmap: bool,
+    pub(crate) read_mode: ReadMode,
     pub(crate) pool: SpacePool,
     /// Whether to zero-fill the file. Skipping that makes the segment ready sooner.
     pub(crate) fill: bool,
@@ -127,7 +128,7 @@ fn make_segment(
         file.mark_filled();
     }
     caller.call(SYNC_NAMES, disk.path(), || disk.sync())?;
-    let segment = Segment::new(generation, file, name.to_owned(), path, plan.mmap)?;
+    let segment = Segment::new(generation, file, name.to_owned(), path, plan.read_mode == ReadMode::Mmap)?;
     Ok(Segment { pool: plan.pool, is_filled: is_filled.into(), ..segment })
 }
 

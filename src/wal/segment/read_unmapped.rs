@@ -8,6 +8,7 @@ use crate::error::{Corruption, CorruptionReason, Error, Result};
 use crate::format::PAGE;
 use crate::format::segment::{Generation, SegmentHeader};
 use crate::io::{File, read_full_at};
+use crate::wal::options::ReadMode;
 
 impl SegmentReader {
     /// A reader of the same segment that uses `pread`.
@@ -18,7 +19,7 @@ impl SegmentReader {
     /// A reader of the same segment that reads `file`, another handle on the segment's file.
     pub(crate) fn through(&self, file: Arc<dyn File>) -> Result<SegmentReader> {
         let old = &*self.segment;
-        let new = Segment::new(old.generation, file, old.name.clone(), old.path.clone(), false)?;
+        let new = Segment::without_mapping(old.generation, file, old.name.clone(), old.path.clone())?;
         new.has_compressed.store(old.has_compressed.load(Ordering::Relaxed), Ordering::Relaxed);
         if let Some(end) = old.end() {
             new.set_end(end);
@@ -45,7 +46,8 @@ impl SegmentReader {
             return corrupt(PAGE as u64, CorruptionReason::SegmentHeader);
         }
         self.heads().try_for_each(|head| self.read_stored(head?.lsn).map(drop))?;
-        if segment.footer().is_some() && !load_footer(segment, lsns.end, false)?.is_some_and(|f| f.is_whole())
+        if segment.footer().is_some()
+            && !load_footer(segment, lsns.end, ReadMode::Pread)?.is_some_and(|f| f.is_whole())
         {
             return corrupt(self.used_bytes(), CorruptionReason::Footer);
         }

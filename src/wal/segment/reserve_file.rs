@@ -50,13 +50,20 @@ pub(crate) const RESERVE_FILE: &str = "reserve";
 /// The smallest useful reserve: a segment's header pages and one block.
 const LEAST: u64 = DATA_START + PAGE as u64;
 
+/// When a change of the reserve is synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReserveSync {
+    Now,
+    /// The syncs are skipped, because the caller is about to sync the directory.
+    ByCaller,
+}
+
 /// Creates or resizes the reserve to `bytes`, or less if the disk is too full, and returns its
-/// size. With `is_synced_soon` the syncs are skipped, because the caller is about to sync the
-/// directory.
+/// size.
 pub(crate) fn make_reserve(
     disk: &Arc<dyn Disk>,
     bytes: u64,
-    is_synced_soon: bool,
+    sync: ReserveSync,
     caller: &CallTracker,
 ) -> Result<u64> {
     let path = disk.path().join(RESERVE_FILE);
@@ -85,7 +92,7 @@ pub(crate) fn make_reserve(
     if want < bytes {
         want = caller.call("allocate", &path, || grow(&*file, want, bytes))?;
     }
-    if is_synced_soon || was_whole && want == bytes {
+    if sync == ReserveSync::ByCaller || was_whole && want == bytes {
         return Ok(want);
     }
     caller.call("fsync", &path, || file.sync_all())?;

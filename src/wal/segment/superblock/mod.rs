@@ -426,21 +426,26 @@ impl SuperblockFile {
     /// Attaches `second` as the standby: first its own superblock is written, then the primary's.
     /// From then on, opening the log requires both.
     pub(crate) fn join(&mut self, first: &Arc<dyn Disk>, second: &Arc<dyn Disk>) -> Result<()> {
-        let of = |disk: &Arc<dyn Disk>, is_standby| {
+        let of = |disk: &Arc<dyn Disk>, side: Side| {
             let path = PathText::of(disk.path())
                 .ok_or_else(|| Error::InvalidOptions { what: too_long(disk.path()) })?;
-            Ok::<_, Error>(OtherDirectory { is_standby, is_unused: false, sequence: 0, path })
+            Ok::<_, Error>(OtherDirectory {
+                is_standby: side == Side::Standby,
+                is_unused: false,
+                sequence: 0,
+                path,
+            })
         };
         // Recreate the file: a process killed during an earlier attempt may have left it unsynced.
         if self.peer.is_none() || self.content.other.is_none() {
             // From now on segments may be prepared on the standby alone, so the primary's pending
             // directory entries (see `Disk::subdir_unsynced`) can no longer wait for the next one.
             sync_names(&**first)?;
-            let content = Superblock { other: Some(of(first, false)?), ..self.content };
+            let content = Superblock { other: Some(of(first, Side::Primary)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
             self.peer = Some(SlotFile { side: Side::Standby, ..joined.active });
         }
-        let other = of(second, true)?;
+        let other = of(second, Side::Standby)?;
         self.update(|sb| {
             sb.other = Some(sb.other.map_or(other, |sb| OtherDirectory { is_unused: false, ..sb }))
         })?;
