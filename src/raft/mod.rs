@@ -132,7 +132,7 @@ pub use safe_storage::SafeStorage;
 pub use snapshot::SnapshotSource;
 pub use snapshot::provider::{Provided, SnapshotData, SnapshotProvider, SnapshotRequest};
 pub use snapshot::receiver::{ReceivedSnapshot, SnapshotReceiver};
-pub use snapshot::streaming_save::SnapshotSink;
+pub use snapshot::sink::SnapshotSink;
 pub use state::{Forgotten, SnapshotPolicy};
 pub use storage::{GroupStorage, Recovered};
 pub use submit_async::Submitting;

@@ -16,7 +16,7 @@ use super::error::{Error, Missing, Result};
 use super::inner::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;
-use super::snapshot::streaming_save::SnapshotSink;
+use super::snapshot::sink::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
 use crate::groups::raft_interface::Contents;

@@ -25,7 +25,7 @@
 
 mod loss;
 mod offline;
-mod outcome;
+mod repaired;
 mod set_aside;
 mod undo;
 mod undo_dir;
@@ -48,7 +48,7 @@ use crate::wal::segment::{FoundSuperblock, Segment, SpacePool, SuperblockFile, c
 
 pub use loss::Loss;
 pub use offline::OfflineLog;
-pub use outcome::Repaired;
+pub use repaired::Repaired;
 pub use set_aside::LogFiles;
 pub use undo::{Undone, undo};
 use undo_dir::copy_to_undo_dir;

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::outcome::Repaired;
+use super::repaired::Repaired;
 use super::undo_dir::{Layer, copy_to_undo_dir};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;

@@ -56,14 +56,14 @@ mod catalog;
 mod error;
 mod retention;
 mod stream;
+mod stream_info;
 mod trim;
 mod untagged;
-mod view;
 
 pub use batch::StreamBatch;
 pub use catalog::Streams;
 pub use error::{Error, Result};
 pub use retention::Keep;
 pub use stream::{Message, Stream};
+pub use stream_info::StreamInfo;
 pub use trim::Trimmed;
-pub use view::StreamInfo;

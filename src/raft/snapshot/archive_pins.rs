@@ -6,9 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::file_reader::SnapshotSource;
 use super::files::{DIRECTORY, SnapshotDir};
 use super::header::Identity;
+use super::source::SnapshotSource;
 use crate::error::{Corruption, CorruptionReason};
 use crate::io::File;
 use crate::raft::state::SnapshotRef;

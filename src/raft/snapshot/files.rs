@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use ::raft::eraftpb::ConfState;
 use parking_lot::Mutex;
 
-use super::file_reader::SnapshotSource;
 use super::header::{Identity, parse_serial};
+use super::source::SnapshotSource;
 use crate::error::{CorruptionReason, LogUuid};
 use crate::format::{TEMPORARY, UNDO};
 use crate::groups::Position;

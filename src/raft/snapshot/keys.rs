@@ -1,8 +1,8 @@
 //! The encryption keys that snapshot files need.
 
-use super::file_reader::SnapshotSource;
 use super::files::SnapshotDir;
 use super::header::Identity;
+use super::source::SnapshotSource;
 use crate::Error;
 use crate::raft::state::SnapshotRef;
 use crate::wal::codec::cipher::KeyUsage;

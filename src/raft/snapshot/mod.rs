@@ -36,18 +36,18 @@
 
 mod archive_pins;
 pub(super) mod backup_lock;
-mod file_reader;
 mod files;
 mod header;
 mod keys;
 pub(super) mod provider;
 pub(super) mod receiver;
-pub(super) mod streaming_save;
+pub(super) mod sink;
+mod source;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-pub use file_reader::SnapshotSource;
 pub(crate) use files::{DIRECTORY, Meta, SnapshotDir, SnapshotFiles, is_snapshot};
 pub(crate) use header::SUFFIX;
+pub use source::SnapshotSource;
 pub(crate) use writer::FileWriter;

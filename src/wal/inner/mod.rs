@@ -1,8 +1,8 @@
 //! The state shared by all handles, readers and iterators of an open log. Dropping the last of them
 //! closes the log.
 
+mod found_log;
 mod open;
-mod pre_open_view;
 mod standby_config;
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::wal::observe::stats::Counters;
 use crate::wal::recovery::{History, LOCK};
 use crate::wal::segment::{Record, Segment};
 use crate::wal::stall_detector::Monitor;
-pub(crate) use pre_open_view::FoundLog;
+pub(crate) use found_log::FoundLog;
 
 /// An open log.
 pub(crate) struct Log {

@@ -51,7 +51,7 @@ mod jobs;
 #[cfg(all(test, shuttle))]
 mod model;
 mod next_segment;
-mod prepared_segments;
+mod preallocator;
 mod quarantine;
 mod recycle_pool;
 mod recycler;
@@ -82,7 +82,7 @@ use file_check::FileCheck;
 pub use hold::Hold;
 pub(crate) use hold::Holds;
 use jobs::Jobs;
-use prepared_segments::Preallocator;
+use preallocator::Preallocator;
 use quarantine::Quarantine;
 pub(crate) use recycle_pool::ReleasedSegment;
 use recycler::Recycler;

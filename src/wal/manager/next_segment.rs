@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::SegmentManager;
-use super::prepared_segments::Discard;
+use super::preallocator::Discard;
 use super::segment_size::Demand;
 use super::standby::Retry;
 use crate::error::{Error, Result};
