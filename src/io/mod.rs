@@ -324,17 +324,23 @@ pub(crate) fn create_in_place(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn
     Ok(file)
 }
 
+/// The result of [`reuse_in_place`].
+pub(crate) struct ReusedFile {
+    pub(crate) file: Arc<dyn File>,
+    /// Whether it is the existing file, with its old bytes.
+    pub(crate) was_kept: bool,
+}
+
 /// Opens an existing file for overwriting. If the file is copy-on-write, it is removed and
-/// recreated, which frees its space for the new content. Also returns whether the existing file was
-/// kept.
-pub(crate) fn reuse_in_place(disk: &dyn Disk, name: &str) -> io::Result<(Arc<dyn File>, bool)> {
+/// recreated, which frees its space for the new content.
+pub(crate) fn reuse_in_place(disk: &dyn Disk, name: &str) -> io::Result<ReusedFile> {
     let file = disk.open(name, Access::ReadWrite)?;
     if file.write_in_place()? {
-        return Ok((file, true));
+        return Ok(ReusedFile { file, was_kept: true });
     }
     drop(file);
     disk.remove(name)?;
-    Ok((create_in_place(disk, name)?, false))
+    Ok(ReusedFile { file: create_in_place(disk, name)?, was_kept: false })
 }
 
 /// Reads exactly `buf.len()` bytes at `offset`, continuing after short and interrupted reads.

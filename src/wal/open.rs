@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::Wal;
 use crate::error::{Error, Result};
-use crate::io::{Dirs, Disk, Failover, Lock, make_directory, open_directory};
+use crate::io::{Dirs, Disk, Lock, make_directory, open_directory};
 use crate::wal::inner::{FoundLog, Log};
 use crate::wal::options::Options;
 use crate::wal::recovery::{take_lock, with_standby};
@@ -93,8 +93,7 @@ impl Options {
     /// [`Error::Io`] when it cannot be opened or created.
     pub fn disk(&self, dir: &Path) -> Result<Arc<dyn Disk>> {
         let first = if self.check()?.create { make_directory(dir) } else { open_directory(dir) };
-        let (after, back_after) = self.failover_times();
-        with_standby(first?, self.wanted_standby(), Failover { after, back_after })
+        with_standby(first?, self.wanted_standby(), self.failover())
     }
 }
 

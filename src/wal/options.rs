@@ -11,6 +11,7 @@ use crate::format::block::BLOCK_HEADER;
 use crate::format::encrypted;
 use crate::format::record::LABELLED_HEADER;
 use crate::format::{DATA_START, PAGE, align_up};
+use crate::io::Failover;
 use crate::util::clock::Clock;
 use crate::util::size_conversions::{at_most, in_header, in_memory};
 use crate::wal::codec::cipher::Keys;
@@ -498,9 +499,8 @@ impl Options {
         }
     }
 
-    /// The failover timeout and the failback delay.
-    pub(crate) fn failover_times(&self) -> (Duration, Duration) {
-        (self.failover_after, self.return_after)
+    pub(crate) fn failover(&self) -> Failover {
+        Failover { after: self.failover_after, back_after: self.return_after }
     }
 
     pub(crate) fn lock_timeout(&self) -> Duration {

@@ -358,8 +358,8 @@ fn adopt(runs: &mut ThinVec<Run>, slice: Slice, from: &Arc<SegmentPositions>) {
     let mut rest = runs.split_off(start.min(runs.len()));
     let after = rest.split_off((stop - start).min(rest.len()));
     for run in rest {
-        let found = run.indexes_in(from).map(|(lo, hi)| (lo.max(array.first), hi.min(array.end())));
-        let Some((lo, hi)) = found.filter(|(lo, hi)| lo < hi) else {
+        let found = run.indexes_in(from).map(|own| own.start.max(array.first)..own.end.min(array.end()));
+        let Some(Range { start: lo, end: hi }) = found.filter(|both| !both.is_empty()) else {
             runs.push(run);
             continue;
         };

@@ -489,17 +489,17 @@ impl Run {
 
     /// The indexes whose records lie in the segment of `from`: one range, because LSNs rise within
     /// a memory run.
-    pub(in crate::groups) fn indexes_in(&self, from: &SegmentPositions) -> Option<(u64, u64)> {
+    pub(in crate::groups) fn indexes_in(&self, from: &SegmentPositions) -> Option<Range<u64>> {
         match &self.addresses {
             Addresses::Mapped { from: old, .. } => {
-                (old.segment == from.segment).then_some((self.first, self.end()))
+                (old.segment == from.segment).then_some(self.first..self.end())
             }
             Addresses::Memory { base, distances } => {
                 let lsn = |d: &u32| base.plus(u64::from(*d));
                 let lo = distances.partition_point(|d| lsn(d) < from.first_lsn) as u64;
                 let hi = distances.partition_point(|d| lsn(d) < from.end_lsn) as u64;
                 debug_assert!(lo >= hi || self.lsn(self.first + lo).is_none_or(|l| from.holds(l)));
-                (lo < hi).then_some((self.first + lo, self.first + hi))
+                (lo < hi).then_some(self.first + lo..self.first + hi)
             }
         }
     }

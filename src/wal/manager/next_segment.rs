@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::SegmentManager;
-use super::preallocator::Discard;
+use super::preallocator::{Discard, Unrecorded};
 use super::segment_size::Demand;
 use super::standby::Retry;
 use crate::error::{Error, Result};
@@ -52,8 +52,8 @@ impl SegmentManager {
     fn prepare_and_record(&self, mut id: SegmentId, first_lsn: Lsn, pool: SpacePool) -> Result<Arc<Segment>> {
         let segment = loop {
             match self.preallocator.unrecorded(first_lsn) {
-                Some((segment, true)) => break segment,
-                Some((unusable, false)) => {
+                Some(Unrecorded::Usable(segment)) => break segment,
+                Some(Unrecorded::Unusable(unusable)) => {
                     self.discard_segment(&unusable)?;
                     self.preallocator.clear_unrecorded();
                 }

@@ -74,6 +74,12 @@ pub(super) enum Discard {
     RollBackTo(Option<(SegmentId, Lsn)>),
 }
 
+/// A prepared segment that the superblock does not record yet.
+pub(super) enum Unrecorded {
+    Usable(Arc<Segment>),
+    Unusable(Arc<Segment>),
+}
+
 impl Preallocator {
     /// `last` is the segment that the log's end refers to, and `newest` the last one in the table.
     pub(super) fn new(last: Option<SegmentId>, newest: Option<&Segment>) -> Self {
@@ -121,11 +127,11 @@ impl Preallocator {
     /// The segment whose superblock update failed, and whether it can serve a request for
     /// `first_lsn`. It cannot if it starts at another LSN, or if a later segment exists: ids must
     /// increase along the log.
-    pub(super) fn unrecorded(&self, first_lsn: Lsn) -> Option<(Arc<Segment>, bool)> {
+    pub(super) fn unrecorded(&self, first_lsn: Lsn) -> Option<Unrecorded> {
         let chain = self.chain.lock();
         let segment = chain.unrecorded.clone()?;
         let is_usable = segment.first_lsn() == first_lsn && Some(segment.id()) >= chain.last;
-        Some((segment, is_usable))
+        Some(if is_usable { Unrecorded::Usable(segment) } else { Unrecorded::Unusable(segment) })
     }
 
     /// Forgets the unrecorded segment after it was discarded.

@@ -61,6 +61,12 @@ pub(crate) struct Copied {
     pub(crate) digest: u32,
 }
 
+/// The digest and the time of the last block that was copied.
+struct LastCopied {
+    digest: u32,
+    time: u32,
+}
+
 impl Copied {
     /// Renames the copy of the tail, which makes it part of the log. Returns the segment, reopened
     /// under its final name.
@@ -132,10 +138,10 @@ impl Rewrite<'_> {
             SpacePool::Ordinary => create_in_place(&**self.disk, &temporary).map_err(io("create"))?,
             SpacePool::Reserve => {
                 self.disk.rename(RESERVE_FILE, &temporary).map_err(io("rename the reserve to"))?;
-                reuse_in_place(&**self.disk, &temporary).map_err(io("open"))?.0
+                reuse_in_place(&**self.disk, &temporary).map_err(io("open"))?.file
             }
         };
-        let (digest, time) = match self.fill(&*file, &generation, &path) {
+        let LastCopied { digest, time } = match self.fill(&*file, &generation, &path) {
             Ok(filled) => filled,
             Err(e) => {
                 // Best effort: the next open removes what remains.
@@ -157,9 +163,8 @@ impl Rewrite<'_> {
         })
     }
 
-    /// Writes the new segment, with the copied blocks, to `file`. Returns the digest and the time
-    /// of the last block.
-    fn fill(&self, file: &dyn File, generation: &Generation, path: &Path) -> Result<(u32, u32)> {
+    /// Writes the new segment, with the copied blocks, to `file`.
+    fn fill(&self, file: &dyn File, generation: &Generation, path: &Path) -> Result<LastCopied> {
         let io = |op| Error::at(op, path);
         // A file taken from the reserve may be too long or too short.
         file.set_len(generation.file_len()).map_err(io("truncate"))?;
@@ -186,7 +191,7 @@ impl Rewrite<'_> {
         write_all_at(file, &generation.encode(), 0).map_err(io("write"))?;
         write_all_at(file, &header.encode(generation.uuid), PAGE as u64).map_err(io("write"))?;
         file.sync_all().map_err(io("fsync"))?;
-        Ok((previous, time))
+        Ok(LastCopied { digest: previous, time })
     }
 
     /// The block at `at`, read and verified a second time.

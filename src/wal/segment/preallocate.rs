@@ -110,7 +110,10 @@ fn make_segment(
     let path = disk.path().join(name);
     let (file, recycled) = match created {
         Some(file) => (file, false),
-        None => caller.call("open", &path, || reuse_in_place(&**disk, name))?,
+        None => {
+            let reused = caller.call("open", &path, || reuse_in_place(&**disk, name))?;
+            (reused.file, reused.was_kept)
+        }
     };
     let generation = Generation {
         version: plan.version,
