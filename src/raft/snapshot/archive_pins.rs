@@ -35,7 +35,7 @@ impl SnapshotDir {
     pub(crate) fn capture(self: &Arc<Self>, referred: &[(u64, SnapshotRef)], end: Lsn) -> Captured {
         // The listing fails while the log runs on its standby. The archiver then finds out for
         // itself which files it can read.
-        let there: Option<HashSet<String>> = self.disk.list().ok().map(HashSet::from_iter);
+        let there: Option<HashSet<String>> = self.disk().list().ok().map(HashSet::from_iter);
         let may_exist = |name: &&String| there.as_ref().is_none_or(|there| there.contains(*name));
         let obsolete = self.obsolete.lock();
         let earlier = obsolete.iter().map(|(name, _)| name).filter(may_exist).cloned();

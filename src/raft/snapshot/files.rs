@@ -35,7 +35,8 @@ pub(crate) struct Meta<'a> {
 #[derive(Debug)]
 pub(crate) struct SnapshotDir {
     pub(super) opener: Opener,
-    pub(super) disk: Arc<dyn Disk>,
+    /// Replaced if the directory is removed under the open log.
+    disk: Mutex<Arc<dyn Disk>>,
     /// The log's directory. `None` for offline inspection.
     log: Option<Arc<dyn Disk>>,
     pub(super) uuid: LogUuid,
@@ -72,7 +73,7 @@ impl SnapshotDir {
     pub(crate) fn new(disk: Arc<dyn Disk>, uuid: LogUuid, chunk: usize) -> Self {
         SnapshotDir {
             opener: Opener::of(disk.path()),
-            disk,
+            disk: Mutex::new(disk),
             log: None,
             uuid,
             keys: Keys::none(),
@@ -81,6 +82,26 @@ impl SnapshotDir {
             obsolete: Mutex::new(Vec::new()),
             holders: AtomicUsize::new(0),
         }
+    }
+
+    pub(super) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk.lock())
+    }
+
+    /// Creates a file, and the directory too if that was removed. The snapshots that were in it
+    /// count as missing files, and could not be saved again otherwise.
+    pub(super) fn create(&self, name: &str) -> Result<Arc<dyn File>, Error> {
+        let created = match (self.disk().create(name), &self.log) {
+            (Err(e), Some(log)) if e.kind() == io::ErrorKind::NotFound => {
+                let disk = log.subdir(DIRECTORY).map_err(Error::at("create", log.path_of(DIRECTORY)))?;
+                // An operator may have created the directory, without a sync.
+                sync_names(&**log)?;
+                *self.disk.lock() = Arc::clone(&disk);
+                disk.create(name)
+            }
+            (created, _) => created,
+        };
+        created.map_err(Error::at("create", self.path(name)))
     }
 
     pub(super) fn identity(&self, group: u64, file: SnapshotRef) -> Identity {
@@ -94,7 +115,7 @@ impl SnapshotDir {
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.disk.path().join(name)
+        self.disk().path().join(name)
     }
 
     /// Checks that the next open of the log will find this file, in case the directory was renamed
@@ -105,7 +126,7 @@ impl SnapshotDir {
             Ok(found) => leads_to(&*found, name, file),
             Err(e) => !matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory),
         };
-        if is_there { Ok(()) } else { Err(Error::gone(self.disk.path())) }
+        if is_there { Ok(()) } else { Err(Error::gone(self.disk().path())) }
     }
 }
 
@@ -181,7 +202,7 @@ impl SnapshotDir {
     /// a stalled disk blocks no other thread. Returns the number of files still to be removed.
     fn remove_all(&self, mut files: Vec<(String, Lsn)>) -> usize {
         let is_there =
-            |name: &str| self.disk.remove(name).is_err_and(|e| e.kind() != io::ErrorKind::NotFound);
+            |name: &str| self.disk().remove(name).is_err_and(|e| e.kind() != io::ErrorKind::NotFound);
         files.retain(|(name, _)| is_there(name));
         let mut obsolete = self.obsolete.lock();
         obsolete.extend(files);
@@ -191,7 +212,8 @@ impl SnapshotDir {
     /// Size of the files that are no longer needed.
     pub(super) fn obsolete_bytes(&self) -> u64 {
         let obsolete = self.obsolete.lock().clone();
-        let len = |name: &String| self.disk.open(name, Access::Read).and_then(|file| file.len()).unwrap_or(0);
+        let len =
+            |name: &String| self.disk().open(name, Access::Read).and_then(|file| file.len()).unwrap_or(0);
         obsolete.iter().map(|(name, _)| len(name)).sum()
     }
 
@@ -203,17 +225,17 @@ impl SnapshotDir {
         let highest = referred.iter().map(|(_, file)| file.serial).max().unwrap_or(0);
         self.next_serial.fetch_max(highest.saturating_add(1), Ordering::Relaxed);
         let mut removed = false;
-        for name in self.disk.list().map_err(Error::at("list", self.path("")))? {
+        for name in self.disk().list().map_err(Error::at("list", self.path("")))? {
             // Leave files that are not snapshots alone.
             let Some(serial) = parse_serial(&name) else { continue };
             self.next_serial.fetch_max(serial.saturating_add(1), Ordering::Relaxed);
             if !kept.contains(&name) {
-                self.disk.remove(&name).map_err(Error::at("remove", self.path(&name)))?;
+                self.disk().remove(&name).map_err(Error::at("remove", self.path(&name)))?;
                 removed = true;
             }
         }
         if removed {
-            sync_names(&*self.disk)?;
+            sync_names(&*self.disk())?;
         }
         Ok(())
     }

@@ -124,14 +124,17 @@ pub(super) struct Header {
     pub(super) data_at: u64,
 }
 
-/// The result of peeking at a file's first bytes, before their checksum is verified.
-pub(super) enum Peek {
-    /// A header of this version, with a ConfState of this length.
-    Ours(u32),
-    /// A header of another version.
-    Version(u32),
-    /// Not a header.
-    Nothing,
+/// Why a header is not accepted.
+pub(super) enum BadHeader {
+    Corrupt,
+    /// It passes its checksum, and has this version.
+    Newer(u32),
+}
+
+impl From<ContentProblem> for BadHeader {
+    fn from(_: ContentProblem) -> BadHeader {
+        BadHeader::Corrupt
+    }
 }
 
 impl Header {
@@ -158,47 +161,41 @@ impl Header {
         out
     }
 
-    pub(super) fn peek(fixed: &[u8; FIXED]) -> Peek {
-        let fields = || {
-            let mut cursor = Cursor::new(fixed);
-            let magic = cursor.bytes(8)?;
-            Ok::<_, ContentProblem>((magic == MAGIC, cursor.u32()?, cursor.u32()?))
-        };
-        match fields() {
-            Ok((true, PLAIN | VERSION, conf_len)) => Peek::Ours(conf_len),
-            Ok((true, version, _)) => Peek::Version(version),
-            _ => Peek::Nothing,
-        }
+    /// The length of the ConfState, not yet verified. `None` if these bytes begin no header.
+    pub(super) fn conf_len(fixed: &[u8; FIXED]) -> Option<u32> {
+        let mut cursor = Cursor::new(fixed.strip_prefix(MAGIC)?);
+        let _version = cursor.u32().ok()?;
+        cursor.u32().ok()
     }
 
     /// Decodes the header, and checks its checksum and identity.
-    pub(super) fn decode(
-        identity: &Identity,
-        fixed: &[u8; FIXED],
-        conf: &[u8],
-    ) -> Result<Header, ContentProblem> {
+    pub(super) fn decode(identity: &Identity, fixed: &[u8; FIXED], conf: &[u8]) -> Result<Header, BadHeader> {
         let mut cursor = Cursor::new(fixed);
         let checked = cursor.bytes(CHECKED)?;
+        // Every version keeps this checksum, so that a corrupt version is not taken for an upgrade.
         if cursor.u32()? != sum_of(checked, conf) {
-            return Err(ContentProblem::Field("checksum"));
+            return Err(BadHeader::Corrupt);
         }
         let mut cursor = Cursor::new(checked);
         cursor.bytes(MAGIC.len())?;
         let version = cursor.u32()?;
+        if version > VERSION {
+            return Err(BadHeader::Newer(version));
+        }
         let data_at = FIXED as u64 + u64::from(cursor.u32()?);
         let expected = identity.encode();
         if cursor.bytes(expected.len())? != expected {
-            return Err(ContentProblem::Field("identity"));
+            return Err(BadHeader::Corrupt);
         }
         let data_len = cursor.u64()?;
         let chunk = cursor.u32()?;
         if chunk == 0 {
-            return Err(ContentProblem::Field("chunk length"));
+            return Err(BadHeader::Corrupt);
         }
-        let (key, conf) = match conf.split_first_chunk() {
-            _ if version == PLAIN => (None, conf),
-            Some((key, conf)) => (Some(KeyId(*key)), conf),
-            None => return Err(ContentProblem::Field("key")),
+        let (key, conf) = match (version, conf.split_first_chunk()) {
+            (PLAIN, _) => (None, conf),
+            (VERSION, Some((key, conf))) => (Some(KeyId(*key)), conf),
+            _ => return Err(BadHeader::Corrupt),
         };
         Ok(Header { conf: decode_conf(conf)?, key, data_len, chunk, data_at })
     }

@@ -30,7 +30,7 @@ impl SnapshotDir {
 
     /// The complete files, whether a group refers to them or not.
     pub(super) fn list(&self) -> Result<Vec<Identity>, Error> {
-        let names = self.disk.list().map_err(Error::at("list", self.path("")))?;
+        let names = self.disk().list().map_err(Error::at("list", self.path("")))?;
         Ok(names.iter().filter_map(|name| Identity::named(self.uuid, name)).collect())
     }
 }

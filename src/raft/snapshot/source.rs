@@ -9,7 +9,7 @@ use ::raft::eraftpb::ConfState;
 use crc32fast::Hasher;
 
 use super::files::SnapshotDir;
-use super::header::{self, Chunk, FIXED, Header, Identity, Peek, SUM, TRAILER, VERSION};
+use super::header::{self, BadHeader, Chunk, FIXED, Header, Identity, SUM, TRAILER, VERSION};
 use crate::Error;
 use crate::error::{CorruptionReason, KeyId};
 use crate::io::uncached::{Pace, Uncached};
@@ -35,7 +35,7 @@ impl SnapshotDir {
     pub(crate) fn scrub(&self, group: u64, file: SnapshotRef, pace: &Pace) -> Result<(), Error> {
         let mut source = self.open(group, file)?;
         source.file = Uncached::open(Arc::clone(&source.file), pace).map_err(|e| source.failed(e))?;
-        read_header(&*self.disk, &source.identity, &*source.file)?;
+        read_header(&*self.disk(), &source.identity, &*source.file)?;
         source.verify_rest()
     }
 
@@ -185,8 +185,9 @@ impl SnapshotSource {
 
     /// Opens a snapshot's file and verifies its header and length.
     pub(super) fn open(store: &SnapshotDir, identity: Identity) -> Result<Self, Error> {
-        let directory = store.disk.path().to_owned();
-        let (file, header) = open(&*store.disk, &identity)?;
+        let disk = store.disk();
+        let directory = disk.path().to_owned();
+        let (file, header) = open(&*disk, &identity)?;
         Ok(SnapshotSource {
             opener: store.opener.clone(),
             progress: Progress { chunks: 0, at: header.data_at, sums: Hasher::new() },
@@ -399,18 +400,17 @@ fn read_header(disk: &dyn Disk, identity: &Identity, file: &dyn File) -> Result<
     };
     let mut fixed = [0; FIXED];
     read_exact_at(file, &mut fixed, 0).map_err(failed)?;
-    let conf_len = match Header::peek(&fixed) {
-        Peek::Ours(conf_len) if u64::from(conf_len) <= most => conf_len as usize,
-        Peek::Version(found) => {
-            let path = identity.path(disk.path());
-            return Err(Error::UnsupportedVersion { path, found, supported: VERSION });
-        }
-        _ => return Err(corrupt(0, CorruptionReason::Content)),
+    let Some(conf_len) = Header::conf_len(&fixed).filter(|len| u64::from(*len) <= most) else {
+        return Err(corrupt(0, CorruptionReason::Content));
     };
-    let mut conf = vec![0; conf_len];
+    let mut conf = vec![0; conf_len as usize];
     read_exact_at(file, &mut conf, FIXED as u64).map_err(failed)?;
-    let header =
-        Header::decode(identity, &fixed, &conf).map_err(|_| corrupt(0, CorruptionReason::Content))?;
+    let header = Header::decode(identity, &fixed, &conf).map_err(|why| match why {
+        BadHeader::Corrupt => corrupt(0, CorruptionReason::Content),
+        BadHeader::Newer(found) => {
+            Error::UnsupportedVersion { path: identity.path(disk.path()), found, supported: VERSION }
+        }
+    })?;
     match header.file_len() {
         Some(expected) if expected == len => Ok(header),
         Some(expected) if expected < len => Err(corrupt(expected, CorruptionReason::Content)),

@@ -98,9 +98,7 @@ fn every_flipped_byte_and_every_truncation_is_detected() {
         bad[at] ^= 0x10;
         std::fs::write(&path, &bad).unwrap();
         let e = store.read(7, file).unwrap_err();
-        let typed = matches!(&e, Error::Corruption(c) if c.file == path);
-        let newer = matches!(&e, Error::UnsupportedVersion { .. });
-        assert!(typed || newer, "byte {at}: {e}");
+        assert!(matches!(&e, Error::Corruption(c) if c.file == path), "byte {at}: {e}");
     }
     for cut in 0..good.len() {
         std::fs::write(&path, &good[..cut]).unwrap();
@@ -133,7 +131,7 @@ fn orphans_are_removed_but_referenced_and_unrelated_files_stay() {
     std::fs::write(dir.path().join(&temporary), b"half").unwrap();
     std::fs::write(dir.path().join("notes.txt"), b"mine").unwrap();
     store.remove_orphans(&[(7, kept)]).unwrap();
-    let mut left = store.disk.list().unwrap();
+    let mut left = store.disk().list().unwrap();
     left.sort();
     assert_eq!(left, [name_of(7, kept), "notes.txt".to_owned()]);
     assert_ne!(kept, orphan);

@@ -61,7 +61,7 @@ impl FileWriter {
     pub(crate) fn create(store: &Arc<SnapshotDir>, meta: &Meta<'_>) -> Result<Self, Error> {
         let identity = store.next_identity(meta);
         let name = identity.temporary_name();
-        let file = store.disk.create(&name).map_err(Error::at("create", store.path(&name)))?;
+        let file = store.create(&name)?;
         let conf = encode_conf(meta.conf);
         let encryptor = store.keys.cipher().map(|cipher| cipher.encryptor());
         Ok(FileWriter {
@@ -137,8 +137,9 @@ impl FileWriter {
         let name = self.identity.name();
         let path = self.store.path(&temporary);
         self.file.sync_all().map_err(Error::at("fsync", &path))?;
-        self.store.disk.rename(&temporary, &name).map_err(Error::at("rename", path))?;
-        sync_names(&*self.store.disk)?;
+        let disk = self.store.disk();
+        disk.rename(&temporary, &name).map_err(Error::at("rename", path))?;
+        sync_names(&*disk)?;
         self.store.check_still_in_place(&name, &*self.file)?;
         self.state = State::Complete;
         Ok(self.identity.file)
