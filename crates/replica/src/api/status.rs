@@ -10,6 +10,9 @@ use crate::mailbox::route::Report;
 use crate::network::Network;
 use crate::wire::cluster_id::ClusterId;
 
+/// After this time without a leader, the status no longer suggests that waiting is enough.
+const LONG_ELECTION: Duration = Duration::from_secs(10);
+
 /// A replica's view of its group: the leader or why there is none, lagging members, pending work
 /// and recent problems. `Display` formats it for an operator.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,12 +112,20 @@ impl Status {
             }
         });
         let members: Vec<_> = members.collect();
+        let context = network.context();
+        let why_no_leader = node.leader.is_none().then(|| {
+            if node.last == 0 && context.inventory.is_rebuilt(node.group) {
+                why_rebuild_waits(&context.set_aside.paths())
+            } else {
+                why_no_leader(&node, &members, &unregistered, since.elapsed())
+            }
+        });
         Status {
             group: node.group,
             id: node.id,
             leader: node.leader,
             since: since.elapsed(),
-            why_no_leader: node.leader.is_none().then(|| why_no_leader(&node, &members, &unregistered)),
+            why_no_leader,
             uncommitted: node.last.saturating_sub(node.commit),
             unapplied: node.commit.saturating_sub(node.applied),
             snapshots_received: 0,
@@ -128,7 +139,26 @@ impl Status {
     }
 }
 
-fn why_no_leader(node: &NodeStatus, members: &[MemberStatus], unregistered: &[u64]) -> String {
+fn why_rebuild_waits(set_aside: &[String]) -> String {
+    let place = match set_aside {
+        [] => "a directory that has since been removed".to_owned(),
+        [only] => only.clone(),
+        several => format!("the newest of {}", several.join(", ")),
+    };
+    format!(
+        "this member's log was corrupt, and was set aside in {place}. The member does not vote until a leader has \
+         rebuilt it: start the other members. If a majority has lost its logs, stop this member, run `seawall \
+         repair` on that directory, and make it the member's directory. Delete the group here only if this member \
+         was removed from it"
+    )
+}
+
+fn why_no_leader(
+    node: &NodeStatus,
+    members: &[MemberStatus],
+    unregistered: &[u64],
+    leaderless: Duration,
+) -> String {
     let is_lost = |member: &&MemberStatus| member.votes && unregistered.contains(&member.id);
     let lost: Vec<_> = members.iter().filter(is_lost).map(|member| member.id).collect();
     let voters = members.iter().filter(|member| member.votes).count();
@@ -144,8 +174,8 @@ fn why_no_leader(node: &NodeStatus, members: &[MemberStatus], unregistered: &[u6
     } else if 2 * (voters - lost.len()) <= voters {
         format!(
             "the voters {lost:?} have lost their data, and the others are no majority. Start them on their own \
-             directories, or else use `seawall recover`. But if they have deleted the group on purpose, delete it here \
-             too"
+             directories, or on the logs that they have set aside (see their statuses), or else use `seawall \
+             recover`. But if they have deleted the group on purpose, delete it here too"
         )
     } else if !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters {
         format!(
@@ -153,6 +183,18 @@ fn why_no_leader(node: &NodeStatus, members: &[MemberStatus], unregistered: &[u6
         )
     } else if 2 * (voters - unreachable) <= voters {
         format!("{unreachable} of {voters} voters cannot be reached from here")
+    } else if node.awaits_snapshot {
+        "this member's snapshot is corrupt, and it cannot lead until a peer has sent one. Start a member that has \
+         an intact snapshot, or use `seawall repair --from` with a backup"
+            .to_owned()
+    } else if let Some(entry) = node.corrupt.first() {
+        format!(
+            "entry {} is corrupt here, and no peer has sent a copy yet. Start the members that are down",
+            entry.index
+        )
+    } else if leaderless > LONG_ELECTION {
+        "no election has succeeded, although a majority can be reached from here: see the other members' statuses"
+            .to_owned()
     } else {
         "an election is under way".to_owned()
     }

@@ -28,7 +28,7 @@ use self::telemetry::Metrics;
 use self::troubles::Troubles;
 use crate::balance::Balancer;
 use crate::identity::{Directories, IdentityError, Incarnations};
-use crate::rebuild::Inventory;
+use crate::rebuild::{Inventory, SetAsideLogs};
 
 /// The pause before a failed write of the identity files is repeated.
 const IDENTITY_RETRY: Duration = Duration::from_secs(1);
@@ -41,6 +41,7 @@ pub(crate) struct Context {
     pub(crate) directories: Directories,
     pub(crate) incarnations: Incarnations,
     pub(crate) inventory: Inventory,
+    pub(crate) set_aside: SetAsideLogs,
     pub(crate) invitations: Invitations,
     pub(crate) metrics: Metrics,
     /// Recent non-fatal problems of the host as a whole. Each group has such a list as well.
@@ -67,6 +68,7 @@ impl Context {
         }
         let may_rebuild = settings.max_set_aside > 0 && inventory.has_majorities_elsewhere();
         let log = log.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
+        let set_aside = SetAsideLogs::load(disk, id, log)?;
         let directories = Directories::load(Arc::clone(disk), id, log, may_rebuild)?;
         let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), groups.iter().copied())?;
         Ok(Arc::new(Context {
@@ -77,6 +79,7 @@ impl Context {
             incarnations,
             balancer: Arc::new(Balancer::new(inventory.is_drained())),
             inventory,
+            set_aside,
             invitations: Invitations::default(),
             log_usage: Arc::default(),
             pending_bytes: ByteBudget::new(metrics.pending_bytes.clone()),

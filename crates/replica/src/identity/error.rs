@@ -12,6 +12,12 @@ pub(crate) enum IdentityError {
     Format { path: String, source: FormatError },
     #[error("cannot write {path}: {source}")]
     Write { path: String, source: io::Error },
+    #[error(
+        "this log was set aside in {path}, and the directory `replica` beside it belongs to the log that replaced \
+         it. If the log was put back, replace `replica` with {path}/replica. If it is from a backup, move {path} \
+         elsewhere"
+    )]
+    LeftBehind { path: String },
     #[error("the host is shut down")]
     Closed,
     #[error(transparent)]

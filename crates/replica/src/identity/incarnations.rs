@@ -41,6 +41,17 @@ fn mix(number: u64) -> u64 {
     number ^ (number >> 31)
 }
 
+/// Begins a new incarnation if the file has forgotten this start. Returns whether it has.
+pub(super) fn renew_if_rolled_back(contents: &mut IncarnationsFile, remembered: Start) -> bool {
+    let is_rolled_back = contents.starts.has_forgotten(remembered);
+    if is_rolled_back {
+        contents.starts = Starts::first(random_id(), random_id());
+        let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
+        with_data.for_each(|record| record.origin = Origin::RolledBack);
+    }
+    is_rolled_back
+}
+
 impl Incarnations {
     /// Reads the file, and counts a start. If the file is missing, corrupt or of another directory,
     /// the `existing` groups get new replica ids, and count as restored.
@@ -115,11 +126,8 @@ impl Incarnations {
     pub(crate) fn check_rollback(&self, remembered: Start) -> bool {
         let mut is_rolled_back = false;
         self.file.update(|contents| {
-            is_rolled_back = contents.starts.has_forgotten(remembered);
+            is_rolled_back = renew_if_rolled_back(contents, remembered);
             if is_rolled_back {
-                contents.starts = Starts::first(random_id(), random_id());
-                let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
-                with_data.for_each(|record| record.origin = Origin::RolledBack);
                 self.incarnation.store(contents.starts.latest().incarnation, Ordering::Release);
                 *self.shown.lock() = ShownStarts { starts: contents.starts.clone(), is_final: true };
             }

@@ -40,6 +40,7 @@
 
 mod credentials;
 mod directories;
+mod dormant;
 mod error;
 mod identity_file;
 mod incarnations;
@@ -50,6 +51,7 @@ mod stored_file;
 
 pub(crate) use self::credentials::{Credentials, Electorate, Judgement, MessageClass};
 pub(crate) use self::directories::Directories;
+pub(crate) use self::dormant::{DormantIdentity, log_of_identity};
 pub(crate) use self::error::IdentityError;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::identity_file::IdentityFile;
@@ -57,4 +59,4 @@ pub(crate) use self::incarnations::Incarnations;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::incarnations_file::{Origin, ReplicaRecord};
-pub(crate) use self::stored_file::{FileFormat, StoredFile, read_unless_corrupt};
+pub(crate) use self::stored_file::{FileFormat, StoredFile, read_unless_corrupt, store};

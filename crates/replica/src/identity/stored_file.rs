@@ -59,19 +59,37 @@ fn path<T: FileFormat>(disk: &dyn Disk) -> String {
 }
 
 /// Returns `None` if there is no file.
-pub(super) fn read<T: FileFormat>(disk: &dyn Disk) -> Result<Option<T>, IdentityError> {
-    let read_bytes = || {
+fn read_bytes<T: FileFormat>(disk: &dyn Disk) -> Result<Option<Vec<u8>>, IdentityError> {
+    let read = || {
         let file = disk.open_dir(DIRECTORY)?.open(T::NAME, Access::Read)?;
         let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_FILE_LENGTH)).map_err(io::Error::other)?];
         read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
     };
-    match read_bytes() {
-        Ok(bytes) => T::decode(&bytes)
-            .map(Some)
-            .map_err(|source| IdentityError::Format { path: path::<T>(disk), source }),
+    match read() {
+        Ok(bytes) => Ok(Some(bytes)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(IdentityError::Read { path: path::<T>(disk), source }),
     }
+}
+
+/// Returns `None` if there is no file.
+pub(super) fn read<T: FileFormat>(disk: &dyn Disk) -> Result<Option<T>, IdentityError> {
+    let decoded = read_bytes::<T>(disk)?.map(|bytes| T::decode(&bytes)).transpose();
+    decoded.map_err(|source| IdentityError::Format { path: path::<T>(disk), source })
+}
+
+/// Copies the file durably, even if it is corrupt. Does nothing if there is none.
+pub(super) fn copy<T: FileFormat>(from: &dyn Disk, to: &dyn Disk) -> Result<(), IdentityError> {
+    read_bytes::<T>(from)?.map_or(Ok(()), |bytes| store_bytes::<T>(to, &bytes))
+}
+
+/// Replaces the file durably, in a directory that no host runs on.
+pub(crate) fn store<T: FileFormat>(disk: &dyn Disk, contents: &T) -> Result<(), IdentityError> {
+    store_bytes::<T>(disk, &contents.encode())
+}
+
+fn store_bytes<T: FileFormat>(disk: &dyn Disk, bytes: &[u8]) -> Result<(), IdentityError> {
+    write(disk, T::NAME, bytes).map_err(|source| IdentityError::Write { path: path::<T>(disk), source })
 }
 
 /// Returns `None` if there is no file, or a corrupt one.
@@ -131,8 +149,7 @@ impl<T: FileFormat> StoredFile<T> {
         let disk = disk.as_deref().ok_or(IdentityError::Closed)?;
         let generation = self.generation();
         let bytes = self.contents.lock().encode();
-        write(disk, T::NAME, &bytes)
-            .map_err(|source| IdentityError::Write { path: path::<T>(disk), source })?;
+        store_bytes::<T>(disk, &bytes)?;
         self.synced_generation.store(generation, Ordering::Release);
         Ok(())
     }

@@ -171,6 +171,11 @@ impl Network {
     /// directory has forgotten it.
     pub(super) fn check_rollback(&self, peer: u64, remembered: Start) {
         let context = &self.context;
+        if let Err(why) = context.set_aside.check_rollback(remembered) {
+            context
+                .troubles
+                .record(format_args!("a log that was set aside is outdated; never put it back: {why}"));
+        }
         if context.settings.enforces(Guard::DataLoss) && context.incarnations.check_rollback(remembered) {
             event!(error, "this directory was rolled back", member = context.id, peer = peer);
             context.troubles.record(format_args!(

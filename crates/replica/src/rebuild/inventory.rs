@@ -10,13 +10,16 @@ use seawall::raft::raft::eraftpb::ConfState;
 use super::error::NotRebuilt;
 use super::inventory_file::{InventoryFile, ListedGroup, Phase};
 use crate::error::Error;
-use crate::identity::{IdentityError, StoredFile, read_unless_corrupt};
+use crate::identity::{IdentityError, StoredFile, read_unless_corrupt, store};
 
 pub(crate) struct Inventory {
     file: StoredFile<InventoryFile>,
     /// Whether the file was there, and intact.
     was_stored: bool,
 }
+
+/// The most corrupt logs that are kept beside a log.
+pub(super) const MAX_SET_ASIDE: u8 = 16;
 
 /// The subdirectory for the corrupt log with this number.
 pub(super) fn directory(number: u8) -> String {
@@ -52,6 +55,11 @@ impl Inventory {
     pub(super) fn enter(&self, phase: Phase) -> Result<(), IdentityError> {
         self.file.update(|contents| std::mem::replace(&mut contents.phase, phase) != phase);
         self.sync()
+    }
+
+    /// Writes the file as it was before the rebuild into the directory of the corrupt log. Blocks.
+    pub(super) fn save_into(&self, disk: &dyn Disk) -> Result<(), IdentityError> {
+        store(disk, &InventoryFile { phase: Phase::Intact, ..self.file.get(Clone::clone) })
     }
 
     pub(super) fn check_majorities(&self) -> Result<(), NotRebuilt> {

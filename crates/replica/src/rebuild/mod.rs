@@ -15,13 +15,17 @@
 //! 2. A log is set aside only if each of its groups has a majority of voters elsewhere. The log
 //!    cannot be asked, so the [`Inventory`] records that beforehand.
 //! 3. Each phase is durable before its work begins, and that work can be repeated after a crash.
+//! 4. The log is set aside with a copy of `replica/`, so that its directory is the member's as it was.
+//!    An operator who repairs it and puts it back has undone the rebuild.
 
 mod error;
 mod inventory;
 mod inventory_file;
 mod opening;
+mod set_aside_logs;
 
 pub(crate) use self::inventory::Inventory;
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::inventory_file::InventoryFile;
 pub(crate) use self::opening::open_log;
+pub(crate) use self::set_aside_logs::SetAsideLogs;

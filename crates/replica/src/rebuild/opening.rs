@@ -8,12 +8,10 @@ use seawall::raft::{Error as StoreError, RaftLog, RaftOptions};
 use seawall::repair::LogFiles;
 
 use super::error::NotRebuilt;
-use super::inventory::{Inventory, directory};
+use super::inventory::{Inventory, MAX_SET_ASIDE, directory};
 use super::inventory_file::Phase;
 use crate::error::Error;
-
-/// The most corrupt logs that are kept beside a log.
-const MAX_SET_ASIDE: u8 = 16;
+use crate::identity::{DormantIdentity, IdentityError};
 
 /// `limit` bounds the total size of the logs that are set aside. Blocks.
 pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -> Result<RaftLog, Error> {
@@ -51,7 +49,13 @@ fn set_aside(disk: &Arc<dyn Disk>, limit: u64) -> Result<(), NotRebuilt> {
         }
     };
     inventory.enter(Phase::Moving(number))?;
-    files.move_into(&directory(number))?;
+    let name = directory(number);
+    let cannot_create =
+        |source| IdentityError::Write { path: disk.path_of(&name).display().to_string(), source };
+    let target = disk.subdir(&name).map_err(cannot_create)?;
+    DormantIdentity::save(&**disk, &*target)?;
+    inventory.save_into(&*target)?;
+    files.move_into(&name)?;
     Ok(inventory.enter(Phase::Creating(number))?)
 }
 

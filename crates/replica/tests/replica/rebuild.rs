@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
+use seawall::repair::{Choice, Plan};
 use seawall_replica::{Error, HostOptions, Status};
+use tokio::time::sleep;
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, Server, log_options, once, start_syncing, status_says, status_when,
+    Cluster, GROUP, How, Journal, Note, Server, fill, log_options, once, start_syncing, status_says,
+    status_when,
 };
 
 const COMMANDS: u64 = 25;
@@ -162,6 +166,10 @@ async fn a_rebuild_keeps_every_file_and_resumes_after_a_crash_at_any_call() {
             "after a crash at call {call}: {:#?}",
             third.files()
         );
+        for name in ["replica/identity", "replica/incarnations", "replica/groups"] {
+            let copy = third.contents(&format!("corrupt-1/{name}"));
+            assert_eq!(copy, disks[2].contents(name), "{name} after a crash at call {call}");
+        }
         if is_complete {
             assert!(call > 20, "{call}");
             return;
@@ -190,7 +198,7 @@ async fn a_log_stays_where_it_is_if_it_is_needed_or_too_large() {
     let mut three = cluster().await;
     let of_three = three.kill(3, CrashStyle::KeepAll);
     three.start(3, of_three.crash(CrashStyle::KeepAll), How::Open).await;
-    three.replica(3).within(std::time::Duration::from_secs(20)).remove(2).await.unwrap();
+    three.replica(3).within(Duration::from_secs(20)).remove(2).await.unwrap();
     three.servers.remove(&2);
     three.settle().await;
     let of_two = three.kill(3, CrashStyle::KeepAll);
@@ -216,7 +224,7 @@ async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     let dir = tempfile::tempdir().unwrap();
     let start = async |is_first| {
         let wal = seawall::Options::new().segment_size(256 << 10).create_if_missing(is_first);
-        let options = HostOptions::new().timeout(std::time::Duration::from_secs(60)).snapshot_every(2);
+        let options = HostOptions::new().timeout(Duration::from_secs(60)).snapshot_every(2);
         let options = options.transport(cluster.mesh.listen(&cluster.addresses[2].1));
         options.start_in(dir.path(), log_options(Some(3)).wal(wal), cluster.addresses.clone()).await.unwrap()
     };
@@ -234,5 +242,208 @@ async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     assert_eq!(std::fs::read(dir.path().join("corrupt-1/superblock")).unwrap(), [7; 8192]);
     assert!(dir.path().join("corrupt-1/snapshots").read_dir().unwrap().count() > 0);
     assert!(dir.path().join("notes.txt").exists());
+    host.shutdown().await;
+}
+
+/// The offsets of a file's headers: its start, and for the log's own files the second page too.
+fn header_bytes(name: &str, bytes: &[u8]) -> Vec<usize> {
+    let (starts, length) = match name {
+        _ if name.ends_with(".snap") => (vec![0], 96),
+        _ if name.starts_with("replica/") => (vec![0], 12),
+        _ => (vec![0, 4096], 64),
+    };
+    let is_written = |at: &usize| bytes.iter().skip(*at).take(length).any(|byte| *byte != 0);
+    starts.into_iter().filter(is_written).flat_map(|at| at..at + length).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_returns_whichever_header_byte_has_a_flipped_bit() {
+    let mut original = cluster().await;
+    let disks = [1, 2, 3].map(|id| original.kill(id, CrashStyle::KeepAll));
+    let names = disks[2].files();
+    for kind in [".snap", ".seg", "superblock", "identity", "incarnations", "groups"] {
+        let name = names.iter().find(|name| name.ends_with(kind)).unwrap();
+        let intact = disks[2].contents(name).unwrap();
+        let offsets = header_bytes(name, &intact);
+        assert!(!offsets.is_empty(), "{name}");
+        for at in offsets {
+            println!("byte {at} of {name}");
+            let mut cluster = Cluster::new(2, |_| HostOptions::new());
+            let [first, second, third] = disks.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
+            let mut bytes = third.take(name).unwrap();
+            bytes[at] ^= 1 << ((at + 2) % 8);
+            third.put(name, bytes);
+            cluster.start(1, first, How::Open).await;
+            cluster.start(2, second, How::Open).await;
+            start(&mut cluster, 3, third, HostOptions::new()).await.unwrap();
+            assert_is_whole(&mut cluster).await;
+        }
+    }
+}
+
+fn change_snapshots(disk: &SimDisk, change: impl Fn(&mut Vec<u8>)) {
+    for name in disk.files().iter().filter(|name| name.ends_with(".snap")) {
+        let mut bytes = disk.take(name).unwrap();
+        change(&mut bytes);
+        disk.put(name, bytes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_of_a_newer_version_is_refused_and_kept() {
+    let mut cluster = cluster().await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    change_snapshots(&disk, |bytes| {
+        bytes[8] = 3;
+        let conf_len = u32::from_le_bytes(bytes[12..16].try_into().unwrap()) as usize;
+        let checksum = crc32fast::hash(&[&bytes[..76], &bytes[80..80 + conf_len]].concat());
+        bytes[76..80].copy_from_slice(&checksum.to_le_bytes());
+    });
+    let refusal = start(&mut cluster, 3, disk.clone(), HostOptions::new()).await.unwrap_err().to_string();
+    assert!(refusal.contains("version 3"), "{refusal}");
+    assert!(disk.open_dir("corrupt-1").is_err());
+}
+
+async fn no_leader_because(cluster: &Cluster, id: u64, text: &str) {
+    let says = |status: &Status| status.why_no_leader.as_ref().is_some_and(|why| why.contains(text));
+    status_when(cluster.replica(id), says).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_without_a_snapshot_say_that_they_cannot_lead() {
+    let mut cluster = cluster().await;
+    fill(cluster.replica(1), 100).await;
+    cluster.settle().await;
+    let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    for (id, disk) in (1..=2).zip(disks) {
+        change_snapshots(&disk, Vec::clear);
+        cluster.start(id, disk, How::Open).await;
+    }
+    no_leader_because(&cluster, 1, "cannot lead until a peer has sent one").await;
+}
+
+/// Restarts a member without its superblock.
+async fn rebuild(cluster: &mut Cluster, id: u64, disk: SimDisk) {
+    start(cluster, id, lose_superblock(disk), HostOptions::new()).await.unwrap();
+}
+
+/// The directory `corrupt-1` as a disk of its own, repaired.
+fn set_aside_log(disk: &SimDisk, id: u64) -> SimDisk {
+    let log = SimDisk::new();
+    for name in disk.files() {
+        if let Some(within) = name.strip_prefix("corrupt-1/") {
+            log.put(within, disk.contents(&name).unwrap());
+        }
+    }
+    let choice = Choice::RebuildSuperblock { owner: Some(id), oldest: None };
+    Plan::of(&(Arc::new(log.clone()) as Arc<dyn Disk>), choice).unwrap().apply(None).unwrap();
+    log
+}
+
+async fn put_back(cluster: &mut Cluster, id: u64) {
+    let log = set_aside_log(&cluster.kill(id, CrashStyle::KeepAll), id);
+    start(cluster, id, log, HostOptions::new()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_majority_that_was_rebuilt_says_so_and_returns_with_its_repaired_logs() {
+    for members in [&[2, 3][..], &[1, 2, 3]] {
+        let mut cluster = cluster().await;
+        cluster.replica(1).transfer_leader(1).await.unwrap();
+        let disks: Vec<_> = members.iter().map(|id| cluster.kill(*id, CrashStyle::KeepAll)).collect();
+        for (id, disk) in members.iter().zip(disks) {
+            rebuild(&mut cluster, *id, disk).await;
+        }
+        sleep(Duration::from_secs(10)).await;
+        cluster.restart(3).await;
+        for id in members {
+            no_leader_because(&cluster, *id, "was set aside in sim/corrupt-1").await;
+        }
+        for id in members {
+            put_back(&mut cluster, *id).await;
+        }
+        cluster.settle().await;
+        assert_is_whole(&mut cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_is_put_back_after_its_successor_was_registered_elects_no_stale_leader() {
+    let mut cluster = cluster().await;
+    let third = cluster.kill(3, CrashStyle::KeepAll);
+    rebuild(&mut cluster, 3, third).await;
+    cluster.settle().await;
+    let stale = cluster.kill(2, CrashStyle::KeepAll);
+    once(cluster.replica(1).clone(), 100).await.unwrap();
+    let first = cluster.kill(1, CrashStyle::KeepAll);
+    put_back(&mut cluster, 3).await;
+    cluster.start(2, stale, How::Open).await;
+    sleep(Duration::from_secs(20)).await;
+    cluster.replica(2).read(Journal::clone).await.unwrap_err();
+    cluster.start(1, first, How::Open).await;
+    cluster.settle().await;
+    assert_eq!(cluster.journal().await.last(), Some(&100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_does_not_hide_that_the_log_was_rolled_back() {
+    let mut cluster = cluster().await;
+    let image = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start(3, image.crash(CrashStyle::KeepAll), How::Open).await;
+    cluster.settle().await;
+    let stale = cluster.kill(2, CrashStyle::KeepAll);
+    once(cluster.replica(1).clone(), 100).await.unwrap();
+    let first = cluster.kill(1, CrashStyle::KeepAll);
+    cluster.kill(3, CrashStyle::KeepAll);
+    rebuild(&mut cluster, 3, image).await;
+    cluster.start(2, stale, How::Open).await;
+    sleep(Duration::from_secs(10)).await;
+    put_back(&mut cluster, 3).await;
+    sleep(Duration::from_secs(20)).await;
+    cluster.replica(2).read(Journal::clone).await.unwrap_err();
+    cluster.start(1, first, How::Open).await;
+    cluster.settle().await;
+    assert_eq!(cluster.journal().await.last(), Some(&100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_is_put_back_without_its_identity_is_refused() {
+    let mut cluster = cluster().await;
+    let third = cluster.kill(3, CrashStyle::KeepAll);
+    rebuild(&mut cluster, 3, third).await;
+    let rebuilt = cluster.kill(3, CrashStyle::KeepAll);
+    let mixed = set_aside_log(&rebuilt, 3);
+    for name in rebuilt.files().iter().filter(|name| name.contains("replica/")) {
+        mixed.take(name);
+        mixed.put(name, rebuilt.contents(name).unwrap());
+    }
+    let refusal = start(&mut cluster, 3, mixed, HostOptions::new()).await.unwrap_err().to_string();
+    assert!(refusal.contains("replace `replica` with sim/corrupt-1/replica"), "{refusal}");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up_to_date() {
+    let mut cluster = Cluster::new(5, |_| HostOptions::new());
+    let dir = tempfile::tempdir().unwrap();
+    let options = HostOptions::new().timeout(Duration::from_secs(60)).snapshot_every(2).retained_bytes(0);
+    let options = options.transport(cluster.mesh.listen(&cluster.addresses[0].1));
+    let log = log_options(Some(1)).wal(seawall::Options::new().segment_size(256 << 10));
+    let host = options.start_in(dir.path(), log, cluster.addresses.clone()).await.unwrap();
+    let leader = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    for command in 0..4 {
+        once(leader.clone(), command).await.unwrap();
+    }
+    status_when(&leader, |status| status.node.first > 1).await;
+    sleep(Duration::from_millis(200)).await;
+    std::fs::remove_dir_all(dir.path().join("snapshots")).unwrap();
+
+    cluster.start(2, SimDisk::new(), How::Join).await;
+    leader.add_learner(2).await.unwrap();
+    assert_eq!(
+        cluster.replica(2).within(Duration::from_secs(60)).read(Journal::clone).await.unwrap().0,
+        [0, 1, 2, 3]
+    );
+    assert!(dir.path().join("snapshots").read_dir().unwrap().count() > 0);
     host.shutdown().await;
 }
