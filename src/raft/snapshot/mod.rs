@@ -20,8 +20,8 @@
 //! trailer  "SEAWSEND" | number of chunks u64 | CRC-32 u32 of the chunks' checksums
 //! ```
 //!
-//! Later versions must keep the magic number, the version, the length at 12 and the checksum at 76: a
-//! file counts as newer only if that checksum is valid.
+//! Later versions must keep the magic number, the version, the length at 12 and the checksum at 76:
+//! a file counts as newer only if that checksum is valid.
 //!
 //! An encrypted log writes version 2. The key's id (4) then precedes the ConfState, and counts as
 //! part of it. Each chunk's data is an envelope (`format::encrypted`), which the chunk's checksum

@@ -3,9 +3,9 @@
 //! Its replicas have kept their promises, so they return under their own ids. If their successors
 //! were registered meanwhile, they are unregistered replicas like any other.
 //!
-//! Peers remember one start for each member, so the successor's start erases their evidence that the
-//! dormant directory was rolled back. The successor is shown that evidence first, and checks it on
-//! the dormant directory's behalf.
+//! Peers remember one start for each member, so the successor's start erases their evidence that
+//! the dormant directory was rolled back. The successor is shown that evidence first, and checks it
+//! on the dormant directory's behalf.
 
 use std::io;
 use std::sync::{Arc, Weak};

@@ -15,8 +15,8 @@
 //! 2. A log is set aside only if each of its groups has a majority of voters elsewhere. The log
 //!    cannot be asked, so the [`Inventory`] records that beforehand.
 //! 3. Each phase is durable before its work begins, and that work can be repeated after a crash.
-//! 4. The log is set aside with a copy of `replica/`, so that its directory is the member's as it was.
-//!    An operator who repairs it and puts it back has undone the rebuild.
+//! 4. The log is set aside with a copy of `replica/`, so that its directory is the member's as it
+//!    was. An operator who repairs it and puts it back has undone the rebuild.
 
 mod error;
 mod inventory;
