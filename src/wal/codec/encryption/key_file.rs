@@ -1,24 +1,21 @@
-//! `KeyFile`: keys in a text file.
+//! `KeyFile`: keys in a text file, whose format [`key_text`] has.
 //!
-//! ```text
-//! seawall keys 1
-//! <key id, 8 hex digits> <key, 64 hex digits>      one line per key; the last is the current one
-//! ```
-//!
-//! The id is derived from the key, so it also detects a mistyped key. Empty lines and lines that
-//! begin with `#` are ignored.
+//! **Invariant.** The file is valid at every moment of an `add_key`. The new line is appended as a
+//! comment, with `#` in place of its first digit. Once it is durable, overwriting that one
+//! character makes it a key. Replacing the file instead would lose its owner, its ACL and its
+//! links, and would need a lock against a concurrent `add_key`.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
 use super::key::{Key, KeyError, KeyProvider};
+use super::key_text::{self, Encoding, HEADER, InvalidLine};
 use crate::error::KeyId;
 
-const FIRST_LINE: &str = "seawall keys 1";
 const MAX_BYTES: usize = 1 << 20;
 
 /// Keys in a text file, which `seawall key new` creates. Keep it on another volume than the log,
@@ -44,7 +41,7 @@ impl KeyFile {
         options.write(true).create_new(true);
         crate::io::secret_file::restrict_to_owner(&mut options);
         let file = options.open(&self.path).map_err(self.failed("create"))?;
-        if let Err(e) = write_key(file, &format!("{FIRST_LINE}\n"), &key) {
+        if let Err(e) = write_first_key(file, &key) {
             // The incomplete file would make the next attempt fail. Its key was never used.
             drop(std::fs::remove_file(&self.path));
             return Err(self.failed("write")(e));
@@ -57,31 +54,53 @@ impl KeyFile {
     /// [`Encryption::reload`](super::Encryption::reload).
     ///
     /// # Errors
-    /// [`KeyError::Io`]; [`KeyError::InvalidFile`]. The earlier keys are never changed.
+    /// [`KeyError::Io`]; [`KeyError::InvalidFile`]. The earlier keys are never changed, and the
+    /// file stays valid even after a crash or on a full disk.
     pub fn add_key(&self) -> Result<KeyId, KeyError> {
-        let text = self.read()?;
-        parse(&text).map_err(|invalid| invalid.in_file(&self.path))?;
+        let file =
+            OpenOptions::new().read(true).write(true).open(&self.path).map_err(self.failed("write"))?;
+        let stored = read(&file).map_err(self.failed("read"))?;
+        self.parse(&stored)?;
         let key = Key::generate().map_err(self.failed("write"))?;
-        // Appending keeps the file's owner and permissions, and cannot lose a concurrently added
-        // key.
-        let file = OpenOptions::new().append(true).open(&self.path).map_err(self.failed("write"))?;
-        let line_break = if text.ends_with(b"\n") { "" } else { "\n" };
-        write_key(file, line_break, &key).map_err(self.failed("write"))?;
+        self.append(&file, &stored, &key).map_err(self.failed("write"))?;
         Ok(key.id())
     }
 
-    fn read(&self) -> Result<Zeroizing<Vec<u8>>, KeyError> {
-        let file = File::open(&self.path).map_err(self.failed("read"))?;
-        // The buffer never grows, which would leave a copy of the keys in freed memory.
-        let mut text = Zeroizing::new(Vec::with_capacity(MAX_BYTES + 1));
-        (&file).take(MAX_BYTES as u64 + 1).read_to_end(&mut text).map_err(self.failed("read"))?;
-        if text.len() > MAX_BYTES {
-            return Err(self.failed("read")(io::Error::other("it is longer than 1 MiB")));
+    /// Appends `key` to `file`, whose content was `stored`.
+    fn append(&self, mut file: &File, stored: &[u8], key: &Key) -> io::Result<()> {
+        let encoding = Encoding::of(stored);
+        let mut line = line_of(key)?;
+        let first_digit = line.first_mut().map_or(b'#', |first| std::mem::replace(first, b'#'));
+        let after_line_break = Zeroizing::new([b"\n", &line[..]].concat());
+        // An interrupted append may have left half a code unit.
+        let padding = vec![0; stored.len() % encoding.width()];
+        let is_at_line_start = padding.is_empty() && stored.ends_with(&encoding.encode(b"\n"));
+        let comment = encoding.encode(if is_at_line_start { &line } else { &after_line_break });
+        let appended = Zeroizing::new([&padding[..], &comment[..]].concat());
+        if stored.len() + appended.len() > MAX_BYTES {
+            return Err(io::Error::other("it would exceed 1 MiB. Remove the keys that are no longer needed"));
         }
-        // A key that an editor has just added must be durable before it encrypts anything. Pipes
-        // and read-only mounts cannot be synced, and need not be.
-        drop(file.sync_all());
-        Ok(text)
+
+        // One write, because another process may append between two.
+        if OpenOptions::new().append(true).open(&self.path)?.write(&appended)? < appended.len() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        file.sync_all()?;
+
+        file.rewind()?;
+        let text = encoding.decode(&read(file)?);
+        let line_break = text.windows(after_line_break.len()).position(|found| *found == **after_line_break);
+        let changed = || io::Error::other("another program changed it meanwhile. No key was added; retry");
+        let offset = (line_break.ok_or_else(changed)? + 1) * encoding.width();
+        file.seek(SeekFrom::Start(offset as u64))?;
+        file.write_all(&encoding.encode(&[first_digit]))?;
+        file.sync_all()
+    }
+
+    fn parse(&self, stored: &[u8]) -> Result<Vec<Key>, KeyError> {
+        let in_file =
+            |InvalidLine { line, problem }| KeyError::InvalidFile { path: self.path.clone(), line, problem };
+        key_text::parse(stored).map_err(in_file)
     }
 
     fn failed(&self, op: &'static str) -> impl FnOnce(io::Error) -> KeyError {
@@ -91,72 +110,35 @@ impl KeyFile {
 
 impl KeyProvider for KeyFile {
     fn keys(&self) -> Result<Vec<Key>, Box<dyn std::error::Error + Send + Sync>> {
-        Ok(parse(&self.read()?).map_err(|invalid| invalid.in_file(&self.path))?)
+        let file = File::open(&self.path).map_err(self.failed("read"))?;
+        let stored = read(&file).map_err(self.failed("read"))?;
+        // A key that an editor has just added must be durable before it encrypts anything. Pipes
+        // and read-only mounts cannot be synced, and need not be.
+        drop(file.sync_all());
+        Ok(self.parse(&stored)?)
     }
 }
 
-/// Writes `prefix` and the key's line in one call, and syncs the file.
-fn write_key(mut file: File, prefix: &str, key: &Key) -> io::Result<()> {
-    let mut text = Zeroizing::new(Vec::with_capacity(prefix.len() + 80));
-    write!(text, "{prefix}{} ", key.id())?;
-    key.bytes().iter().try_for_each(|byte| write!(text, "{byte:02x}"))?;
-    text.push(b'\n');
-    file.write_all(&text)?;
+fn read(file: &File) -> io::Result<Zeroizing<Vec<u8>>> {
+    // The buffer never grows, which would leave a copy of the keys in freed memory.
+    let mut stored = Zeroizing::new(Vec::with_capacity(MAX_BYTES + 1));
+    file.take(MAX_BYTES as u64 + 1).read_to_end(&mut stored)?;
+    if stored.len() > MAX_BYTES {
+        return Err(io::Error::other("it is longer than 1 MiB"));
+    }
+    Ok(stored)
+}
+
+fn write_first_key(mut file: File, key: &Key) -> io::Result<()> {
+    let line = line_of(key)?;
+    file.write_all(&Zeroizing::new([HEADER.as_bytes(), b"\n", &line[..]].concat()))?;
     file.sync_all()
 }
 
-/// The first problem of a key file. It never quotes the file.
-struct InvalidLine {
-    line: usize,
-    problem: &'static str,
-}
-
-impl InvalidLine {
-    fn in_file(self, path: &Path) -> KeyError {
-        KeyError::InvalidFile { path: path.to_owned(), line: self.line, problem: self.problem }
-    }
-}
-
-fn parse(text: &[u8]) -> Result<Vec<Key>, InvalidLine> {
-    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    let first = lines.next().unwrap_or_default();
-    if first != FIRST_LINE.as_bytes() {
-        let problem = match first.starts_with(b"seawall keys ") {
-            true => "names a newer version, which this release cannot read",
-            false => "is not \"seawall keys 1\". Create a key file with `seawall key new`",
-        };
-        return Err(InvalidLine { line: 1, problem });
-    }
-    let mut keys = Vec::new();
-    for (text, line) in lines.zip(2..).filter(|(text, _)| !text.is_empty() && !text.starts_with(b"#")) {
-        keys.push(parse_key(text).map_err(|problem| InvalidLine { line, problem })?);
-    }
-    if keys.is_empty() {
-        return Err(InvalidLine { line: 1, problem: "is not followed by a key" });
-    }
-    Ok(keys)
-}
-
-fn parse_key(line: &[u8]) -> Result<Key, &'static str> {
-    let malformed = "is not a key id of 8 hex digits, a space, and a key of 64 hex digits";
-    let (id, rest) = line.split_at_checked(8).ok_or(malformed)?;
-    let id = from_hex::<4>(id).ok_or(malformed)?;
-    let bytes = rest.strip_prefix(b" ").and_then(from_hex::<32>).ok_or(malformed)?;
-    let key = Key::from_bytes(&bytes);
-    if key.id() != KeyId(*id) {
-        return Err("has a key that does not match its id. Restore the line from a backup of the file");
-    }
-    Ok(key)
-}
-
-fn from_hex<const N: usize>(digits: &[u8]) -> Option<Zeroizing<[u8; N]>> {
-    if digits.len() != 2 * N {
-        return None;
-    }
-    let digit = |digit: &u8| char::from(*digit).to_digit(16);
-    let mut bytes = Zeroizing::new([0; N]);
-    for (byte, [high, low]) in bytes.iter_mut().zip(digits.as_chunks().0) {
-        *byte = u8::try_from(digit(high)? << 4 | digit(low)?).ok()?;
-    }
-    Some(bytes)
+fn line_of(key: &Key) -> io::Result<Zeroizing<Vec<u8>>> {
+    let mut line = Zeroizing::new(Vec::with_capacity(80));
+    write!(line, "{} ", key.id())?;
+    key.bytes().iter().try_for_each(|byte| write!(line, "{byte:02x}"))?;
+    line.push(b'\n');
+    Ok(line)
 }

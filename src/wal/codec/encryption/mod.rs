@@ -9,6 +9,8 @@ mod key;
 #[cfg(feature = "encryption")]
 mod key_file;
 #[cfg(feature = "encryption")]
+mod key_text;
+#[cfg(feature = "encryption")]
 mod keyring;
 #[cfg(test)]
 #[cfg(feature = "encryption")]

@@ -157,6 +157,7 @@ fn keys_appear_in_no_message() {
         std::fs::write(&path, text).unwrap();
         let message = Encryption::from_key_file(&path).unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
+        assert!(!message.contains("key new"), "{message}");
         shown.push(message);
     }
     let encryption = Encryption::new(key.clone()).unwrap();
