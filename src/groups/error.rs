@@ -11,8 +11,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// An error from a [`GroupLog`](super::GroupLog).
 ///
-/// All variants except [`Error::Log`], [`Error::Content`] and [`Error::Incomplete`] reject an
-/// operation before anything is staged, so the log is unchanged.
+/// All variants except [`Error::Log`], [`Error::Content`], [`Error::Incomplete`] and
+/// [`Error::NotReencrypted`] reject an operation before anything is staged, so the log is
+/// unchanged.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -138,6 +139,17 @@ pub enum Error {
         why: &'static str,
     },
 
+    /// `reencrypt` met an intact entry that it cannot decode or store. The entry is unchanged.
+    #[error("{}", not_reencrypted(*group, *index, source))]
+    NotReencrypted {
+        /// The group.
+        group: u64,
+        /// The entry's index.
+        index: u64,
+        /// Why the entry could not be decoded or stored.
+        source: Box<crate::Error>,
+    },
+
     /// A record passes its checksum, but this build cannot interpret it.
     #[error("{}", content(*group, *index, *lsn, *problem))]
     Content {
@@ -206,6 +218,22 @@ pub(crate) fn incomplete(group: u64, index: u64, what: &dyn fmt::Display) -> Str
     format!(
         "group {group} is incomplete: {what} at index {index}. Nothing was changed: \
          keep the directory as it is, and restore this node from a replica or a backup"
+    )
+}
+
+/// Formats the message for an entry that was not re-encrypted. Protocol layers use it too.
+pub(crate) fn not_reencrypted(group: u64, index: u64, source: &crate::Error) -> String {
+    let remedy = match source {
+        crate::Error::BatchTooLarge { .. } => "Reopen the log with a larger `segment_size`",
+        crate::Error::RecordTooLarge { .. }
+        | crate::Error::Undecodable { source: crate::error::DecodeError::TooLong { .. }, .. } => {
+            "Reopen the log with a larger `max_record_size`"
+        }
+        _ => "Make the entry readable",
+    };
+    format!(
+        "group {group}: entry {index} cannot be re-encrypted, and keeps its old key or its plain text. \
+         {remedy}, or purge the entry, and call `reencrypt` again. The cause: {source}"
     )
 }
 

@@ -259,10 +259,10 @@ impl GroupLog {
     /// the rotation was submitted late.
     ///
     /// # Errors
+    /// [`Error::NotReencrypted`] for an entry that these options cannot decode or store.
     /// [`Error::Log`]: `InvalidOptions` for a log without encryption; the error of an unreadable
     /// entry, which must be replaced or purged first; as [`GroupLog::purge`].
     pub fn reencrypt(&self) -> Result<KeyUsage> {
-        self.current_key()?;
         self.reencrypt_segments()?;
         self.key_usage()
     }
@@ -279,7 +279,17 @@ impl GroupLog {
     }
 
     pub(crate) fn reencrypt_segments(&self) -> Result<()> {
-        reencrypt(self.shared.store())
+        reencrypt(self.shared.store(), self.current_key()?, &|| self.create_and_remove_a_group())
+    }
+
+    fn create_and_remove_a_group(&self) -> Result<()> {
+        let mut batch = self.batch();
+        let written = batch.create_group(u64::MAX, None, State::new());
+        match written.and_then(|()| batch.remove_group(u64::MAX)).and_then(|()| self.commit(batch)) {
+            // The application has created that group meanwhile, which writes a record too.
+            Ok(_) | Err(Error::GroupExists { .. } | Error::BatchConflict { .. }) => Ok(()),
+            Err(e) => Err(e),
+        }
     }
 
     pub(crate) fn scrub_with(&self, files: Option<&ScrubFiles>) -> Result<ScrubReport> {

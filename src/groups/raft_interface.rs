@@ -13,10 +13,10 @@
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
 //! | encode its fields and files | `Cursor`, `Put` |
-//! | report an incomplete group | `incomplete` |
+//! | report an incomplete group, or a failed re-encryption | `incomplete`, `not_reencrypted` |
 
 pub(crate) use super::codec::Kind;
-pub(crate) use super::error::incomplete;
+pub(crate) use super::error::{incomplete, not_reencrypted};
 pub(crate) use super::index::terms::Terms;
 pub(crate) use super::options::ScrubSchedule;
 pub(crate) use super::primitives::{Cursor, Put};

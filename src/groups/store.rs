@@ -43,6 +43,8 @@ pub(super) struct BytesWritten {
     pub(super) relocated: Counter,
     /// The part of `relocated` that was rewritten for a new encryption key.
     pub(super) reencrypted: AtomicU64,
+    /// The number of relocation batches that copied an entry as it was stored, under its old key.
+    pub(super) stored_form_batches: AtomicU64,
     /// Bytes appended as of the last purge.
     pub(super) at_last_purge: AtomicU64,
 }
@@ -121,6 +123,7 @@ impl Store {
             opened_at: wal.next_lsn(),
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),
             reencrypted: AtomicU64::new(0),
+            stored_form_batches: AtomicU64::new(0),
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();

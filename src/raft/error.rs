@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use ::raft::StorageError;
 
 use crate::Lsn;
-use crate::groups::raft_interface::incomplete;
+use crate::groups::raft_interface::{incomplete, not_reencrypted};
 use crate::groups::{self, Error as Below};
 
 pub use crate::groups::ContentProblem;
@@ -490,6 +490,17 @@ pub enum Error {
         why: &'static str,
     },
 
+    /// `reencrypt` met an intact entry that it cannot decode or store. The entry is unchanged.
+    #[error("{}", not_reencrypted(*group, *index, source))]
+    NotReencrypted {
+        /// The group.
+        group: u64,
+        /// The entry's index.
+        index: u64,
+        /// Why the entry could not be decoded or stored.
+        source: Box<crate::Error>,
+    },
+
     /// A record passes its checksum, but this build cannot decode it.
     #[error("{}", Below::Content { group: *group, index: *index, lsn: *lsn, problem: *problem })]
     Content {
@@ -569,6 +580,7 @@ impl From<Below> for Error {
                 Error::TermMismatch { group, index, term, expected }
             }
             Below::WrongReplacement { group, index, why } => Error::WrongReplacement { group, index, why },
+            Below::NotReencrypted { group, index, source } => Error::NotReencrypted { group, index, source },
             Below::Content { group, index, lsn, problem } => Error::Content { group, index, lsn, problem },
             // This error is about groups that are streams (`seawall::streams`), which a Raft group
             // never is.

@@ -209,6 +209,27 @@ fn a_corrupt_entry_is_found_and_replaced() {
 }
 
 #[test]
+fn reencrypt_fails_while_a_quarantined_file_needs_the_old_key() {
+    let service = KeyService::of(&[1]);
+    let mut node = filled(with(service.encryption.clone()));
+    node.close();
+    corrupt_entry(node.dir.path(), 30, 30);
+    node.reopen();
+    while node.log().purge().unwrap().tombstones.is_empty() {
+        node.create(9);
+        node.log().remove_group(9).unwrap();
+    }
+    node.log().reencrypt().unwrap();
+    service.rotate(2);
+    let refused = node.log().reencrypt().unwrap_err();
+    let is_named =
+        |c: &seawall::error::Corruption| c.hit.iter().any(|hit| (hit.stream, hit.first) == (7, 30));
+    assert!(matches!(&refused, Error::Log(seawall::Error::Corruption(c)) if is_named(c)), "{refused}");
+    assert!(node.group(7).replace_entry(&entry(30, 2)).unwrap());
+    assert_eq!(node.log().reencrypt().unwrap().keys, ids(&[2]));
+}
+
+#[test]
 fn repairs_need_the_keys_and_write_with_the_logs_own() {
     let mut node = filled(encrypted(&[1]));
     let mut peer = filled(encrypted(&[2]));

@@ -4,34 +4,80 @@
 //! for crashes and concurrent changes. Dead records and the stale bytes of recycled files are under
 //! old keys too, or in plain text, so every file that exists at the start is deleted and none is
 //! reused.
+//!
+//! **Invariant.** Success means that every live entry was rewritten. An entry that cannot be is
+//! named in an error.
 
 use std::sync::atomic::Ordering;
 
-use super::release;
 use super::relocate::{Policy, Relocation, earlier_times};
 use super::replace_corrupt_entry::seal;
 use super::space::account;
+use super::{release, restore_quarantined};
+use crate::error::KeyId;
 use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
 use crate::groups::store::Store;
-use crate::{Batch, SegmentId};
+use crate::wal::codec::cipher::KeyUsage;
+use crate::{Batch, Error as LogError, SegmentId};
 
-pub(in crate::groups) fn reencrypt(store: &Store) -> Result<()> {
-    let first_clean = store.wal.discard_stale_files()?;
-    rotate_to(store, first_clean)?;
-    let old = store.wal.segments().into_iter().filter(|segment| segment.sealed && segment.id < first_clean);
-    // One segment at a time, so that purges run in between and the log needs little extra space.
-    old.into_iter().try_for_each(|segment| relocate_and_release(store, segment.id))
+/// `write_filler` commits a record that changes nothing, in a log without groups.
+pub(in crate::groups) fn reencrypt(
+    store: &Store,
+    current: KeyId,
+    write_filler: &dyn Fn() -> Result<()>,
+) -> Result<()> {
+    restore_quarantined(store)?;
+    let copied = || store.written.stored_form_batches.load(Ordering::Relaxed);
+    loop {
+        let copied_before = copied();
+        let first_clean = store.wal.discard_stale_files()?;
+        rotate_to(store, first_clean, write_filler)?;
+        let segments = store.wal.segments();
+        // One segment at a time, so that purges run in between and the log needs little extra
+        // space.
+        for segment in segments.iter().filter(|segment| segment.sealed && segment.id < first_clean) {
+            relocate_and_release(store, segment.id)?;
+        }
+        // Otherwise a purge has moved an entry into a new segment without converting it.
+        if copied() == copied_before {
+            return check_quarantined(store, current);
+        }
+    }
 }
 
 /// Seals the active segment, and the preallocated ones, until the log writes to one from `id` on.
-fn rotate_to(store: &Store, id: SegmentId) -> Result<()> {
+fn rotate_to(store: &Store, id: SegmentId, write_filler: &dyn Fn() -> Result<()>) -> Result<()> {
     store.wal.commit(Batch::new())?;
-    // A new segment needs a record, and without a group there is none to repeat.
-    while !store.groups.ids().is_empty()
-        && let Some(newest) = store.wal.segments().pop().filter(|newest| newest.id < id)
-    {
+    while let Some(newest) = store.wal.segments().pop().filter(|newest| newest.id < id) {
         seal(store, newest.id)?;
+        // A new segment needs a record, and without a group there was no State to repeat.
+        if store.groups.ids().is_empty() {
+            write_filler()?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails with the corruption of an entry whose quarantined file has plain text or another key.
+fn check_quarantined(store: &Store, current: KeyId) -> Result<()> {
+    let is_unconverted = |id: &SegmentId| {
+        let mut usage = KeyUsage::default();
+        // A file is quarantined because of read errors, so they are expected here.
+        drop(store.wal.quarantined_reader(*id).map(|reader| reader.add_key_usage(&mut usage)));
+        usage.has_plain_text || usage.keys.iter().any(|key| *key != current)
+    };
+    let unconverted: Vec<SegmentId> = store.wal.quarantined().into_iter().filter(is_unconverted).collect();
+    let _no_relocation = store.hold_purges();
+    for group in store.groups.all() {
+        let tombstones: Vec<_> = group.contents.read().live_tombstones().collect();
+        for tombstone in tombstones {
+            if tombstone.body.original().is_some_and(|(id, _)| unconverted.contains(&id))
+                && let Err(e @ LogError::Corruption(_)) = store.wal.read(tombstone.lsn)
+            {
+                return Err(e.into());
+            }
+        }
     }
     Ok(())
 }
@@ -47,7 +93,7 @@ fn relocate_and_release(store: &Store, id: SegmentId) -> Result<()> {
     let earlier = earlier_times(&store.wal, &account.segments);
     let size = account.segments.last().map_or(0, |newest| newest.file_bytes);
     let groups: Vec<_> = account.holders(n).into_iter().map(|(group, _)| group).collect();
-    let mut relocation = Relocation::new(store, &earlier, size);
+    let mut relocation = Relocation::new(store, &earlier, size).reencrypting();
     // Not urgent: an unreadable entry must be reported, and not be replaced by a tombstone.
     let is_empty =
         relocation.segment(segment, &groups, Policy { limit: u64::MAX, live, is_urgent: false })?;

@@ -47,12 +47,16 @@
 //! has been reduced. Four extra bytes hold the original append time; an entry that fits only
 //! without them is treated as appended now.
 //!
+//! A stored form keeps its plain text or its old key, so a re-encryption fails instead of copying
+//! one: see [`StoredForm`].
+//!
 //! A rewritten State also states a fact about its own LSN. It supersedes the earlier State and all
 //! deltas to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::disk_full::{fits_in_reserve, is_full};
 use super::salvage::{EntryReader, Read};
@@ -110,6 +114,14 @@ pub(in crate::groups) struct Policy {
     pub(in crate::groups) is_urgent: bool,
 }
 
+/// The treatment of an entry that cannot be decoded, or does not fit once it is encoded again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StoredForm {
+    Copy,
+    /// Fail with [`Error::NotReencrypted`].
+    Refuse,
+}
+
 /// An entry being relocated.
 struct Piece {
     group: Arc<SharedGroup>,
@@ -158,6 +170,7 @@ pub(in crate::groups) struct Relocation<'a> {
     earlier: &'a BTreeMap<SegmentId, u32>,
     /// The batch size. Several batches fit into a segment, so little space is wasted at its end.
     batch_bytes: u64,
+    stored_form: StoredForm,
     moved: Moved,
     /// The value of `moved.bytes` at which the current segment is expected to be free.
     goal: u64,
@@ -188,6 +201,7 @@ impl<'a> Relocation<'a> {
             store,
             earlier,
             batch_bytes,
+            stored_form: StoredForm::Copy,
             moved: Moved::default(),
             goal: 0,
             pieces: Vec::new(),
@@ -196,6 +210,11 @@ impl<'a> Relocation<'a> {
             state_size: StateSize::in_log(&store.wal),
             ahead: None,
         }
+    }
+
+    /// Makes the relocation fail at an entry that it cannot write under the current key.
+    pub(super) fn reencrypting(self) -> Self {
+        Relocation { stored_form: StoredForm::Refuse, ..self }
     }
 
     /// Bytes moved or about to be moved.
@@ -244,7 +263,8 @@ impl<'a> Relocation<'a> {
             for LiveEntry { index, term, lsn: from } in yielding(live_entries(group, &lsns)) {
                 let (kind, date, content) = match entries.read(group.id, Position { index, term }, from)? {
                     Read::Intact(kind, record) => {
-                        (kind, reader.date_of(&record, &mut last), Content::of(&reader, record))
+                        let date = reader.date_of(&record, &mut last);
+                        (kind, date, self.content_of(&reader, record, group.id, index)?)
                     }
                     Read::Unreadable(error, kind, new) => {
                         // If a tombstone is unreadable itself, its body is still in memory.
@@ -281,6 +301,21 @@ impl<'a> Relocation<'a> {
             }
         }
         Ok(true)
+    }
+
+    fn content_of(
+        &self,
+        segment: &SegmentReader,
+        record: StoredRecord,
+        group: u64,
+        index: u64,
+    ) -> Result<Content> {
+        match self.stored_form {
+            StoredForm::Copy => Ok(Content::of(segment, record)),
+            StoredForm::Refuse => {
+                Content::decoded(segment, record).map_err(|source| not_reencrypted(group, index, source))
+            }
+        }
     }
 
     /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.
@@ -378,12 +413,15 @@ impl<'a> Relocation<'a> {
         let smaller = match pieces.pop() {
             // A replacement from another member has no stored form in this log.
             Some(Piece { content: Content::Decoded(record), group, index, term, kind, from, date })
-                if record.lsn() != Lsn::MAX =>
+                if record.lsn() != Lsn::MAX && self.stored_form == StoredForm::Copy =>
             {
                 let content = Content::Stored(self.stored(record.lsn())?);
                 Piece { group, index, term, kind, from, date, content }
             }
             Some(piece) if piece.date.is_some() => Piece { date: None, ..piece },
+            Some(Piece { group, index, .. }) if self.stored_form == StoredForm::Refuse => {
+                return refused.map_or(Ok(()), |source| Err(not_reencrypted(group.id, index, source)));
+            }
             _ => return refused.map_or(Ok(()), |e| Err(e.into())),
         };
         self.write(vec![smaller], &[])
@@ -435,6 +473,9 @@ impl<'a> Relocation<'a> {
             {
                 StreamRange::extend(&mut self.moved.tombstones, piece.group.id, piece.index);
             }
+            if pieces.iter().any(|piece| matches!(piece.content, Content::Stored(_))) {
+                self.store.written.stored_form_batches.fetch_add(1, Ordering::Relaxed);
+            }
             self.moved.entries += pieces.len();
             self.moved.states += restated.len();
             self.moved.bytes += batch.size_in_log();
@@ -467,14 +508,22 @@ impl From<LogError> for Refused {
     }
 }
 
+fn not_reencrypted(group: u64, index: u64, source: LogError) -> Error {
+    Error::NotReencrypted { group, index, source: Box::new(source) }
+}
+
 impl Content {
     fn of(segment: &SegmentReader, record: StoredRecord) -> Content {
-        if let Some(body) = record.tombstone_body().and_then(|body| Tombstone::decode(body).ok()) {
-            return Content::Tombstone { body, is_new: false };
-        }
         // Decoding fails for a record that was written with another codec, key or size limit. The
         // stored bytes are intact, so copying them loses nothing.
-        segment.decode(record.clone()).map_or(Content::Stored(record), Content::Decoded)
+        Content::decoded(segment, record.clone()).unwrap_or(Content::Stored(record))
+    }
+
+    fn decoded(segment: &SegmentReader, record: StoredRecord) -> Result<Content, LogError> {
+        match record.tombstone_body().and_then(|body| Tombstone::decode(body).ok()) {
+            Some(body) => Ok(Content::Tombstone { body, is_new: false }),
+            None => segment.decode(record).map(Content::Decoded),
+        }
     }
 
     fn tombstone(&self) -> Option<Tombstone> {
@@ -555,8 +604,7 @@ fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> RecordLocat
     let entry = Position { index: piece.index, term: piece.term };
     let label = label(Kind::Relocated(piece.kind), group, entry);
     let at = match (&piece.content, piece.date) {
-        (Content::Decoded(record), Some(date)) => batch.push_dated(label, record.payload(), date),
-        (Content::Decoded(record), None) => batch.push_labelled(label, &[record.payload()]),
+        (Content::Decoded(record), date) => batch.push_relocated(label, record.payload(), date),
         (Content::Stored(record), date) => batch.push_stored(label, record, date),
         (Content::Tombstone { body, .. }, date) => {
             batch.push_stored(label, &StoredRecord::tombstone(piece.from, &body.encode()), date)

@@ -76,6 +76,10 @@ impl Encoder {
         self.0.is_none()
     }
 
+    pub(crate) fn encrypts(&self) -> bool {
+        self.0.as_ref().is_some_and(|stages| stages.cipher.is_some())
+    }
+
     /// The id of the last stage.
     pub(crate) fn id(&self) -> Option<NonZeroU16> {
         let stages = self.0.as_ref()?;

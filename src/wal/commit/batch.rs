@@ -11,6 +11,7 @@ use crate::util::prefetch::prefetch_spare;
 use crate::util::size_conversions::in_memory;
 use crate::wal::codec::cipher::ENCRYPT;
 use crate::wal::codec::{BatchEncryptor, Encoder};
+use crate::wal::options::MAX_DECODED;
 use crate::wal::segment::StoredRecord;
 
 /// Records that are committed atomically: after a crash, either all of them are in the log or none
@@ -211,8 +212,25 @@ impl Batch {
         offset
     }
 
+    /// Encodes an older record again. An encrypted log exempts it from
+    /// [`Options::max_record_size`](crate::Options::max_record_size), provided that it stays
+    /// decodable: a copy of its stored form would keep its plain text or its old key.
+    pub(crate) fn push_relocated(&mut self, label: Label, payload: &[u8], date: Option<u32>) -> RecordOffset {
+        let is_exempt = self.encoder.encrypts() && payload.len() <= MAX_DECODED;
+        let largest = self.largest;
+        let offset = match date {
+            Some(date) => self.push_dated(label, payload, date),
+            None if is_exempt => self.push_restated(label, &[payload]),
+            None => self.push_labelled(label, &[payload]),
+        };
+        if is_exempt {
+            self.largest = largest;
+        }
+        offset
+    }
+
     /// Adds a copy of an older record that was written at `date`, in seconds since the Unix epoch.
-    pub(crate) fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
+    fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
         let offset = RecordOffset(self.size_in_log());
         self.records += 1;
         let mut encoded = std::mem::take(&mut self.encoded);
