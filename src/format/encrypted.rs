@@ -10,7 +10,7 @@
 //! 24       ciphertext, then the tag of 16 bytes
 //!
 //! the head of a footer in an encrypted log
-//!  0  "SWEF" | u32 number of keys | the ids of the keys that the segment needs | envelope
+//!  0  "SWEF" | u16 number of keys | u16 number of codecs | the ids of those keys and codecs | envelope
 //! ```
 
 use std::collections::BTreeSet;
@@ -20,7 +20,6 @@ use byteorder::{ByteOrder as _, LittleEndian as LE};
 
 use crate::error::KeyId;
 use crate::lsn::{Label, Lsn, SegmentId};
-use crate::util::size_conversions::in_header;
 
 /// The codec id of a record whose payload is an envelope.
 pub const CODEC: NonZeroU16 = NonZeroU16::MIN.saturating_add(253);
@@ -109,37 +108,57 @@ pub fn record_context(label: Option<Label>, codec: Option<NonZeroU16>) -> [u8; 2
 
 /// The associated data of a footer's head.
 #[must_use]
-pub fn footer_context(segment: SegmentId, first: Lsn, keys: &BTreeSet<KeyId>) -> Vec<u8> {
-    [&b"F"[..], &segment.get().to_le_bytes(), &first.get().to_le_bytes(), &FooterHead::prefix(keys)].concat()
+pub fn footer_context(segment: SegmentId, first: Lsn, needs: &Needs) -> Vec<u8> {
+    [&b"F"[..], &segment.get().to_le_bytes(), &first.get().to_le_bytes(), &needs.encode()].concat()
+}
+
+/// The keys and codecs without which a segment cannot be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// The keys of the segment's records, and of its footer.
+    pub keys: BTreeSet<KeyId>,
+    /// The superblock of an encrypted log names only [`CODEC`], so that older builds refuse it.
+    pub codecs: BTreeSet<NonZeroU16>,
+}
+
+impl Needs {
+    fn encode(&self) -> Vec<u8> {
+        let keys = self.keys.iter().take(u16::MAX.into());
+        let mut encoded = FOOTER_MAGIC.to_vec();
+        for count in [keys.len(), self.codecs.len()] {
+            encoded.extend(u16::try_from(count).unwrap_or(u16::MAX).to_le_bytes());
+        }
+        encoded.extend(keys.flat_map(|key| key.0));
+        encoded.extend(self.codecs.iter().flat_map(|codec| codec.get().to_le_bytes()));
+        encoded
+    }
 }
 
 /// The head of a footer in an encrypted log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FooterHead<'a> {
-    /// The keys of the segment's records, and of `envelope`.
-    pub keys: BTreeSet<KeyId>,
+    pub needs: Needs,
     pub envelope: &'a [u8],
 }
 
 impl<'a> FooterHead<'a> {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        [&FooterHead::prefix(&self.keys), self.envelope].concat()
+        [&self.needs.encode(), self.envelope].concat()
     }
 
     /// `None` for any other head.
     #[must_use]
     pub fn decode(head: &'a [u8]) -> Option<Self> {
-        let (count, rest) = head.strip_prefix(FOOTER_MAGIC)?.split_first_chunk()?;
-        let (ids, envelope) = rest.split_at_checked((u32::from_le_bytes(*count) as usize).checked_mul(4)?)?;
-        let keys = ids.as_chunks().0.iter().copied().map(KeyId).collect();
-        Some(FooterHead { keys, envelope })
-    }
-
-    fn prefix(keys: &BTreeSet<KeyId>) -> Vec<u8> {
-        let mut prefix = FOOTER_MAGIC.to_vec();
-        prefix.extend(in_header(keys.len()).to_le_bytes());
-        prefix.extend(keys.iter().flat_map(|key| key.0));
-        prefix
+        let (key_count, rest) = head.strip_prefix(FOOTER_MAGIC)?.split_first_chunk()?;
+        let (codec_count, rest) = rest.split_first_chunk()?;
+        let (keys, rest) = rest.split_at_checked(4 * usize::from(u16::from_le_bytes(*key_count)))?;
+        let (codecs, envelope) = rest.split_at_checked(2 * usize::from(u16::from_le_bytes(*codec_count)))?;
+        let codec = |id: &[u8; 2]| NonZeroU16::new(u16::from_le_bytes(*id));
+        let needs = Needs {
+            keys: keys.as_chunks().0.iter().copied().map(KeyId).collect(),
+            codecs: codecs.as_chunks().0.iter().map(codec).collect::<Option<_>>()?,
+        };
+        Some(FooterHead { needs, envelope })
     }
 }

@@ -2,12 +2,15 @@
 
 use super::view::LogView;
 use crate::error::{Error, Result};
+use crate::format::encrypted;
+use crate::format::superblock::FILE_NAME;
 use crate::wal::codec::cipher::{KeyUsage, Keys};
 use crate::wal::options::Options;
 use crate::wal::segment::SegmentReader;
 
 impl LogView {
-    /// Fails unless the view has every key that the segments need.
+    /// Fails unless the view has every key that the segments need. An encrypted log needs some key
+    /// even before its first encrypted record, because it does not open without one.
     ///
     /// # Errors
     /// [`Error::MissingKey`].
@@ -17,7 +20,23 @@ impl LogView {
         if !self.is_encrypted() && self.damage().is_none() {
             return Ok(());
         }
-        self.segments().iter().try_for_each(SegmentReader::check_keys)
+        self.segments().iter().try_for_each(SegmentReader::check_keys)?;
+        if self.missing_codec() == Some(encrypted::CODEC) {
+            return Err(Error::MissingKey { file: self.path().to_owned(), key: None, given: Vec::new() });
+        }
+        Ok(())
+    }
+
+    /// Fails if an open with this view's keys and codecs would be refused for lack of one.
+    pub(crate) fn check_keys_and_codecs(&self) -> Result<()> {
+        self.check_keys()?;
+        if let Some(id) = self.missing_codec() {
+            return Err(Error::UnknownCodec { file: self.path().join(FILE_NAME), lsn: self.end_lsn(), id });
+        }
+        if self.is_encrypted() && self.keys().cipher().is_some() {
+            self.segments().iter().try_for_each(SegmentReader::check_keys_and_codecs)?;
+        }
+        Ok(())
     }
 
     /// The keys that the segments need. Reads all records.

@@ -1,5 +1,6 @@
 //! [`LogView`]: reads a log without locking or changing it, even while a writer has it open.
 
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ pub struct LogView {
     uuid: LogUuid,
     owner: Option<u64>,
     closed: bool,
-    is_encrypted: bool,
+    /// The codec that the superblock requires of a writer.
+    codec: Option<NonZeroU16>,
     end: Lsn,
     segments: Vec<SegmentReader>,
     cuts: Vec<Cut>,
@@ -141,7 +143,7 @@ impl LogView {
         Ok(LogView {
             uuid: sb.uuid,
             owner: sb.owner,
-            is_encrypted: sb.codec == Some(encrypted::CODEC),
+            codec: sb.codec,
             closed,
             end,
             segments: catalog.members.iter().map(of).collect(),
@@ -175,7 +177,7 @@ impl LogView {
         LogView {
             uuid: sb.uuid,
             owner: sb.owner,
-            is_encrypted: sb.codec == Some(encrypted::CODEC),
+            codec: sb.codec,
             closed: false,
             end: segments.last().map_or(Lsn::ZERO, SegmentReader::end_lsn),
             segments,
@@ -224,7 +226,17 @@ impl LogView {
     #[doc(hidden)]
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
-        self.is_encrypted
+        self.codec == Some(encrypted::CODEC)
+    }
+
+    /// The codec that the superblock requires of a writer, if this view lacks it.
+    pub(super) fn missing_codec(&self) -> Option<NonZeroU16> {
+        let decoder = &self.segments.first()?.decoder;
+        self.codec.filter(|id| !decoder.knows(*id))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.disk.path()
     }
 
     /// Whether the log was closed cleanly, rather than killed or left running.

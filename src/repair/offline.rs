@@ -45,7 +45,8 @@ impl OfflineLog {
     /// the log writes to. The files of the `layers` are copied too.
     ///
     /// # Errors
-    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use;
+    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use; `MissingKey` or
+    /// `UnknownCodec` when `view` lacks what the open requires;
     /// [`Error::Io`](crate::Error::Io). Nothing was changed.
     pub fn save(
         &self,
@@ -54,6 +55,8 @@ impl OfflineLog {
         untouched: &[&str],
         layers: &[Layer],
     ) -> Result<Repaired> {
+        // The open would refuse too, but the copy would then look like an interrupted repair.
+        view.check_keys_and_codecs()?;
         let (at, copied) = copy_to_undo_dir(self.dirs.disk(), undo_dir, view.uuid(), untouched, layers)?;
         Ok(Repaired { undo_dir: Some(at), copied, ..Repaired::nothing() })
     }

@@ -41,7 +41,7 @@ pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
                 "Back the file up again. New data uses this key once the application reloads the file";
             print_new_key(file, KeyFile::new(file).add_key()?, advice, as_json);
         }
-        Command::Needed { dir } => print_usage(&usage(dir)?, as_json),
+        Command::Needed { dir } => print_needs(&needs(dir)?, as_json),
     }
     Ok(Health::Good)
 }
@@ -54,9 +54,16 @@ fn print_new_key(file: &Path, key: KeyId, advice: &str, as_json: bool) {
     }
 }
 
+struct Needs {
+    usage: KeyUsage,
+    /// Whether the log opens only with a key, even if none of its data is encrypted yet.
+    requires_key: bool,
+}
+
 /// A writer may release segments during the scan, so the log is read until it has not changed.
-fn usage(dir: &Path) -> Result<KeyUsage, Failure> {
-    open_log_view::read(dir, |log| usage_of(dir, log), |_| true)
+fn needs(dir: &Path) -> Result<Needs, Failure> {
+    let read = |log: &LogView| Ok(Needs { usage: usage_of(dir, log)?, requires_key: log.is_encrypted() });
+    open_log_view::read(dir, read, |_| true)
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -73,13 +80,18 @@ fn usage_of(dir: &Path, log: &LogView) -> Result<KeyUsage, Failure> {
     Ok(log.key_usage()?)
 }
 
-fn print_usage(usage: &KeyUsage, as_json: bool) {
+fn print_needs(Needs { usage, requires_key }: &Needs, as_json: bool) {
     if as_json {
-        say!("{:#}", json!(usage));
+        let document = json!({ "keys": usage.keys, "has_plain_text": usage.has_plain_text, "requires_key": requires_key });
+        say!("{document:#}");
         return;
     }
     usage.keys.iter().for_each(|key| say!("{key}"));
-    if usage.keys.is_empty() {
+    if usage.keys.is_empty() && *requires_key {
+        say!(
+            "the log opens only with a key, but has no encrypted data yet: give it the application's key file"
+        );
+    } else if usage.keys.is_empty() {
         say!("the log has no encrypted data");
     } else if usage.has_plain_text {
         say!("some of the log's data is not encrypted");

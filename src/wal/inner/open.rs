@@ -39,7 +39,7 @@ impl Log {
             let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_u64)?;
             let found = FoundLog::of(disk, &opened, options);
             if options.is_encrypted() {
-                found.segments().iter().try_for_each(SegmentReader::check_keys)?;
+                found.segments().iter().try_for_each(SegmentReader::check_keys_and_codecs)?;
             }
             accept(&found)?;
             drop(found);

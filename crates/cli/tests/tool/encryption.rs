@@ -231,3 +231,49 @@ fn a_purge_needs_the_key_and_encrypts_no_plain_log() {
     site.says(0, "dump plain", MARKER);
     open(2, Options::new(), &site.path("plain")).close().unwrap();
 }
+
+#[test]
+fn a_log_without_encrypted_records_is_refused_before_anything_is_written() {
+    let site = Site::with_nodes(&[]);
+    site.run(0, "key new keys-1");
+    for (dir, reason) in [("log", "--key-file"), ("encoded", "codec 300")] {
+        fill(&open(1, Options::new(), &site.path(dir)));
+        match dir {
+            "log" => drop(site.open(1, dir)),
+            _ => drop(open(1, Options::new().codec(xor(7)), &site.path(dir))),
+        }
+        let before = files_in(site.0.path());
+        for command in [format!("recover {dir} --all-groups --voters 1 --yes"), format!("purge {dir}")] {
+            let said = site.run(2, &command);
+            assert!(said.contains(reason) && !said.contains("WRITTEN"), "{command}: {said}");
+        }
+        damage_an_entry(&site.path(dir), 0);
+        let damaged = files_in(site.0.path());
+        assert!(damaged.keys().eq(before.keys()));
+        site.says(2, &format!("repair {dir} --drop-groups --yes"), reason);
+        assert!(files_in(site.0.path()) == damaged);
+    }
+    site.says(2, "repair log --cut --yes", "--key-file");
+    site.says(0, "key needed log", "opens only with a key");
+}
+
+/// A limit on the file's size stops the append partway, as a full disk does.
+#[cfg(unix)]
+#[test]
+fn an_interrupted_key_add_leaves_the_key_file_usable() {
+    let site = Site::with_nodes(&[]);
+    site.run(0, "key new keys-1");
+    let mut last = site.key_id(1);
+    let add = || {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", "ulimit -f 1; exec \"$0\" key add keys-1", env!("CARGO_BIN_EXE_seawall")]);
+        shell.current_dir(site.0.path()).output().unwrap().status.success()
+    };
+    while add() {
+        last = site.key_id(1);
+    }
+    assert_eq!(site.key_id(1), last);
+    assert!(!std::fs::read(site.path("keys-1")).unwrap().ends_with(b"\n"));
+    let added = site.run(0, "key add keys-1");
+    assert!(added.contains(&site.key_id(1)), "{added}");
+}
