@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use seawall::encryption::{KeyFile, KeyId, KeyProvider as _};
 use seawall::format::encrypted::Envelope;
 use seawall::groups::{self, Field, GroupLog, GroupOptions, Position};
 use seawall::repair::{Choice, Plan};
@@ -90,8 +91,30 @@ fn a_codec_runs_before_the_encryption() {
         assert_eq!(wal.read(lsn).unwrap().stored_len() as usize, encoded.len() + 40);
         assert_eq!(payloads(&wal), [secret(0)]);
         drop(wal);
-        let lacking = encrypted(&[1]).open(dir.path()).unwrap().read(lsn).unwrap_err();
+        let lacking = encrypted(&[1]).open(dir.path()).unwrap_err();
         assert!(matches!(lacking, Error::UnknownCodec { id, .. } if id == codec.id()), "{lacking}");
+    }
+}
+
+/// In the end only a footer says that the codec is needed.
+#[test]
+fn a_codec_is_required_until_its_records_are_released() {
+    for first in [encrypted(&[1]), plain()] {
+        let dir = tempfile::tempdir().unwrap();
+        first.codec(codec::xor(7)).open(dir.path()).unwrap().append(secret(0)).unwrap();
+        let migrating = || encrypted(&[1]).decode_with(codec::xor(7)).open(dir.path()).unwrap();
+        for records in [0, 20] {
+            let wal = migrating();
+            (0..records).for_each(|number| assert!(wal.append(secret(number)).is_ok()));
+            drop(wal);
+            let before = files_in(dir.path());
+            assert!(matches!(encrypted(&[1]).open(dir.path()), Err(Error::UnknownCodec { .. })));
+            assert!(files_in(dir.path()) == before);
+        }
+        let wal = migrating();
+        wal.release(wal.durable_lsn()).unwrap();
+        drop(wal);
+        encrypted(&[1]).open(dir.path()).unwrap();
     }
 }
 
@@ -274,11 +297,166 @@ fn a_hold_or_an_unsubmitted_batch_keeps_its_key_in_use() {
 fn groups_verify_without_their_key_or_codec() {
     for options in [encrypted(&[1]), plain().codec(codec::xor(7))] {
         let dir = tempfile::tempdir().unwrap();
-        fill(&open_groups(options.clone(), dir.path()));
+        let log = open_groups(options.clone(), dir.path());
+        fill(&log);
+        // Footers describe states without the codec, so one must be in the segment that has none.
+        let mut batch = log.batch();
+        batch.set(1, Field::ALL[1], Position::default(), MARKER).unwrap();
+        log.commit(batch).unwrap();
+        drop(log);
         let report = groups::verify(dir.path()).unwrap();
         assert_eq!((report.verdict(), report.groups), (Verdict::Whole, 2), "{report}");
         assert!(report.to_string().contains("not checked: the groups' states"), "{report}");
         let report = groups::verify_on(&open_log(dir.path()).unwrap(), &options, |_| {}).unwrap();
         assert!(report.verdict() == Verdict::Whole && report.unchecked.is_empty(), "{report}");
     }
+}
+
+fn assert_converted(log: &GroupLog, key: u8) {
+    let usage = log.reencrypt().unwrap();
+    assert_eq!((usage.keys, usage.has_plain_text), (ids(&[key]), false));
+}
+
+#[test]
+fn a_relocated_empty_entry_is_not_plain_text_but_four_bytes_are() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open_groups(plain(), dir.path()).create_group(1, None).unwrap().append(&["", "four"]).unwrap());
+    assert_converted(&open_groups(encrypted(&[1]), dir.path()), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let wal = plain().open(dir.path()).unwrap();
+    wal.append("four").unwrap();
+    assert!(wal.key_usage().unwrap().has_plain_text);
+}
+
+#[test]
+fn reencrypt_converts_an_entry_above_the_record_limit_or_names_one_that_does_not_fit() {
+    let dir = tempfile::tempdir().unwrap();
+    let large = MARKER.repeat(1200);
+    let log = open_groups(plain(), dir.path());
+    log.create_group(5, None).unwrap().append(&[MARKER, &large]).unwrap().1.wait().unwrap();
+    drop(log);
+
+    let log = open_groups(encrypted(&[1]).segment_size(16 << 10), dir.path());
+    let refused = log.reencrypt().unwrap_err();
+    assert!(matches!(refused, groups::Error::NotReencrypted { group: 5, index: 1, .. }), "{refused}");
+    assert!(refused.to_string().contains("a larger `segment_size`"), "{refused}");
+    drop(log);
+    for (keys, current) in [(&[1][..], 1), (&[1, 2], 2)] {
+        let log = open_groups(encrypted(keys).max_record_size(1000), dir.path());
+        assert_converted(&log, current);
+        assert_eq!(log.group(5).unwrap().entries(1..2, u64::MAX).unwrap()[0].payload, large);
+    }
+    assert_eq!(files_with(dir.path(), MARKER), [""; 0]);
+}
+
+#[test]
+fn reencrypt_names_an_entry_that_it_cannot_decode() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open_groups(plain().codec(codec::xor(7)), dir.path());
+    log.create_group(5, None).unwrap().append(&[MARKER]).unwrap().1.wait().unwrap();
+    drop(log);
+    // The open reads no record of a segment that has a footer, except for the newest State.
+    let log = open_groups(plain().decode_with(codec::xor(7)), dir.path());
+    let other = log.create_group(6, None).unwrap();
+    (0..20).for_each(|number| assert!(other.append(&[secret(number)]).unwrap().1.wait().is_ok()));
+    drop((other, log));
+    let refused = open_groups(encrypted(&[1]), dir.path()).reencrypt().unwrap_err();
+    assert!(matches!(refused, groups::Error::NotReencrypted { group: 5, index: 0, .. }), "{refused}");
+    assert_converted(&open_groups(encrypted(&[1]).decode_with(codec::xor(7)), dir.path()), 1);
+}
+
+#[test]
+fn reencrypt_converts_a_log_without_groups() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open_groups(plain(), dir.path());
+    drop(log.create_group(1, None).unwrap().append(&[MARKER]).unwrap());
+    let mut batch = log.batch();
+    batch.remove_group(1).unwrap();
+    log.commit(batch).unwrap();
+    drop(log);
+    for (keys, current) in [(&[1][..], 1), (&[1, 2], 2), (&[2], 2)] {
+        let log = open_groups(encrypted(keys), dir.path());
+        assert_converted(&log, current);
+        assert_eq!(log.groups(), [0; 0]);
+    }
+    assert_eq!(files_with(dir.path(), MARKER), [""; 0]);
+    assert_eq!(groups::verify(dir.path()).unwrap().verdict(), Verdict::Whole);
+}
+
+fn ids_in(file: &KeyFile) -> Vec<KeyId> {
+    file.keys().unwrap().iter().map(seawall::encryption::Key::id).collect()
+}
+
+fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(unit).collect()
+}
+
+#[test]
+fn a_key_file_is_read_and_extended_as_editors_save_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys");
+    let file = KeyFile::new(&path);
+    let first = file.create().unwrap();
+    let text = std::fs::read_to_string(&path).unwrap();
+    let texts = [
+        text.clone(),
+        format!("\u{feff}{text}"),
+        format!("\u{feff}# Schlüssel ਣ\n\n{text}"),
+        format!("{} # since May", text.trim_end()),
+        format!("{text}\u{1a}"),
+        text.replace('\n', "\r\n"),
+        text.replace('\n', "\r"),
+        text.replace(' ', " \t"),
+        text.replace(' ', "\u{a0}"),
+    ];
+    for text in texts {
+        for stored in [utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), text.clone().into()] {
+            std::fs::write(&path, &stored).unwrap();
+            let second = file.add_key().unwrap();
+            assert_eq!(ids_in(&file), [first, second], "{text:?}");
+            assert!(std::fs::read(&path).unwrap().starts_with(&stored));
+        }
+    }
+    for invalid in [String::new(), format!("our keys\n{text}"), format!("{text}our keys")] {
+        std::fs::write(&path, &invalid).unwrap();
+        let refused = file.add_key().unwrap_err().to_string();
+        assert!(refused.contains("is not a valid key file") && !refused.contains("key new"), "{refused}");
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), invalid);
+    }
+}
+
+/// `cli/tests/tool/encryption.rs` shows that an interrupted append leaves such a comment.
+#[test]
+fn a_key_file_survives_a_torn_append() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys");
+    let file = KeyFile::new(&path);
+    let first = file.create().unwrap();
+    let text = std::fs::read_to_string(&path).unwrap();
+    let encodings: [fn(&str) -> Vec<u8>; 3] =
+        [|text| text.into(), |text| utf16(text, u16::to_le_bytes), |text| utf16(text, u16::to_be_bytes)];
+    for encode in encodings {
+        let line = encode("#1234567 89ab\n");
+        let cut = (0..=line.len()).map(|len| line[..len].to_vec());
+        let zeroed = [4, line.len()].map(|len| [&vec![0; len], &line[len..]].concat());
+        for torn in cut.chain(zeroed) {
+            std::fs::write(&path, [encode(&text), torn].concat()).unwrap();
+            assert_eq!(ids_in(&file), [first]);
+            let second = file.add_key().unwrap();
+            assert_eq!(ids_in(&file), [first, second]);
+        }
+    }
+}
+
+#[test]
+fn concurrent_additions_to_a_key_file_are_all_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = KeyFile::new(dir.path().join("keys"));
+    let mut added = HashSet::from([file.create().unwrap()]);
+    std::thread::scope(|scope| {
+        let adding = [(); 4].map(|()| scope.spawn(|| [(); 10].map(|()| file.add_key().unwrap())));
+        added.extend(adding.into_iter().flat_map(|thread| thread.join().unwrap()));
+    });
+    assert_eq!(added.len(), 41);
+    assert_eq!(ids_in(&file).into_iter().collect::<HashSet<_>>(), added);
 }
