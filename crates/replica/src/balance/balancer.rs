@@ -200,8 +200,8 @@ impl Balancer {
         chosen
     }
 
-    /// Chooses the peer that takes a leadership which this host must give up. A drained peer is
-    /// never chosen.
+    /// Chooses the next leader of a group that this host must hand over. A drained peer is never
+    /// chosen.
     pub(crate) fn choose_successor(&self, candidates: &[u64]) -> Option<u64> {
         let mut state = self.state.lock();
         let is_willing = |id: &u64| state.availability(*id) != Availability::Drained;

@@ -1,4 +1,4 @@
-//! What a host tells its peers, so that they can spread the leaders.
+//! The report that a host sends to its peers for leader balancing.
 
 use super::cursor::{Cursor, put_u32};
 

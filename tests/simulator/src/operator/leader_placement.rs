@@ -12,7 +12,7 @@ use crate::kernel;
 use crate::oracle::Incarnation;
 use crate::report::{self, Property, fail};
 
-/// What a host says about itself.
+/// The leadership state that a host reports.
 #[derive(Debug)]
 struct HostState {
     is_drained: bool,
