@@ -1,4 +1,6 @@
-//! What a leader remembers about where it should be.
+//! A leader's placement state: whether it is pinned, and its pending transfer.
+
+use std::collections::BTreeMap;
 
 /// A transfer has failed if the member still leads after this many ticks. Raft abandons it earlier.
 const TRANSFER_TICKS: u64 = 15;
@@ -10,11 +12,17 @@ const BACKOFF_TICKS: u64 = 300;
 /// A new leader stays for this many ticks, within which the caller of an explicit transfer pins it.
 const TENURE_TICKS: u64 = 30;
 
+/// A request for a transfer to a drained host is refused once it has been repeated for this many
+/// ticks.
+const RESUME_TICKS: u64 = 10;
+
 pub(crate) struct Placement {
     /// An operator has transferred leadership here.
     is_pinned: bool,
     may_move_at: u64,
     transfer: Option<Transfer>,
+    /// By drained member, the tick of the first recent request for a transfer to it.
+    drained_targets: BTreeMap<u64, u64>,
 }
 
 struct Transfer {
@@ -24,7 +32,12 @@ struct Transfer {
 
 impl Placement {
     pub(super) fn new(now: u64) -> Placement {
-        Placement { is_pinned: false, may_move_at: now + TENURE_TICKS, transfer: None }
+        Placement {
+            is_pinned: false,
+            may_move_at: now + TENURE_TICKS,
+            transfer: None,
+            drained_targets: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn set_pinned(&mut self, is_pinned: bool) {
@@ -34,6 +47,16 @@ impl Placement {
     /// Whether leadership may move although this member could keep it.
     pub(crate) fn may_move(&self, now: u64) -> bool {
         !self.is_pinned && now >= self.may_move_at
+    }
+
+    /// Takes a request for a transfer to a drained member. Returns whether it may still wait.
+    pub(crate) fn await_resume(&mut self, member: u64, now: u64) -> bool {
+        self.drained_targets.retain(|_, first| now < *first + 2 * RESUME_TICKS);
+        let may_wait = now < *self.drained_targets.entry(member).or_insert(now) + RESUME_TICKS;
+        if !may_wait {
+            self.drained_targets.remove(&member);
+        }
+        may_wait
     }
 
     pub(crate) fn is_transferring(&self) -> bool {

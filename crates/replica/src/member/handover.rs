@@ -94,9 +94,12 @@ impl Member {
             Operation::TransferLeader if self.is_outvoted(member) => {
                 return Some(Reply::Refused(format!("the state of member {member} has diverged")));
             }
-            // Not a refusal, because the news that the host was resumed may be on its way.
             Operation::TransferLeader if is_drained() => {
-                return Some(Reply::Retry(format!("host {member} is drained: resume it first")));
+                let why = format!("host {member} is drained: resume it first");
+                // The report that another host was resumed may still be in flight.
+                let may_wait =
+                    !is_own && self.leadership.own_mut()?.placement().await_resume(member, self.now);
+                return Some(if may_wait { Reply::Retry(why) } else { Reply::Refused(why) });
             }
             // The caller repeats its request until the new leader confirms it.
             Operation::TransferLeader if is_own => self.leadership.own_mut()?.placement().set_pinned(true),

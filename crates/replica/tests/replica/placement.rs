@@ -151,7 +151,10 @@ async fn a_drained_host_leads_nothing_while_another_can() {
     hosts.host(1).drain().await.unwrap();
     assert_eq!(hosts.leaders()[0], 0);
     let why = hosts.replica(2, 3).transfer_leader(1).await.unwrap_err();
-    assert!(why.to_string().contains("is drained"), "{why}");
+    assert!(
+        matches!(&why, seawall_replica::Error::Refused { why, .. } if why.contains("is drained")),
+        "{why}"
+    );
     hosts.restart(1).await;
     assert!(hosts.host(1).is_drained());
     sleep(HALF_A_MINUTE).await;
