@@ -41,6 +41,10 @@ impl Invitations {
         Some(receiver)
     }
 
+    pub(crate) fn has_subscriber(&self) -> bool {
+        self.0.read().iter().any(|subscription| !subscription.sender.is_closed())
+    }
+
     pub(crate) fn deliver(&self, invitation: Invitation) {
         if let Some(subscription) = self.0.read().iter().find(|it| it.groups.contains(&invitation.group)) {
             subscription.sender.try_send(invitation).ok();

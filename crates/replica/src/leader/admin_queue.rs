@@ -198,7 +198,7 @@ impl QueuedRequest {
         }
         let Some(address) = group.network.address(id) else {
             return refuse(format!(
-                "member {own}, which leads, has no address of member {id}: give it one first"
+                "member {own}, which leads, has no address of member {id}: call `Host::set_address` first"
             ));
         };
         // The entry with the learner's address precedes the membership change in the log, so every

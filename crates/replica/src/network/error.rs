@@ -22,7 +22,10 @@ pub(crate) enum Refusal {
     WrongMember { own: u64, wanted: u64, peer: u64 },
     #[error("two processes are member {peer}: give each an id of its own")]
     DuplicateMember { peer: u64 },
-    #[error("member {own} has no address of member {peer}: give it one")]
+    #[error(
+        "member {own} has no address of member {peer}: if that host belongs to the cluster, add it to the addresses \
+         with which host {own} is started, or call `Host::set_address` there"
+    )]
     UnknownMember { own: u64, peer: u64 },
     #[error(
         "member {peer} speaks protocols {min} to {max}, and member {own} at most {own_max}: upgrade the older one"

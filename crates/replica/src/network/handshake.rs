@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::address_lookup::look_up;
 use super::error::{ConnectionError, Refusal, UnreachablePeer};
 use super::network::Network;
 use super::peer::{Dialed, Peer, Versions};
@@ -286,6 +287,11 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, C
     let hello = hello.and_then(|hello| {
         certificate.map_or(Ok(()), |theirs| theirs.check(hello.from)).map(|()| hello).map_err(Refusal::from)
     });
+    if let Ok(Hello { from, to, .. }) = hello
+        && to == network.context().id
+    {
+        look_up(network, from).await;
+    }
     let Hello { from, purpose, run, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
         Ok(hello) => hello,
         Err(why) => {

@@ -10,6 +10,7 @@
 //! The heartbeats of all groups for one peer share frames, which `heartbeat_channel` numbers so
 //! that the peer notices a loss.
 
+mod address_lookup;
 mod cluster_id_check;
 mod error;
 mod handshake;

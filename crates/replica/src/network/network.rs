@@ -23,13 +23,15 @@ use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::MAX_TIMELINES;
 use crate::wire::protocol::Protocol;
+use crate::wire::registration::Registration;
 use crate::wire::registry::Timeline;
-use crate::wire::stamp::Stamp;
+use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 use crate::wire::starts::Start;
 
 /// The time after a host's start for which [`Network::meet_peers`] waits for a silent member.
@@ -65,7 +67,7 @@ pub(crate) struct Network {
     generation: Arc<AtomicU64>,
     /// The route to the driver of each local group, by group id.
     routes: RwLock<HashMap<u64, Route>>,
-    /// Admin requests that wait for a reply, by their random number.
+    /// Admin requests and membership questions that wait for a reply, by their random number.
     requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
     snapshots: SnapshotQueue,
     inbound_bytes: Arc<Semaphore>,
@@ -324,16 +326,48 @@ impl Network {
         stamp: Stamp,
         request: Request,
     ) -> oneshot::Receiver<Reply> {
-        let (sender, receiver) = oneshot::channel();
         let number = random_id();
-        let mut requests = self.requests.lock();
-        requests.retain(|_, sender| !sender.is_closed());
-        requests.insert(number, sender);
-        drop(requests);
+        let receiver = self.expect_reply(number);
         if !self.send(to, Frame { group, stamp, body: Body::AdminRequest { number, request } }) {
             self.complete_request(number, Reply::Retry(format!("member {to} cannot be reached")));
         }
         receiver
+    }
+
+    fn expect_reply(&self, number: u64) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        let mut requests = self.requests.lock();
+        requests.retain(|_, sender| !sender.is_closed());
+        requests.insert(number, sender);
+        receiver
+    }
+
+    /// Asks hosts whether this one is a member of a group. There is a reply only if it is not.
+    ///
+    /// The question has a random replica id as its sender. The answer is addressed to that id, so
+    /// it cannot be one to an earlier question.
+    pub(crate) fn ask_membership(
+        &self,
+        hosts: &[u64],
+        group: u64,
+        cluster_id: Option<ClusterId>,
+    ) -> oneshot::Receiver<Reply> {
+        let asker = ReplicaId::from_hash(random_id());
+        let receiver = self.expect_reply(asker.number());
+        let stamp = Stamp { cluster_id, sender: Some(asker), to: Addressee::Nobody, last_heard: None };
+        for host in hosts {
+            self.send(*host, Frame { group, stamp, body: Body::Registration(Registration::AskMembership) });
+        }
+        receiver
+    }
+
+    /// Completes [`Network::ask_membership`] if this frame answers it.
+    pub(super) fn check_membership_answer(&self, frame: &Frame) {
+        if let Body::Registration(Registration::NotAMember) = frame.body
+            && let Addressee::Replica(asker) = frame.stamp.to
+        {
+            self.complete_request(asker.number(), Reply::Done);
+        }
     }
 
     pub(super) fn complete_request(&self, number: u64, reply: Reply) {

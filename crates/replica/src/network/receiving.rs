@@ -138,6 +138,12 @@ async fn read(
                     }
                     Ok(())
                 }
+                Frame { body: Body::AddressLookup(lookup), .. } => {
+                    if caller.unconfirmed_address.is_none() {
+                        super::address_lookup::receive(network, caller.id, lookup);
+                    }
+                    Ok(())
+                }
                 frame => deliver(network, &mut caller, frame).await,
             };
             if let Err(why) = delivered {
@@ -200,6 +206,7 @@ fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
 
 /// Passes a frame to its group's driver. Waits if the drivers are behind, which slows the sender.
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
+    network.check_membership_answer(&frame);
     let Some(route) = screen(network, caller, frame.group, frame.stamp)? else {
         let is_from_leader = |kind| matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
         if matches!(&frame.body, Body::Raft(message) if is_from_leader(message.get_msg_type())) {
@@ -214,7 +221,7 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
         Body::Raft(message) if message.from == from => EventKind::Raft(message),
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
-        Body::Heartbeats { .. } | Body::HostReport(_) => return Ok(()),
+        Body::Heartbeats { .. } | Body::HostReport(_) | Body::AddressLookup(_) => return Ok(()),
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Registration(message) => EventKind::Registration(message),

@@ -2,6 +2,7 @@
 
 pub(crate) mod factory;
 mod join_policy;
+mod strays;
 mod supervisor;
 
 use std::collections::BTreeMap;
@@ -23,10 +24,10 @@ use crate::error::Error;
 ///
 /// * The groups that the log has are opened at the start.
 /// * A group that adds this member, or has it although its directory is new, is joined.
-/// * A replica whose member is removed is deleted.
+/// * A replica whose member is removed is deleted, even if it has failed.
 ///
-/// All this ends when the last handle is dropped. A replica that fails stays in the set, and its
-/// calls return the cause.
+/// All this ends when the last handle is dropped. A replica that fails stays in the set until its
+/// member is removed, and its calls return the cause.
 ///
 /// ```
 /// use seawall_replica::{Error, Host, InMemory, Partitions};

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::factory::Factory;
 use super::join_policy::{JoinPolicy, LASTING_TICKS};
+use super::strays::{ROUND_TICKS, Suspect, Suspects};
 use crate::api::host::Host;
 use crate::api::replica::Replica;
 use crate::application::state_machine::StateMachine;
@@ -48,6 +49,7 @@ pub(super) struct Supervisor<M> {
     locks: BTreeMap<u64, tokio::sync::Mutex<()>>,
     /// The groups whose invitation has been accepted, and that have not started yet.
     joining: Mutex<HashSet<u64>>,
+    suspects: Suspects,
 }
 
 enum Beginning {
@@ -118,6 +120,7 @@ impl<M: StateMachine> Supervisor<M> {
             replicas: watch::Sender::default(),
             locks: (0..GROUP_LOCKS).map(|number| (number, tokio::sync::Mutex::default())).collect(),
             joining: Mutex::default(),
+            suspects: Suspects::default(),
         });
         let stored = log.groups().into_iter().filter(|group| this.groups.contains(group));
         let opening: Vec<_> = stored.map(|group| this.run(group, move |this| this.reopen(group))).collect();
@@ -131,6 +134,7 @@ impl<M: StateMachine> Supervisor<M> {
             invitations,
             Arc::clone(&context),
         ));
+        context.tasks.spawn(Self::delete_strays(Arc::downgrade(&this), Arc::clone(&context)));
         Ok(this)
     }
 
@@ -235,8 +239,10 @@ impl<M: StateMachine> Supervisor<M> {
         let replica = started.inspect_err(|e| {
             if self.is_stored(group) {
                 self.host.runtime().start_failed(group, e);
+                self.suspects.add(group);
             }
         })?;
+        self.suspects.add(group);
         self.replicas.send_modify(|replicas| drop(replicas.insert(group, replica.clone())));
         let mailbox = Arc::clone(replica.handle().mailbox());
         self.context().tasks.spawn(Self::supervise(Arc::downgrade(self), mailbox));
@@ -308,6 +314,43 @@ impl<M: StateMachine> Supervisor<M> {
         self.start_replica(group, Beginning::Join).await.map(drop)
     }
 
+    async fn delete_strays(this: Weak<Self>, context: Arc<Context>) {
+        for round in 0.. {
+            sleep(context.settings.ticks(ROUND_TICKS)).await;
+            let Some(this) = this.upgrade() else { return };
+            let host = this.host.runtime();
+            for suspect in this.suspects.due(host, round) {
+                // A running replica that is empty waits for its first snapshot, or is abandoned.
+                if suspect.has_failed() || !this.is_empty(suspect.group()) {
+                    let is_stray = suspect.ask(host, round);
+                    context.tasks.spawn(Self::delete_if_stray(Arc::downgrade(&this), suspect, is_stray));
+                }
+            }
+        }
+    }
+
+    async fn delete_if_stray(this: Weak<Self>, suspect: Suspect, is_stray: impl Future<Output = bool>) {
+        if !is_stray.await {
+            return;
+        }
+        let Some(this) = this.upgrade() else { return };
+        let group = suspect.group();
+        let delete = move |this: Arc<Self>| async move {
+            if !suspect.is_unchanged(this.host.runtime()) {
+                return Ok(());
+            }
+            Arc::clone(&this).delete_replica(group, DeletionCause::Removal).await.inspect_err(|e| {
+                this.context().troubles.record(format_args!("cannot delete a removed replica: {e}"));
+                // The next round then repeats the deletion.
+                if this.is_stored(group) {
+                    this.host.runtime().start_failed(group, e);
+                    this.suspects.add(group);
+                }
+            })
+        };
+        drop(this.run(group, delete));
+    }
+
     /// Waits until a replica has ended or is abandoned, and then cleans up.
     async fn supervise(this: Weak<Self>, mailbox: Arc<Mailbox>) {
         let group = mailbox.group();
@@ -346,7 +389,7 @@ impl<M: StateMachine> Supervisor<M> {
             return self.delete_replica(group, cause).await;
         }
         match ended.end_reason() {
-            Error::Failed { .. } => {}
+            Error::Failed { .. } => self.suspects.add(group),
             _ => {
                 let has_ended = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), &ended);
                 self.replicas.send_if_modified(|replicas| {

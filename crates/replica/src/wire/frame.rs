@@ -9,6 +9,7 @@ use seawall::raft::raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use crate::wire::address_lookup::AddressLookup;
 use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cursor::{Cursor, put_u64};
 use crate::wire::heartbeat::Heartbeat;
@@ -79,6 +80,8 @@ pub(crate) enum Body {
     },
     /// The frame's group is 0, and its stamp is empty.
     HostReport(HostReport),
+    /// The frame's group is 0, and its stamp is empty.
+    AddressLookup(AddressLookup),
 }
 
 fn invalid(what: String) -> io::Error {
@@ -166,7 +169,7 @@ impl Frame {
     /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
-            Body::Registration(_) | Body::HostReport(_) => Protocol::V3,
+            Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => Protocol::V1,
@@ -192,6 +195,7 @@ impl Frame {
             Body::Heartbeats { .. } => 14,
             Body::Registration(_) => 15,
             Body::HostReport(_) => 16,
+            Body::AddressLookup(_) => 17,
         });
         put_u64(to, self.group);
         self.stamp.encode(protocol, to);
@@ -247,6 +251,7 @@ impl Body {
             Body::Repair(message) => to.extend(message.encode()),
             Body::Registration(message) => message.encode(to),
             Body::HostReport(report) => report.encode(to),
+            Body::AddressLookup(lookup) => lookup.encode(to),
             Body::Heartbeats { number, heartbeats } => {
                 let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
@@ -278,6 +283,7 @@ impl Body {
             10 => Body::Repair(RepairMessage::decode(from.rest()).ok()?),
             15 => Body::Registration(Registration::decode(from)?),
             16 => Body::HostReport(HostReport::decode(from)?),
+            17 => Body::AddressLookup(AddressLookup::decode(from)?),
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;

@@ -1,6 +1,7 @@
 //! The values that members send to each other or store, and their encodings. `docs/FORMAT.md`
 //! specifies them.
 
+pub(crate) mod address_lookup;
 pub(crate) mod admin_request;
 pub(crate) mod cluster_id;
 pub(crate) mod cursor;

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Error, Factory, Host, Partitions, Replica};
+use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, host, once};
+use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, host, log, once};
 use crate::mesh::Mesh;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -71,6 +72,20 @@ impl Service {
 
     async fn start(&mut self, id: u64, disk: SimDisk) {
         let (host, syncing) = host(&self.mesh, id, &disk).await;
+        self.adopt(host, disk, syncing).await;
+    }
+
+    /// Starts a host on an empty disk, with a list of only these hosts.
+    async fn start_listing(&mut self, id: u64, listed: &[u64]) {
+        let disk = SimDisk::new();
+        let (log, syncing) = log(Some(id), &disk);
+        let options = HostOptions::new().transport(self.mesh.listen(&address(id)));
+        let host = options.start(log, listed.iter().map(|id| (*id, address(*id)))).await.unwrap();
+        self.adopt(host, disk, syncing).await;
+    }
+
+    async fn adopt(&mut self, host: Host, disk: SimDisk, syncing: Syncing) {
+        let id = host.id();
         let factory = self.factories.entry(id).or_default().clone();
         let partitions = Partitions::start(&host, 1..100, factory).await.unwrap();
         self.nodes.insert(id, Node { host, partitions, disk, _syncing: syncing });
@@ -304,4 +319,103 @@ async fn a_founder_that_is_invited_before_it_creates_the_group_needs_no_snapshot
     service.kill(1);
     once(service.replica(3, 2).await, 2).await.unwrap();
     assert_eq!(service.replica(3, 2).await.status().await.unwrap().snapshots_received, 0);
+}
+
+/// Leaves host 3 as a crash does between applying its removal from group 1 and recording that.
+async fn crash_after_removal(service: &mut Service) -> SimDisk {
+    // The host runs on without `Partitions`, so nothing records the removal.
+    let Node { host, partitions, disk, _syncing } = service.nodes.remove(&3).unwrap();
+    let leaving = partitions.get(1).unwrap();
+    drop(partitions);
+    leaving.transfer_leader(3).await.unwrap();
+    leaving.set_members([1, 2, 4], []).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert!(!host.log().unwrap().group(1).unwrap().conf_state().voters.contains(&3));
+    disk.crash(CrashStyle::KeepAll)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_has_applied_its_removal_before_a_crash_is_deleted() {
+    let mut service = Service::with(1..=1).await;
+    let disk = crash_after_removal(&mut service).await;
+    let stopped = [1, 2].map(|id| (id, service.kill(id)));
+    service.start(3, disk).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(service.groups(3), [1], "only a majority can confirm the removal");
+    for (id, disk) in stopped {
+        service.start(id, disk).await;
+    }
+    sleep(Duration::from_secs(20)).await;
+    assert!(service.groups(3).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_member_was_added_again_meanwhile_is_kept() {
+    let mut service = Service::with(1..=1).await;
+    let disk = crash_after_removal(&mut service).await;
+    service.replica(1, 1).await.set_members([1, 2, 4], [3]).await.unwrap();
+    service.start(3, disk).await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(service.journal(3, 1).await, [1]);
+    assert_eq!(*service.factories[&3].0.lock(), ["open 1", "open 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_replica_is_deleted_once_it_has_been_moved_away() {
+    let mut service = Service::with(12..=13).await;
+    // On host 3, group 13 fails to open, and group 200 fails at its first command.
+    service.restart(3).await;
+    let mut counters = BTreeMap::new();
+    for (&id, node) in &service.nodes {
+        let is_faulty = AtomicBool::new(id == 3);
+        let counter = move |_| match is_faulty.swap(false, Ordering::Relaxed) {
+            true => InMemory::new(0_u64, |_, _| panic!("a fault of one host")),
+            false => InMemory::new(0_u64, |sum: &mut u64, add: u64| *sum += add),
+        };
+        let partitions = Partitions::start(&node.host, 200.., counter).await.unwrap();
+        partitions.create(200, 1..=3).await.unwrap();
+        counters.insert(id, partitions);
+    }
+    sleep(Duration::from_secs(5)).await;
+    let counter = counters[&1].get(200).unwrap().within(PATIENCE);
+    counter.propose(5).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    let replicas = service.nodes[&3].host.replicas();
+    assert!([13, 200].iter().all(|group| matches!(replicas[group], Err(Error::Failed { .. }))));
+
+    service.nodes[&1].host.replace_member(3, 4, PATIENCE, drop).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert!(service.groups(3).is_empty() && counters[&3].get(200).is_none());
+    counter.set_members(1..=3, []).await.unwrap();
+    assert_eq!(counters[&3].get(200).unwrap().read(|counter| counter.state).await.unwrap(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listed_host_vouches_for_the_leaders_that_a_wiped_host_does_not_list() {
+    let mut service = Service::with(1..=2).await;
+    service.nodes[&1].host.replace_member(3, 4, PATIENCE, drop).await.unwrap();
+    service.kill(3);
+    // Host 2 first leads nothing, and then has no replica at all.
+    service.nodes[&2].host.drain().await.unwrap();
+    for voters in [[1, 2, 4], [1, 4, 5]] {
+        for group in 1..=2 {
+            service.replica(4, group).await.set_members(voters, []).await.unwrap();
+        }
+        sleep(Duration::from_secs(5)).await;
+        service.kill(1);
+        service.start_listing(1, &[1, 2, 3]).await;
+        assert_eq!([service.journal(1, 1).await, service.journal(1, 2).await], [[1], [2]]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_no_listed_host_knows_stays_a_stranger() {
+    let mut service = Service::with(1..=1).await;
+    service.start_listing(9, &[4, 9]).await;
+    service.nodes[&9].partitions.create(2, [9]).await.unwrap();
+    let replica = service.replica(9, 2).await.within(Duration::from_secs(20));
+    replica.set_members([4, 9], []).await.unwrap_err();
+    assert!(service.groups(4).is_empty());
+    let status = replica.status().await.unwrap().to_string();
+    assert!(status.contains("add it to the addresses with which host 4 is started"), "{status}");
 }

@@ -1,0 +1,98 @@
+//! Finds *strays*: stored replicas whose member has left the group, and that cannot learn this by
+//! themselves. A running member notices its own removal, but a replica may have failed, or have
+//! restarted with stored members that lack it.
+//!
+//! The stored members prove nothing, because the member may have been added again since. A replica
+//! is a stray only if its group says so after a read barrier, and it has received nothing since the
+//! question.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use seawall::raft::raft::Storage as _;
+use tokio::time::timeout;
+
+use crate::api::running_host::RunningHost;
+use crate::error::Error;
+use crate::identity::ReplicaRecord;
+
+/// Ticks between two rounds of questions.
+pub(super) const ROUND_TICKS: u64 = 10;
+
+/// An answer that takes longer than this many ticks is outdated.
+const ANSWER_TICKS: u64 = 30;
+
+const QUESTIONS_PER_ROUND: usize = 256;
+
+/// The groups whose replicas may be strays.
+#[derive(Default)]
+pub(super) struct Suspects(Mutex<BTreeSet<u64>>);
+
+impl Suspects {
+    pub(super) fn add(&self, group: u64) {
+        self.0.lock().insert(group);
+    }
+
+    /// Forgets the groups that are no longer suspect, and returns those to ask about in this round.
+    pub(super) fn due(&self, host: &RunningHost, round: usize) -> Vec<Suspect> {
+        let mut suspects = Vec::new();
+        self.0.lock().retain(|group| Suspect::of(host, *group).map(|it| suspects.push(it)).is_some());
+        let batches = suspects.len().div_ceil(QUESTIONS_PER_ROUND).max(1);
+        suspects.into_iter().skip(round % batches).step_by(batches).collect()
+    }
+}
+
+/// The state of a replica at the time of a question.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Suspect {
+    group: u64,
+    last_index: u64,
+    record: Option<ReplicaRecord>,
+    has_failed: bool,
+}
+
+impl Suspect {
+    fn of(host: &RunningHost, group: u64) -> Option<Suspect> {
+        let context = host.context();
+        let storage = host.log(group).ok()?.group(group)?;
+        let has_failed = match host.running(group).and_then(|handle| handle.view()) {
+            Ok(view) if view.members().any(|member| member == context.id) => return None,
+            Ok(_) => false,
+            Err(Error::Stopped { .. } | Error::Removed { .. }) => return None,
+            Err(_) => true,
+        };
+        // After a forced recovery, the former members no longer speak for this replica.
+        if storage.recovered().forced_conf.is_some() {
+            return None;
+        }
+        let last_index = storage.last_index().ok()?;
+        Some(Suspect { group, last_index, record: context.incarnations.record(group), has_failed })
+    }
+
+    pub(super) fn group(self) -> u64 {
+        self.group
+    }
+
+    pub(super) fn has_failed(self) -> bool {
+        self.has_failed
+    }
+
+    pub(super) fn is_unchanged(self, host: &RunningHost) -> bool {
+        Suspect::of(host, self.group) == Some(self)
+    }
+
+    /// Asks the stored members, and in each round another of the remaining hosts, because the group
+    /// may have moved to them. The result is whether one has answered that this host is no member.
+    pub(super) fn ask(self, host: &RunningHost, round: usize) -> impl Future<Output = bool> + use<> {
+        let network = host.network();
+        let storage = host.log(self.group).ok().and_then(|log| log.group(self.group));
+        let conf = storage.map(|storage| storage.conf_state()).unwrap_or_default();
+        let is_member = |id: &u64| conf.voters.contains(id) || conf.learners.contains(id);
+        let (mut asked, others): (Vec<_>, Vec<_>) = network.peer_ids().into_iter().partition(is_member);
+        asked.extend(round.checked_rem(others.len()).and_then(|turn| others.get(turn)));
+        let cluster_id = self.record.and_then(|record| record.cluster_id);
+        let answer = network.ask_membership(&asked, self.group, cluster_id);
+        let answer = timeout(host.context().settings.ticks(ANSWER_TICKS), answer);
+        async move { matches!(answer.await, Ok(Ok(_))) }
+    }
+}
