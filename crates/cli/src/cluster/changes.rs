@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 
 use super::MoveOptions;
 use super::plan::{Change, Plan};
+use super::refusals;
 use super::state::{Cluster, printable};
-use super::status::list_groups;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, say};
@@ -27,18 +27,24 @@ pub(super) async fn run(
     let Plan { to, changes, .. } = &plan;
     let address = address_of_target(cluster, *to, options)?;
     let is_dry_run = options.change.dry_run;
-    let mut outcomes = Outcomes::new();
+    let mut outcomes = refused(cluster, &plan);
+    let possible = changes.len() - outcomes.len();
     let print = |change: Change, note: &str| {
         if !as_json {
             say!("group {}: host {} -> host {to}{note}", change.group, change.from);
             output::flush();
         }
     };
-    if is_dry_run {
-        changes.iter().for_each(|change| print(*change, ""));
-    } else if !changes.is_empty() {
+    for change in changes {
+        match outcomes.get(&change.group) {
+            Some(Err(why)) => print(*change, &format!(" REFUSED: {why}")),
+            _ if is_dry_run => print(*change, ""),
+            _ => {}
+        }
+    }
+    if !is_dry_run && possible > 0 {
         introduce(cluster, *to, &address, options.change.timeout()).await?;
-        outcomes = execute(cluster, &plan, options, print).await?;
+        outcomes = execute(cluster, &plan, outcomes, options, print).await?;
     }
     let moved = outcomes.values().flatten().count();
     if as_json {
@@ -52,35 +58,31 @@ pub(super) async fn run(
             json!({ "dry_run": is_dry_run, "changes": changes.iter().map(row).collect::<Vec<_>>() })
         );
     } else if is_dry_run {
-        say!("dry run: {} replicas would move to host {to}", changes.len());
+        say!("dry run: {possible} replicas would move to host {to}");
     } else {
         say!("{moved} of {} replicas moved to host {to}", changes.len());
     }
     output::flush();
+    plan.gaps.iter().for_each(|gap| output::warn(gap));
+    if is_dry_run && possible < changes.len() {
+        return Err(Failure::Undone(format!("{} replicas would not move", changes.len() - possible)));
+    }
     if !is_dry_run && moved < changes.len() {
         return Err(Failure::Undone(format!(
             "{} replicas were not moved. No group has lost a voter; fix the cause, and run the command again",
             changes.len() - moved
         )));
     }
-    Ok(warn_of_gaps(&plan))
+    Ok(if plan.gaps.is_empty() { Health::Good } else { Health::Degraded })
 }
 
-fn warn_of_gaps(plan: &Plan) -> Health {
-    if !plan.unknown_groups.is_empty() {
-        output::warn(&format!("not checked, because no replica runs: {}", list_groups(&plan.unknown_groups)));
-    }
-    if !plan.unasked_hosts.is_empty() {
-        output::warn(&format!(
-            "hosts {:?} did not answer: groups that only they have were not seen",
-            plan.unasked_hosts
-        ));
-    }
-    if plan.unknown_groups.is_empty() && plan.unasked_hosts.is_empty() {
-        Health::Good
-    } else {
-        Health::Degraded
-    }
+/// The failures of the changes that cannot succeed.
+fn refused(cluster: &Cluster, plan: &Plan) -> Outcomes {
+    let refuse = |change: &Change| {
+        let group = cluster.groups.get(&change.group)?;
+        Some((change.group, Err(refusals::of_replacement(cluster, group, change.from, plan.to)?)))
+    };
+    plan.changes.iter().filter_map(refuse).collect()
 }
 
 fn address_of_target(cluster: &Cluster, to: u64, options: &MoveOptions) -> Result<String, Failure> {
@@ -116,22 +118,25 @@ async fn replace(agent: Option<AdminClient>, call: AdminCall, timeout: Duration)
     })
 }
 
+/// Carries out the changes that have no outcome yet.
+///
 /// Stops early when a whole round has timed out, because the cause is then not in the groups.
 async fn execute(
     cluster: &Cluster,
     plan: &Plan,
+    mut outcomes: Outcomes,
     options: &MoveOptions,
     print: impl Fn(Change, &str),
 ) -> Result<Outcomes, Failure> {
     let parallel = usize::from(options.parallel);
     let timeout = options.change.timeout();
     let mut waiting = plan.changes.clone();
+    waiting.retain(|change| !outcomes.contains_key(&change.group));
     // Groups without a leader go last, so that they do not hold up the others.
     waiting
         .sort_by_key(|change| cluster.groups.get(&change.group).is_none_or(|group| group.leader.is_none()));
     let mut waiting = waiting.into_iter();
     let mut running = JoinSet::new();
-    let mut outcomes = Outcomes::new();
     let mut timeouts_in_a_row = 0;
     loop {
         while running.len() + timeouts_in_a_row < parallel

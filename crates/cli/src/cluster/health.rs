@@ -140,7 +140,30 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
         if host.is_certificate_expiring {
             problems.add(&format!("host {id}: its certificate is about to expire, or has expired"), None);
         }
+        if let Some(problem) = cluster.restart_problem(id) {
+            problems.add(&format!("host {id}: {problem}"), None);
+        }
         host.troubles.iter().for_each(|trouble| troubles.add(&format!("host {id}: {trouble}"), None));
+    }
+}
+
+/// Finds the replicas of hosts that are no members of their groups.
+fn find_strays(cluster: &Cluster, only: Option<u64>, problems: &mut Findings) {
+    let is_shown = |id: u64| only.is_none_or(|only| only == id);
+    let mut add = |id: u64, host: u64| {
+        let text = format!(
+            "host {host} still has a replica, but is no member. `Partitions` deletes it once the host reaches a \
+             member; otherwise call `Host::delete_group` there"
+        );
+        problems.add(&text, Some(id));
+    };
+    for (&id, group) in
+        cluster.groups.iter().filter(|(id, group)| is_shown(**id) && !group.view.voters.is_empty())
+    {
+        group.replicas.keys().filter(|host| !group.has(**host)).for_each(|host| add(id, *host));
+    }
+    for (&id, hosts) in cluster.removed.iter().filter(|(id, _)| is_shown(**id)) {
+        hosts.iter().for_each(|host| add(id, *host));
     }
 }
 
@@ -151,6 +174,7 @@ pub(super) fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
     if only.is_none() {
         find_in_hosts(cluster, &mut problems, &mut troubles);
     }
+    find_strays(cluster, only, &mut problems);
     let groups = || cluster.groups.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));
     let mut without_leader = Vec::new();
     let mut lacking_replica = BTreeSet::new();

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ChangeOptions;
 use super::health::why_lacking;
+use super::refusals;
 use super::state::{Cluster, Group, printable};
 use super::status::{POLL_INTERVAL, list_groups};
 use crate::exit_status::Health;
@@ -53,7 +54,15 @@ pub(super) async fn drain(
     let mut cluster = Cluster::ask(clients).await?;
     let client = cluster.host(host)?.client.clone();
     let led = cluster.led_by(host).count();
-    if !options.dry_run {
+    if options.dry_run {
+        let stuck = refusals::without_successor(&cluster, host);
+        if !stuck.is_empty() {
+            return Err(Failure::Undone(format!(
+                "host {host} would still lead {}, because no other voter is up and not drained",
+                list_groups(&stuck)
+            )));
+        }
+    } else {
         let mut draining = tokio::spawn(hand_over(client.clone(), Instant::now() + options.timeout()));
         let mut shown = None;
         let drained = loop {
@@ -91,7 +100,11 @@ pub(super) async fn drain(
             style::wrong(&format!("stopping it now would leave no majority in {}", list_groups(&dependent)))
         );
     }
-    Ok(if dependent.is_empty() { Health::Good } else { Health::Degraded })
+    let restart_problem = cluster.restart_problem(host);
+    if let Some(problem) = &restart_problem {
+        output::warn(&format!("host {host}: {problem}"));
+    }
+    Ok(if dependent.is_empty() && restart_problem.is_none() { Health::Good } else { Health::Degraded })
 }
 
 pub(super) async fn resume(
@@ -126,11 +139,8 @@ pub(super) async fn transfer(
     let group = cluster.group(id)?;
     let agent = cluster.agent(group, None);
     let agent = agent.ok_or_else(|| Failure::Undone(format!("no host that answered runs group {id}")))?;
-    if !group.view.voters.contains(&to) {
-        return Err(Failure::Undone(format!(
-            "host {to} is none of the voters {:?} of group {id}",
-            group.view.voters
-        )));
+    if let Some(why) = refusals::of_transfer(cluster, group, to) {
+        return Err(Failure::Undone(format!("group {id}: {why}")));
     }
     if !options.dry_run {
         agent

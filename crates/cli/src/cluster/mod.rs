@@ -8,6 +8,7 @@ mod changes;
 mod health;
 mod leadership;
 mod plan;
+mod refusals;
 mod state;
 mod status;
 
@@ -55,7 +56,8 @@ enum Command {
     /// Hand over all groups that a host leads, for maintenance; it stays drained after a restart
     ///
     /// Exit status: 0 the host can be stopped; 2 it still leads groups that have other voters; 3 it
-    /// is drained, but stopping it would leave a group without a majority.
+    /// is drained, but stopping it would leave a group without a majority, or its certificate
+    /// files are unusable.
     Drain {
         host: u64,
         #[command(flatten)]
@@ -81,6 +83,9 @@ enum Command {
         options: MoveOptions,
     },
     /// Replace a host, dead or alive, by another in all its groups
+    ///
+    /// Exit status: 0 done; 2 a replica was not moved; 3 all that were seen are moved, but a host,
+    /// such as a dead old one, has not answered, and may have the only copy of other groups.
     Replace {
         /// The host that leaves
         old: u64,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::{Cluster, Group};
+use super::status::list_groups;
 use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +17,8 @@ pub(super) struct Plan {
     /// The host that gets the replicas.
     pub(super) to: u64,
     pub(super) changes: Vec<Change>,
-    /// Groups whose members no answering host knows.
-    pub(super) unknown_groups: Vec<u64>,
-    /// Hosts that may be up, and may have groups of their own that the plan should include.
-    pub(super) unasked_hosts: Vec<u64>,
+    /// The reasons why the plan may lack groups.
+    pub(super) gaps: Vec<String>,
 }
 
 fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), Failure> {
@@ -35,19 +34,30 @@ fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), Fail
 
 pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, Failure> {
     check_hosts(cluster, Some(old), new)?;
-    let groups = |filter: &dyn Fn(&Group) -> bool| -> Vec<u64> {
-        cluster.groups.iter().filter(|(_, group)| filter(group)).map(|(id, _)| *id).collect()
-    };
+    let groups = cluster.groups.iter().filter(|(_, group)| group.has(old));
+    let changes = groups.map(|(id, _)| Change { group: *id, from: old }).collect();
+    Ok(Plan { to: new, changes, gaps: gaps_of_replace(cluster, old) })
+}
+
+fn gaps_of_replace(cluster: &Cluster, old: u64) -> Vec<String> {
+    let mut gaps = Vec::new();
+    let unknown = cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty());
+    let unknown: Vec<_> = unknown.map(|(id, _)| *id).collect();
+    if !unknown.is_empty() {
+        gaps.push(format!("not checked, because no replica runs: {}", list_groups(&unknown)));
+    }
+    if !cluster.hosts.contains_key(&old) {
+        gaps.push(format!(
+            "host {old} did not answer, so a group whose only copy is there was not seen, and is not moved. Keep \
+             its disk until `status` counts all your groups; `seawall groups DIR` lists those on it"
+        ));
+    }
     let is_unasked = |id: &u64| *id != old && !cluster.hosts.contains_key(id);
-    Ok(Plan {
-        to: new,
-        changes: groups(&|group| group.has(old))
-            .into_iter()
-            .map(|group| Change { group, from: old })
-            .collect(),
-        unknown_groups: groups(&|group| group.view.voters.is_empty()),
-        unasked_hosts: cluster.replica_counts().into_keys().filter(is_unasked).collect(),
-    })
+    let unasked: Vec<_> = cluster.replica_counts().into_keys().filter(is_unasked).collect();
+    if !unasked.is_empty() {
+        gaps.push(format!("hosts {unasked:?} did not answer: groups that only they have were not seen"));
+    }
+    gaps
 }
 
 pub(super) fn of_move(
@@ -77,7 +87,7 @@ pub(super) fn of_move(
     if groups.is_empty() {
         planner.fill();
     }
-    Ok(Plan { to, changes: planner.changes, unknown_groups: Vec::new(), unasked_hosts: Vec::new() })
+    Ok(Plan { to, changes: planner.changes, gaps: Vec::new() })
 }
 
 struct Planner<'a> {

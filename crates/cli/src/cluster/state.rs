@@ -11,6 +11,8 @@ pub(super) struct Cluster {
     pub(super) hosts: BTreeMap<u64, AnsweringHost>,
     pub(super) silent: Vec<SilentEndpoint>,
     pub(super) groups: BTreeMap<u64, Group>,
+    /// By group, the hosts that still store a replica which has ended with its removal.
+    pub(super) removed: BTreeMap<u64, Vec<u64>>,
 }
 
 pub(super) struct AnsweringHost {
@@ -93,10 +95,15 @@ impl Cluster {
         }
         let mut hosts = BTreeMap::new();
         let mut groups = BTreeMap::<u64, Group>::new();
+        let mut removed = BTreeMap::<u64, Vec<u64>>::new();
         for mut host in answers {
             let id = host.overview.id;
             for replica in std::mem::take(&mut host.overview.replicas) {
-                groups.entry(replica.group).or_default().replicas.insert(id, replica);
+                if replica.is_removed {
+                    removed.entry(replica.group).or_default().push(id);
+                } else {
+                    groups.entry(replica.group).or_default().replicas.insert(id, replica);
+                }
             }
             let endpoint = host.client.endpoint().to_owned();
             if let Some(other) = hosts.insert(id, host) {
@@ -107,7 +114,7 @@ impl Cluster {
             }
         }
         groups.values_mut().for_each(|group| group.choose_view(&hosts));
-        Ok(Cluster { hosts, silent, groups })
+        Ok(Cluster { hosts, silent, groups, removed })
     }
 
     pub(super) fn host(&self, id: u64) -> Result<&AnsweringHost, Failure> {
@@ -125,6 +132,16 @@ impl Cluster {
         let mut counts: BTreeMap<_, _> = self.hosts.keys().map(|id| (*id, 0)).collect();
         self.groups.values().flat_map(Group::members).for_each(|id| *counts.entry(id).or_default() += 1);
         counts
+    }
+
+    pub(super) fn is_drained(&self, id: u64) -> bool {
+        self.hosts.get(&id).is_some_and(|host| host.overview.is_drained)
+    }
+
+    /// Why a host, once stopped, would not return to its groups.
+    pub(super) fn restart_problem(&self, id: u64) -> Option<String> {
+        let why = self.hosts.get(&id)?.overview.certificate_problem.as_ref()?;
+        Some(printable(&format!("its certificate files are unusable, so do not restart it: {why}")))
     }
 
     pub(super) fn led_by(&self, host: u64) -> impl Iterator<Item = u64> {

@@ -181,3 +181,42 @@ fn a_drain_says_whether_the_host_can_be_stopped() {
     assert!(cluster.run("drain 2 --timeout 1", 2).contains("stays drained"));
     check("cluster drain", drains, [], &[]);
 }
+
+#[test]
+fn a_dry_run_predicts_a_refusal_and_a_dead_host_is_replaced_with_a_warning() {
+    let mut cluster = Cluster::start();
+    let is_refused = |cluster: &Cluster, command: &str, why: &str| {
+        for suffix in [" --dry-run", ""] {
+            let text = cluster.run(&format!("{command}{suffix}"), 2);
+            assert!(text.contains(why) && !text.contains("may have taken effect"));
+        }
+    };
+    is_refused(&cluster, "replace 3 1", "both vote already");
+    is_refused(&cluster, "move 1 --from 3 --to 1", "both vote already");
+    cluster.run("drain 2", 0);
+    is_refused(&cluster, "transfer-leader 1 2", "host 2 is drained");
+    cluster.run("drain 3", 0);
+    cluster.run("status --wait 60", 0);
+    assert!(cluster.run("drain 1 --dry-run", 2).contains("would still lead"));
+    cluster.run("resume 2", 0);
+
+    cluster.stop(3);
+    cluster.run("status --wait 1", 3);
+    is_refused(&cluster, "transfer-leader 1 3", "host 3 is down");
+    for command in ["replace 3 4 --dry-run", "replace 3 4", "replace 3 4"] {
+        assert!(cluster.run(command, 3).contains("Keep its disk"));
+    }
+}
+
+#[test]
+fn the_status_shows_a_replica_that_its_host_should_not_have() {
+    let cluster = Cluster::start();
+    // `Partitions` does not delete a replica that the application has stopped.
+    let host = &cluster.hosts[&3].0;
+    cluster.run("transfer-leader 2 1", 0);
+    cluster.runtime.block_on(host.stop_group(2));
+    cluster.run("move 2 --from 3 --to 4", 0);
+    assert!(cluster.run("status", 3).contains("group 2: host 3 still has a replica"));
+    cluster.runtime.block_on(host.delete_group(2)).unwrap();
+    cluster.run("status --wait 60", 0);
+}

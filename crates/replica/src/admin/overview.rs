@@ -28,9 +28,10 @@ pub struct HostOverview {
     /// Why the log does not work as it should.
     pub log_problem: Option<String>,
     pub is_certificate_expiring: bool,
+    /// Why the certificate files would not serve after a restart.
+    pub certificate_problem: Option<String>,
     pub troubles: Vec<String>,
     pub peers: Vec<PeerOverview>,
-    /// Without those whose member was removed.
     pub replicas: Vec<ReplicaOverview>,
     /// The first group that did not fit into this reply.
     pub next_group: Option<u64>,
@@ -53,6 +54,9 @@ pub struct ReplicaOverview {
     pub group: u64,
     /// Why the replica does not run. The other fields are then empty.
     pub error: Option<String>,
+    pub has_failed: bool,
+    /// Its member was removed, and it has not been deleted yet.
+    pub is_removed: bool,
     pub cluster_id: Option<String>,
     pub leader: Option<u64>,
     pub why_no_leader: Option<String>,
@@ -88,12 +92,15 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         replicas.split_off(&next);
     }
     let statuses = census::statuses(replicas, timeout).await.into_iter();
-    let replicas = statuses.filter_map(|(group, status)| match status {
-        Ok(status) => Some(of_replica(status)),
-        Err(Error::Removed { .. }) => None,
-        Err(e) => {
-            Some(ReplicaOverview { group, error: Some(without_group(&e)), ..ReplicaOverview::default() })
-        }
+    let replicas = statuses.map(|(group, status)| match status {
+        Ok(status) => of_replica(status),
+        Err(e) => ReplicaOverview {
+            group,
+            error: Some(without_group(&e)),
+            has_failed: matches!(e, Error::Failed { .. } | Error::Storage(_)),
+            is_removed: matches!(e, Error::Removed { .. }),
+            ..ReplicaOverview::default()
+        },
     });
     let peer = |id| Some(PeerOverview { id, address: network.address(id)?, error: network.error(id) });
     #[cfg(feature = "tls")]
@@ -101,6 +108,10 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         network.tls().and_then(|tls| tls.expiry()).is_some_and(|expiry| expiry.is_near);
     #[cfg(not(feature = "tls"))]
     let is_certificate_expiring = false;
+    #[cfg(feature = "tls")]
+    let certificate_problem = certificate_problem(host).await;
+    #[cfg(not(feature = "tls"))]
+    let certificate_problem = None;
     HostOverview {
         id: context.id,
         address: network.address(context.id).unwrap_or_default(),
@@ -108,10 +119,24 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         is_drained: context.balancer.is_drained(),
         log_problem: log_problem(host),
         is_certificate_expiring,
+        certificate_problem,
         troubles: context.troubles.lines(),
         peers: network.peer_ids().into_iter().filter_map(peer).collect(),
         replicas: replicas.collect(),
         next_group,
+    }
+}
+
+/// Reads the files anew, because an operator restarts a host right after replacing them.
+#[cfg(feature = "tls")]
+async fn certificate_problem(host: &RunningHost) -> Option<String> {
+    let tls = host.network().tls()?.clone();
+    let member = host.context().id;
+    let checking = host.context().tasks.block(move || tls.check_files(member));
+    match tokio::time::timeout(Duration::from_secs(2), checking).await {
+        Ok(Ok(checked)) => checked.err().map(|e| e.to_string()),
+        Ok(Err(e)) => Some(e.to_string()),
+        Err(_) => Some("reading them has stalled".to_owned()),
     }
 }
 
@@ -168,6 +193,8 @@ fn of_replica(status: Status) -> ReplicaOverview {
     ReplicaOverview {
         group: status.group,
         error: None,
+        has_failed: false,
+        is_removed: false,
         leader: status.leader,
         term: status.node.term,
         applied: status.node.applied,

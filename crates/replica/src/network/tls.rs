@@ -158,6 +158,12 @@ impl TlsConfig {
         })
     }
 
+    /// Fails if peers would refuse these certificates from this member.
+    fn check_usable(&self, member: u64) -> Result<(), Error> {
+        self.own.check(member).map_err(Error::invalid)?;
+        self.verify_at(UnixTime::now().as_secs()).map_err(|e| invalid("certificate", e))
+    }
+
     fn verify_at(&self, seconds: u64) -> Result<(), rustls::Error> {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         self.verifier.verify_client_cert(&self.own.0, &self.intermediates, time).map(drop)
@@ -223,8 +229,7 @@ impl Tls {
     /// Takes the certificates of `new`, unless peers would refuse them from this member.
     pub(crate) fn replace(&self, member: u64, new: &Tls) -> Result<(), Error> {
         let new = new.config();
-        new.own.check(member).map_err(Error::invalid)?;
-        new.verify_at(UnixTime::now().as_secs()).map_err(|e| invalid("certificate", e))?;
+        new.check_usable(member)?;
         *self.0.write() = new;
         Ok(())
     }
@@ -242,6 +247,15 @@ impl Tls {
             return Ok(false);
         }
         self.replace(member, &Tls::of(Arc::new(new))).map(|()| true)
+    }
+
+    /// Fails if the host could not be restarted with the files as they are now. Blocks.
+    #[cfg(feature = "admin")]
+    pub(crate) fn check_files(&self, member: u64) -> Result<(), Error> {
+        match &self.config().files {
+            Some(files) => TlsConfig::read(files.paths.clone())?.check_usable(member),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn expiry(&self) -> Option<Expiry> {

@@ -94,3 +94,28 @@ async fn an_overview_has_more_groups_than_one_reply() {
     assert!(replicas.iter().map(|replica| replica.group).eq(1..=1100));
     assert!(replicas.iter().all(|replica| replica.error.is_none() == (replica.group == 1001)));
 }
+
+#[tokio::test]
+async fn unusable_certificate_files_are_shown_at_once_and_until_they_are_repaired() {
+    let authority = Authority::new();
+    let dir = tempfile::tempdir().unwrap();
+    let [ca, certificate, key] = ["ca.pem", "member.pem", "member.key"].map(|name| dir.path().join(name));
+    let write = |member| {
+        let (issued, its_key) = authority.issue(member);
+        std::fs::write(&certificate, issued.pem()).unwrap();
+        std::fs::write(&key, its_key.serialize_pem()).unwrap();
+    };
+    std::fs::write(&ca, authority.0.pem()).unwrap();
+    write(1);
+    let tls = seawall_replica::Tls::from_files(&ca, &certificate, &key).unwrap();
+    let (client, _host, _syncing) = start(HostOptions::new().tls(tls)).await;
+    let client = client.with_tls(authority.named("admin", FOREVER));
+    let problem = async || client.overview().await.unwrap().certificate_problem;
+    assert_eq!(problem().await, None);
+    write(2);
+    assert!(problem().await.unwrap().contains("not that of member 1"));
+    std::fs::remove_file(&key).unwrap();
+    assert!(problem().await.unwrap().contains("member.key"));
+    write(1);
+    assert_eq!(problem().await, None);
+}

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::cluster::{GROUP, Journal, Note, Syncing, log, status_says};
 
-pub struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub struct Authority(pub CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
     pub fn new() -> Authority {
@@ -22,7 +22,7 @@ impl Authority {
         Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    fn issue(&self, id: u64) -> (rcgen::Certificate, KeyPair) {
+    pub fn issue(&self, id: u64) -> (rcgen::Certificate, KeyPair) {
         let key = KeyPair::generate().unwrap();
         (CertificateParams::new([format!("member-{id}")]).unwrap().signed_by(&key, &self.0).unwrap(), key)
     }

@@ -49,6 +49,15 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     let as_member = cluster.command("member-1", "status").output().unwrap();
     assert!(String::from_utf8_lossy(&as_member.stderr).contains("lacks the DNS name `admin`"));
 
+    let key = cluster.dir(2).with_file_name("member-2.key");
+    let usable = std::fs::read(&key).unwrap();
+    std::fs::write(&key, "half a file").unwrap();
+    assert!(cluster.run("status", 3).contains("host 2: its certificate files are unusable"));
+    cluster.run("drain 2", 3);
+    std::fs::write(&key, usable).unwrap();
+    cluster.run("resume 2", 0);
+    cluster.run("status --wait 120", 0);
+
     for id in 1..=3 {
         cluster.run(&format!("drain {id}"), 0);
         assert_eq!(cluster.by_host("leads")[&id], 0);
@@ -67,13 +76,14 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     assert!(cluster.run("status", 3).contains("300 lacking a replica"));
     cluster.start(4, 0);
     wait_until(&cluster, "host 4 is up", || metric(&cluster, 4, "seawall_replica_groups").is_some());
-    assert!(cluster.run("replace 3 4 --dry-run", 0).contains("300 replicas would move"));
+    assert!(cluster.run("replace 3 4 --dry-run", 3).contains("300 replicas would move"));
     // The operator's terminal is closed after the first few groups.
     let mut interrupted = cluster.command("admin", "replace 3 4").stdout(Stdio::piped()).spawn().unwrap();
     assert!(BufReader::new(interrupted.stdout.as_mut().unwrap()).lines().nth(20).is_some());
     interrupted.kill().unwrap();
     interrupted.wait().unwrap();
-    cluster.run("replace 3 4", 0);
+    // The dead host cannot say whether it has the only copy of a group.
+    cluster.run("replace 3 4", 3);
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [(1, 300), (2, 300), (4, 300)].into());
 
