@@ -63,6 +63,8 @@ pub enum Property {
     LeadersSpread,
     /// A partition that the application has deleted does not return.
     StaysDeleted,
+    /// A host with `Partitions` ends without replicas of groups that it is no member of.
+    StraysDeleted,
     /// Every member saves snapshots and compacts its log.
     Compacts,
     /// A healthy member serves again soon after a restart.

@@ -103,7 +103,8 @@ impl Process {
             self.spawn(async move { _ = self.start_replica(incarnation).await });
         }
         for group in service.log.groups() {
-            if self.boot.groups.iter().all(|incarnation| incarnation.group != group) {
+            let is_unplaced = self.boot.groups.iter().all(|incarnation| incarnation.group != group);
+            if is_unplaced && !self.is_left_to_partitions(&service, group) {
                 self.spawn(async move { _ = self.delete_unplaced(group).await });
             }
         }
@@ -239,10 +240,23 @@ impl Process {
         }
     }
 
+    /// Whether `Partitions` must delete a replica by itself, because this host has left the group.
+    fn is_left_to_partitions(&self, service: &Service, group: u64) -> bool {
+        let has_left =
+            |stored: &Incarnation| !stored.is_retired() && !stored.membership().newest().has(self.id());
+        self.boot.scenario.uses_partitions && self.stored_incarnation(service, group).is_some_and(has_left)
+    }
+
     /// Deletes a group unless it is placed on this host. Returns whether the log lacks it now.
     pub async fn delete_unplaced(&'static self, group: u64) -> bool {
         let _busy = self.replicas.lock(group).await;
         let Some(service) = self.service() else { return false };
+        #[cfg(not(feature = "earlier-release"))]
+        if self.is_left_to_partitions(&service, group)
+            && !matches!(service.host.replicas().get(&group), Some(Err(Error::Stopped { .. })))
+        {
+            return false;
+        }
         match self.stored_incarnation(&service, group) {
             Some(stored) => !stored.is_placed_on(self.id()) && self.delete(&service, group).await,
             None => true,

@@ -45,7 +45,44 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
     check_restart(world, random).await;
     #[cfg(not(feature = "earlier-release"))]
     super::leader_placement::check_leader_placement(world).await;
+    #[cfg(not(feature = "earlier-release"))]
+    check_strays(world).await;
     check_space(world).await;
+}
+
+/// `Partitions` deletes the replicas of the groups that a host has left, without the operator.
+#[cfg(not(feature = "earlier-release"))]
+async fn check_strays(world: &'static World) {
+    if !world.scenario.uses_partitions {
+        return;
+    }
+    // An empty replica is deleted only after 30 s without a leader.
+    let deadline = kernel::now() + SOON + Duration::from_secs(60);
+    for group in world.live_groups() {
+        for server in world.servers.iter() {
+            while let Some(state) = stray_replica(server, group).filter(|_| world.leader_of(group).is_some())
+            {
+                if kernel::now() > deadline {
+                    let what = format!("{} is no member of {group}, and has a replica: {state}", server.site);
+                    fail(Property::StraysDeleted, what);
+                }
+                sleep(POLL).await;
+            }
+        }
+    }
+}
+
+/// Describes the replica of a host that is no member of its group.
+#[cfg(not(feature = "earlier-release"))]
+fn stray_replica(server: &Server, group: &Incarnation) -> Option<String> {
+    if group.membership().newest().has(server.id) {
+        return None;
+    }
+    match server.process()?.service()?.host.replicas().remove(&group.group)? {
+        // The application has stopped it, and so has taken it from `Partitions`.
+        Err(seawall_replica::Error::Stopped { .. }) => None,
+        state => Some(format!("{state:?}")),
+    }
 }
 
 /// Waits until the status of every running member of a group satisfies a condition.
