@@ -17,7 +17,7 @@ use crate::wire::frame::{Body, Frame};
 use crate::wire::introduction::MAX_TEXT;
 use crate::wire::stamp::Stamp;
 
-/// The time for which a handshake waits for an answer. A later one serves the caller's next attempt.
+/// A handshake waits this long for an answer. A later one serves the caller's next attempt.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_POLL: Duration = Duration::from_millis(10);
 

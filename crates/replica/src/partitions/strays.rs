@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::identity::ReplicaRecord;
 
 /// Ticks between two rounds of questions.
-pub(super) const ROUND_TICKS: u64 = 10;
+pub(super) const STRAY_ROUND_TICKS: u64 = 10;
 
 /// An answer that takes longer than this many ticks is outdated.
 const ANSWER_TICKS: u64 = 30;

@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::factory::Factory;
 use super::join_policy::{JoinPolicy, LASTING_TICKS};
-use super::strays::{ROUND_TICKS, Suspect, Suspects};
+use super::strays::{STRAY_ROUND_TICKS, Suspect, Suspects};
 use crate::api::host::Host;
 use crate::api::replica::Replica;
 use crate::application::state_machine::StateMachine;
@@ -316,7 +316,7 @@ impl<M: StateMachine> Supervisor<M> {
 
     async fn delete_strays(this: Weak<Self>, context: Arc<Context>) {
         for round in 0.. {
-            sleep(context.settings.ticks(ROUND_TICKS)).await;
+            sleep(context.settings.ticks(STRAY_ROUND_TICKS)).await;
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
             for suspect in this.suspects.due(host, round) {
