@@ -1,50 +1,93 @@
-//! The throughput of one group of three members, beside the floor, in interleaved rounds.
+//! The throughput and latency of three members, beside the floor, in interleaved rounds.
 //!
-//! `--clients 1,16,256` chooses the rows. `--at-follower` connects the clients to a follower.
-//! `--against PROGRAM` also measures the members of another build of this benchmark.
+//! `--rows 1x1,16x16,16x1:reads` chooses the [workloads](Workload); `--clients 1,16` is short for one
+//! group. Each client connects to the leader of its group, or with `--at-follower` to a follower.
+//! `--against PROGRAM` also measures the members of another build of this benchmark, and
+//! `--etcd PROGRAM` measures etcd in the rows that have one group and no TLS.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::client_protocol::Connection;
+use crate::etcd::Etcd;
 use crate::many_groups::await_leaders;
 use crate::server_process::Server;
-use crate::{Failure, arguments, client_protocol};
+use crate::usage::Usage;
+use crate::workload::{Variant, Workload};
+use crate::{Failure, arguments, certificates, load};
+
+const ROWS: &str = "1x1,16x1,256x1,16x16,256x256,1000x1000,16x1:64k,16x1:reads,16x1:tls";
 
 /// Three running servers.
 struct Cluster {
     name: &'static str,
-    servers: Vec<Server>,
+    servers: Servers,
     _dir: tempfile::TempDir,
 }
 
-/// One measurement. The costs are those of the server that the clients use, for each command.
+enum Servers {
+    Floor(Vec<Server>),
+    Members(Vec<Server>),
+    Etcd(Etcd),
+}
+
+/// One measurement. The costs are those of all three servers, for each command.
 #[derive(Clone, Copy)]
 struct Sample {
     rate: f64,
+    p99_millis: f64,
     cpu_micros: f64,
     context_switches: f64,
 }
 
 impl Cluster {
-    fn start(name: &'static str, program: &Path, role: &str) -> Result<Cluster, Failure> {
+    fn start(
+        name: &'static str,
+        start: impl FnOnce(&Path) -> Result<Servers, Failure>,
+    ) -> Result<Cluster, Failure> {
         let dir = tempfile::tempdir()?;
-        Ok(Cluster { name, servers: Server::start_three(program, &[role], dir.path())?, _dir: dir })
+        certificates::create(dir.path())?;
+        Ok(Cluster { name, servers: start(dir.path())?, _dir: dir })
     }
 
-    async fn sample(&mut self, clients: u64, span: Duration) -> Result<Sample, Failure> {
-        let led = await_leaders(&mut self.servers, 1)?;
-        let wants_leader = self.name == "floor" || !std::env::args().any(|word| word == "--at-follower");
-        let server = self.servers.iter().zip(led).find(|(_, led)| (*led == 1) == wants_leader);
-        let (server, _) = server.ok_or("no leader")?;
-        let before = server.usage();
-        let (answers, time) = client_protocol::load(server.client_address(), clients, span).await?;
-        let used = server.usage_since(before);
-        Ok(Sample {
-            rate: answers / time.as_secs_f64(),
-            cpu_micros: used.map_or(f64::NAN, |used| used.cpu.as_micros() as f64 / answers),
-            context_switches: used.map_or(f64::NAN, |used| used.context_switches as f64 / answers),
-        })
+    async fn sample(&mut self, workload: Workload, span: Duration) -> Result<Sample, Failure> {
+        let (servers, by_group) = match &mut self.servers {
+            Servers::Etcd(etcd) => {
+                return sample(etcd.connect(workload).await?, &etcd.process_ids(), workload, span).await;
+            }
+            Servers::Floor(servers) => (servers, vec![1]),
+            Servers::Members(servers) => {
+                let mut members = await_leaders(servers, workload.groups)?;
+                if std::env::args().any(|word| word == "--at-follower") {
+                    members.iter_mut().for_each(|leader| *leader = *leader % 3 + 1);
+                }
+                (servers, members)
+            }
+        };
+        let mut clients = Vec::new();
+        for (member, group) in by_group.iter().zip(1..).cycle().take(workload.clients as usize) {
+            clients.push(Connection::open(servers[member - 1].client_address(), group).await?);
+        }
+        let process_ids: Vec<u32> = servers.iter().map(Server::process_id).collect();
+        sample(clients, &process_ids, workload, span).await
     }
+}
+
+async fn sample(
+    clients: Vec<impl load::Client>,
+    process_ids: &[u32],
+    workload: Workload,
+    span: Duration,
+) -> Result<Sample, Failure> {
+    let before = Usage::of(process_ids);
+    let measured = load::run(clients, workload.command_bytes(), span).await?;
+    let used = Usage::since(before, process_ids);
+    Ok(Sample {
+        rate: measured.answers / measured.time.as_secs_f64(),
+        p99_millis: 1000.0 * measured.p99.as_secs_f64(),
+        cpu_micros: used.map_or(f64::NAN, |used| used.cpu.as_micros() as f64 / measured.answers),
+        context_switches: used.map_or(f64::NAN, |used| used.context_switches as f64 / measured.answers),
+    })
 }
 
 /// The lowest, the median and the highest value.
@@ -54,28 +97,47 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     [0, values.len() / 2, values.len() - 1].map(|at| values[at])
 }
 
-#[tokio::main(flavor = "current_thread")]
-pub(crate) async fn measure() -> Result<(), Failure> {
-    let program = std::env::current_exe()?;
-    let rounds = arguments::number("--rounds", 5)?.max(1);
-    let span = Duration::from_millis(arguments::number("--millis", 1000)?);
+/// The floor comes first.
+fn start_clusters(row: &str, workload: Workload) -> Result<Vec<Cluster>, Failure> {
+    let own = std::env::current_exe()?;
+    let servers = |program: &Path, role: &str, dir: &Path| {
+        Server::start_three(program, &[role, "--workload", row], dir)
+    };
     let mut clusters = vec![
-        Cluster::start("floor", &program, "floor")?,
-        Cluster::start("seawall-replica", &program, "member")?,
+        Cluster::start("floor", |dir| servers(&own, "floor", dir).map(Servers::Floor))?,
+        Cluster::start("seawall-replica", |dir| servers(&own, "member", dir).map(Servers::Members))?,
     ];
     if let Some(other) = arguments::text("--against").map(PathBuf::from) {
-        clusters.push(Cluster::start("the other build", &other, "member")?);
+        let start = |dir: &Path| servers(&other, "member", dir).map(Servers::Members);
+        clusters.push(Cluster::start("the other build", start)?);
     }
-    for cluster in &mut clusters {
-        cluster.sample(64, span).await?;
+    if let Some(etcd) = arguments::text("--etcd").map(PathBuf::from)
+        && workload.groups == 1
+        && workload.variant != Variant::Tls
+    {
+        clusters.push(Cluster::start("etcd", |dir| Etcd::start(&etcd, dir).map(Servers::Etcd))?);
     }
-    println!("clients  servers          commands/s  of the floor      µs of CPU  context switches");
-    for clients in arguments::text("--clients").as_deref().unwrap_or("1,16,256").split(',') {
-        let clients = clients.parse().map_err(|_| "--clients needs numbers with commas between them")?;
+    Ok(clusters)
+}
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn measure() -> Result<(), Failure> {
+    let rounds = arguments::number("--rounds", 5)?.max(1);
+    let span = Duration::from_millis(arguments::number("--millis", 1000)?);
+    let rows = arguments::text("--rows").or_else(|| arguments::text("--clients"));
+    println!(
+        "row         servers          commands/s  of the floor      p99 ms  µs of CPU  context switches"
+    );
+    for row in rows.as_deref().unwrap_or(ROWS).split(',') {
+        let workload: Workload = row.parse()?;
+        let mut clusters = start_clusters(row, workload)?;
+        for cluster in &mut clusters {
+            cluster.sample(workload, span).await?;
+        }
         let mut samples = vec![Vec::new(); clusters.len()];
         for _ in 0..rounds {
             for (cluster, samples) in clusters.iter_mut().zip(&mut samples) {
-                samples.push(cluster.sample(clients, span).await?);
+                samples.push(cluster.sample(workload, span).await?);
             }
         }
         for (cluster, own) in clusters.iter().zip(&samples) {
@@ -83,9 +145,10 @@ pub(crate) async fn measure() -> Result<(), Failure> {
             let [lowest, ratio, highest] =
                 spread(own.iter().zip(&samples[0]).map(|(own, floor)| own.rate / floor.rate));
             println!(
-                "{clients:>7}  {:<16} {:>10.0}  {ratio:.2} ({lowest:.2}-{highest:.2}) {:>10.1} {:>17.2}",
+                "{row:<11} {:<16} {:>10.0}  {ratio:.2} ({lowest:.2}-{highest:.2}) {:>7.2} {:>10.1} {:>17.2}",
                 cluster.name,
                 median(|sample| sample.rate),
+                median(|sample| sample.p99_millis),
                 median(|sample| sample.cpu_micros),
                 median(|sample| sample.context_switches),
             );

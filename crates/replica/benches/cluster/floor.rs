@@ -1,7 +1,8 @@
 //! The floor: the same network and disk traffic as a replicated group, without Raft or a log.
 //!
 //! The first server sends each batch of commands to the other two. All three write it to a
-//! zero-filled file and sync it. The first answers when it and one other have done so.
+//! zero-filled file and sync it. The first answers when it and one other have done so. For reads
+//! they write nothing. The floor knows no groups.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -12,6 +13,7 @@ use std::sync::mpsc;
 use tokio::sync::oneshot;
 
 use crate::server_process::{answer_questions, exchange_addresses};
+use crate::workload::{Variant, Workload};
 use crate::{Failure, arguments, client_protocol};
 
 const FILE_BYTES: usize = 16 << 20;
@@ -22,20 +24,25 @@ type Request = (Vec<u8>, oneshot::Sender<()>);
 struct Ring {
     file: File,
     offset: usize,
+    /// Reads need only the round trip.
+    is_unused: bool,
 }
 
 impl Ring {
-    fn create(dir: &Path) -> io::Result<Ring> {
+    fn create(dir: &Path, workload: Workload) -> io::Result<Ring> {
         std::fs::create_dir_all(dir)?;
         let mut file = File::create(dir.join("ring"))?;
         // Page by page, because the OS may cache a larger write in larger units, and would then
         // write a whole unit for each sync.
         (0..FILE_BYTES / 4096).try_for_each(|_| file.write_all(&[0; 4096]))?;
         file.sync_all()?;
-        Ok(Ring { file, offset: FILE_BYTES })
+        Ok(Ring { file, offset: FILE_BYTES, is_unused: workload.variant == Variant::LinearizableReads })
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.is_unused {
+            return Ok(());
+        }
         if self.offset + bytes.len() > FILE_BYTES {
             self.file.rewind()?;
             self.offset = 0;
@@ -48,7 +55,8 @@ impl Ring {
 
 #[tokio::main]
 pub(crate) async fn serve() -> Result<(), Failure> {
-    let ring = Ring::create(Path::new(&arguments::text("--dir").ok_or("--dir is missing")?))?;
+    let workload = Workload::of_this_server()?;
+    let ring = Ring::create(Path::new(&arguments::text("--dir").ok_or("--dir is missing")?), workload)?;
     let clients = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     // Acknowledgements are datagrams, so that the first server waits for both peers in one call.
     let batches = TcpListener::bind("127.0.0.1:0")?;
@@ -56,7 +64,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     let is_first = arguments::number("--id", 1)? == 1;
     let own = if is_first { acks.local_addr()? } else { batches.local_addr()? };
     let addresses = exchange_addresses(&own.to_string(), &clients.local_addr()?.to_string())?;
-    answer_questions(|| "1 0 0".to_owned());
+    answer_questions(String::new);
     let (first, others) = addresses.split_first().ok_or("no addresses")?;
     if !is_first {
         acks.connect(first)?;
@@ -65,7 +73,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     let followers = others.iter().map(TcpStream::connect).collect::<io::Result<Vec<_>>>()?;
     let (requests, queue) = mpsc::channel();
     std::thread::spawn(move || lead(ring, followers, &acks, &queue).inspect_err(|e| eprintln!("floor: {e}")));
-    client_protocol::serve(clients, move |command| {
+    client_protocol::serve(clients, workload.command_bytes(), move |_, command| {
         let (reply, answer) = oneshot::channel();
         let is_queued = requests.send((command, reply)).is_ok();
         async move { if is_queued { Ok(answer.await?) } else { Err("the floor has stopped".into()) } }

@@ -8,12 +8,17 @@
 //! are left out on systems other than Linux.
 
 mod arguments;
+mod certificates;
 mod client_protocol;
 mod commands;
+mod etcd;
 mod floor;
+mod load;
 mod many_groups;
 mod member;
 mod server_process;
+mod usage;
+mod workload;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 

@@ -6,6 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::server_process::{Server, peer_addresses};
+use crate::usage::Usage;
 use crate::{Failure, arguments};
 
 const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
@@ -14,22 +15,20 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 const SETTLING: Duration = Duration::from_secs(2);
 
 /// Waits until the servers, which are the members from 1 on, agree on a leader among them for each
-/// group. Returns the number of groups that each leads.
-pub(crate) fn await_leaders(servers: &mut [Server], groups: u64) -> Result<Vec<u64>, Failure> {
+/// group. Returns the leaders in the order of the groups.
+pub(crate) fn await_leaders(servers: &mut [Server], groups: u64) -> Result<Vec<usize>, Failure> {
     let begun = Instant::now();
-    let members = servers.len();
+    let members = 1..=servers.len();
     loop {
-        let mut views: Vec<Vec<u64>> = Vec::new();
-        for server in servers.iter_mut() {
-            views.push(
-                server.ask("leaders")?.split(' ').take(members).map(str::parse).collect::<Result<_, _>>()?,
-            );
-        }
-        if views.iter().all(|view| *view == views[0] && view.iter().sum::<u64>() == groups) {
-            return Ok(views.swap_remove(0));
+        let views = servers.iter_mut().map(|server| server.ask("leaders")).collect::<Result<Vec<_>, _>>()?;
+        let digits = views[0].bytes().map(|digit| usize::from(digit - b'0'));
+        let leaders: Vec<usize> = digits.filter(|leader| members.contains(leader)).collect();
+        if views.iter().all(|view| *view == views[0]) && leaders.len() as u64 == groups {
+            return Ok(leaders);
         }
         if begun.elapsed() > GIVE_UP_AFTER {
-            return Err(format!("after {GIVE_UP_AFTER:?}, the members know these leaders: {views:?}").into());
+            let known = leaders.len();
+            return Err(format!("after {GIVE_UP_AFTER:?}, the first member knows {known} leaders").into());
         }
         sleep(Duration::from_millis(100));
     }
@@ -44,14 +43,19 @@ fn loopback_bytes() -> Option<u64> {
 
 /// Prints one row: the time from `event` until all groups have a leader, and the cost afterwards.
 fn observe(what: &str, event: Instant, servers: &mut [Server], groups: u64) -> Result<(), Failure> {
-    let led = await_leaders(servers, groups)?;
+    let leaders = await_leaders(servers, groups)?;
     let elected = event.elapsed();
+    let led = [1, 2, 3].map(|member| leaders.iter().filter(|leader| **leader == member).count());
     let idle = arguments::number("--idle-seconds", 5.0)?;
     sleep(SETTLING);
-    let used: Vec<_> = servers.iter().map(Server::usage).collect();
+    let used: Vec<_> = servers.iter().map(|server| Usage::of(&[server.process_id()])).collect();
     let sent = loopback_bytes();
     sleep(Duration::try_from_secs_f64(idle)?);
-    let cpu = servers.iter().zip(used).filter_map(|(server, used)| Some(server.usage_since(used)?.cpu)).max();
+    let cpu = servers
+        .iter()
+        .zip(used)
+        .filter_map(|(server, used)| Some(Usage::since(used, &[server.process_id()])?.cpu))
+        .max();
     let sent = loopback_bytes().zip(sent).map_or(f64::NAN, |(now, before)| (now - before) as f64);
     println!(
         "{what:<12} {:>10.1} s {:>13.1} % {:>15.1} kB/s   {led:?}",
@@ -66,8 +70,8 @@ pub(crate) fn measure() -> Result<(), Failure> {
     let groups = arguments::number("--groups", 10_000_u64)?;
     let dir = tempfile::tempdir()?;
     let program = std::env::current_exe()?;
-    let count = groups.to_string();
-    let arguments = ["member", "--groups", &count];
+    let workload = format!("1x{groups}");
+    let arguments = ["member", "--workload", &workload];
     let start = || Server::start_three(&program, &arguments, dir.path());
     println!("after        all have leaders   idle: CPU   sent by each member   groups led");
     let begun = Instant::now();

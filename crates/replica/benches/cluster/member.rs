@@ -1,6 +1,8 @@
 //! A server that is a `seawall-replica` host with default options. Its state machines count
 //! commands.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -10,40 +12,51 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::server_process::{answer_questions, exchange_addresses};
-use crate::{Failure, arguments, client_protocol};
+use crate::workload::{Variant, Workload};
+use crate::{Failure, arguments, certificates, client_protocol};
 
 type Counter = Replica<InMemory<u64, Vec<u8>, ()>>;
 
-/// Answers every question with the number of groups that each member leads, as far as it knows.
+/// Answers every question with a digit for each started group: its leader, or 0 if none is known.
 #[tokio::main]
 pub(crate) async fn serve() -> Result<(), Failure> {
     let id = arguments::number("--id", 1)?;
-    let groups = arguments::number("--groups", 1)?;
-    let log = RaftOptions::new().node_id(id).open(arguments::text("--dir").ok_or("--dir is missing")?)?;
+    let workload = Workload::of_this_server()?;
+    let dir = PathBuf::from(arguments::text("--dir").ok_or("--dir is missing")?);
+    let log = RaftOptions::new().node_id(id).open(&dir)?;
     let peers = Tcp::listen(arguments::text("--listen").as_deref().unwrap_or("127.0.0.1:0")).await?;
     let clients = TcpListener::bind("127.0.0.1:0").await?;
     let addresses = exchange_addresses(&peers.local_addr()?.to_string(), &clients.local_addr()?.to_string())?;
-    let host = HostOptions::new().transport(peers).start(log, (1..).zip(addresses)).await?;
-    let replicas = Arc::new(Mutex::new(Vec::<Counter>::new()));
+    let mut options = HostOptions::new().transport(peers);
+    if workload.variant == Variant::Tls {
+        options = options.tls(certificates::load(&dir)?);
+    }
+    let host = options.start(log, (1..).zip(addresses)).await?;
+    let replicas = Arc::new(Mutex::new(BTreeMap::<u64, Counter>::new()));
     let started = Arc::clone(&replicas);
     answer_questions(move || {
-        let leaders: Vec<_> = started.lock().iter().map(|replica| replica.watch().borrow().leader).collect();
-        let count = |id: u64| leaders.iter().filter(|leader| **leader == Some(id)).count().to_string();
-        [1, 2, 3].map(count).join(" ")
+        let leader = |replica: &Counter| replica.watch().borrow().leader.unwrap_or(0).to_string();
+        started.lock().values().map(leader).collect()
     });
     let mut starts = JoinSet::new();
-    for group in 1..=groups {
+    for group in 1..=workload.groups {
         let host = host.clone();
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        starts.spawn(async move { host.create(group, [1, 2, 3], counter).await });
+        starts.spawn(async move { (group, host.create(group, [1, 2, 3], counter).await) });
     }
     while let Some(started) = starts.join_next().await {
-        replicas.lock().push(started??);
+        let (group, replica) = started?;
+        replicas.lock().insert(group, replica?);
     }
-    let first = replicas.lock().first().cloned().ok_or("--groups must not be 0")?;
-    client_protocol::serve(clients, move |command| {
-        let replica = first.clone();
-        async move { Ok(replica.propose(command).await?) }
+    let replicas: Arc<[Counter]> = replicas.lock().values().cloned().collect();
+    client_protocol::serve(clients, workload.command_bytes(), move |group, command| {
+        let replica = replicas[group as usize - 1].clone();
+        async move {
+            match workload.variant {
+                Variant::LinearizableReads => Ok(replica.read(|_| ()).await?),
+                _ => Ok(replica.propose(command).await?),
+            }
+        }
     })
     .await
 }

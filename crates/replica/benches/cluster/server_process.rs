@@ -6,7 +6,6 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::Duration;
 
 use crate::Failure;
 
@@ -16,13 +15,6 @@ pub(crate) struct Server {
     output: BufReader<ChildStdout>,
     peer_address: String,
     client_address: String,
-}
-
-/// The resources that a process has used so far.
-#[derive(Clone, Copy)]
-pub(crate) struct Usage {
-    pub(crate) cpu: Duration,
-    pub(crate) context_switches: u64,
 }
 
 impl Server {
@@ -86,25 +78,8 @@ impl Server {
         }
     }
 
-    pub(crate) fn usage(&self) -> Option<Usage> {
-        let process = Path::new("/proc").join(self.child.id().to_string());
-        // User and system time, in units of 10 ms. They include threads that have exited.
-        let stat = std::fs::read_to_string(process.join("stat")).ok()?;
-        let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-        let cpu = Duration::from_millis(10 * times.filter_map(|time| time.parse::<u64>().ok()).sum::<u64>());
-        let threads = std::fs::read_dir(process.join("task")).ok()?.flatten();
-        let statuses: String =
-            threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok()).collect();
-        let counts = statuses.lines().filter_map(|line| line.split_once("ctxt_switches:"));
-        let context_switches = counts.filter_map(|(_, count)| count.trim().parse::<u64>().ok()).sum();
-        Some(Usage { cpu, context_switches })
-    }
-
-    pub(crate) fn usage_since(&self, earlier: Option<Usage>) -> Option<Usage> {
-        self.usage().zip(earlier).map(|(now, earlier)| Usage {
-            cpu: now.cpu.saturating_sub(earlier.cpu),
-            context_switches: now.context_switches.saturating_sub(earlier.context_switches),
-        })
+    pub(crate) fn process_id(&self) -> u32 {
+        self.child.id()
     }
 }
 
