@@ -28,6 +28,8 @@ pub struct World {
     pub(super) begun: Mutex<BTreeSet<Action>>,
     /// The actions in progress.
     tasks: Mutex<JoinSet<()>>,
+    /// The operators' runtime. A task that a host's callback starts must outlive that host.
+    runtime: tokio::runtime::Handle,
     /// The processes that run with a copy of a host's volume.
     pub(super) clones: Mutex<Vec<&'static Process>>,
     /// Many actions hit the same host and group, so that their faults combine.
@@ -50,6 +52,7 @@ impl World {
             skipped: Mutex::default(),
             begun: Mutex::default(),
             tasks: Mutex::default(),
+            runtime: tokio::runtime::Handle::current(),
             clones: Mutex::default(),
             favourite_host: random.between(1..=scenario.hosts),
             planned: actions.to_vec(),
@@ -151,7 +154,7 @@ impl World {
 
     /// Runs a task of the simulator until it ends or the faults stop.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().spawn(task);
+        self.tasks.lock().spawn_on(task, &self.runtime);
     }
 
     pub(super) fn plans(&self, is_wanted: impl Fn(Action) -> bool) -> bool {
