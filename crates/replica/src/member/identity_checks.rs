@@ -126,11 +126,15 @@ impl Member {
     }
 
     /// Whether a frame of a group without a registry may be older than this replica. A frame can
-    /// outlive its group, so a leader must show that it has heard from this replica.
+    /// outlive its group, so a leader must show that it has heard from this replica. So must a
+    /// candidate that would tell an empty replica that it has lost its data.
     fn may_be_for_predecessor(&self, stamp: Stamp, event: &EventKind) -> bool {
+        let implies_loss =
+            event.is_vote_request() && stamp.cluster_id.is_some() && self.node.last_index() == 0;
+        let needs_proof = event.is_from_leader() || implies_loss;
         match stamp.last_heard {
             Some(replica) => replica != self.identity.credentials().id,
-            None => stamp.to == Addressee::Founder && stamp.sender.is_some() && event.is_from_leader(),
+            None => stamp.to == Addressee::Founder && stamp.sender.is_some() && needs_proof,
         }
     }
 

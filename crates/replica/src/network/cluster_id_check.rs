@@ -40,7 +40,9 @@ pub(super) fn screen(
     {
         return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
     }
-    if let (None, Some(theirs), Addressee::Founder) = (ours, theirs, stamp.to) {
+    // A frame can outlive its group. In protocol 3 it shows whether it is younger than this replica.
+    let is_current = stamp.sender.is_none() || stamp.last_heard == route.stamp().sender;
+    if let (None, Some(theirs), Addressee::Founder, true) = (ours, theirs, stamp.to, is_current) {
         context.directories.check_deleted(group, theirs);
     }
     if let Some(address) = caller.unconfirmed_address.take() {

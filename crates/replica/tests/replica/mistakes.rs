@@ -470,3 +470,24 @@ async fn an_image_is_accepted_by_a_peer_that_was_connected_before_the_rollback_w
     let served = cluster.replica(3).within(SOON).propose(Note(1, 0)).await;
     assert!(served.is_ok(), "{}", cluster.replica(3).status().await.unwrap());
 }
+
+/// A group has a cluster id a few round trips before it has a registry.
+#[tokio::test(start_paused = true)]
+async fn a_late_frame_of_a_young_deleted_group_does_not_stop_its_successor() {
+    let mut cluster = Cluster::new(24, |_| HostOptions::new());
+    cluster.mesh.set_latency(&address(1), Duration::from_millis(300));
+    for id in [1, 2] {
+        cluster.start(id, SimDisk::new(), How::Create(2)).await;
+    }
+    for id in [1, 2] {
+        status_when(cluster.replica(id), |status| status.cluster_id.is_some()).await;
+    }
+    for server in cluster.servers.values() {
+        server.host.delete_group(GROUP).await.unwrap();
+    }
+    for server in cluster.servers.values_mut() {
+        server.replica = server.host.create(GROUP, [1, 2], Journal::default()).await.unwrap();
+    }
+    let served = cluster.replica(1).within(SOON).propose(Note(1, 0)).await;
+    assert!(served.is_ok(), "{}", cluster.replica(1).status().await.unwrap());
+}
