@@ -2,6 +2,7 @@
 
 pub(crate) mod admin_queue;
 mod controller;
+mod lag_watch;
 pub(crate) mod led_group;
 mod placement;
 mod registrar;
@@ -16,6 +17,7 @@ use crate::context::telemetry::Metrics;
 use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
+use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
 use crate::leader::registrar::Registrar;
@@ -48,6 +50,7 @@ pub(crate) struct Leader {
     registrar: Registrar,
     admin: AdminQueue,
     placement: Placement,
+    lag_watch: LagWatch,
     seats: Vec<HeldSeat>,
     /// The commands appended in this term and not yet applied.
     unapplied: VecDeque<AppendedCommand>,
@@ -73,6 +76,7 @@ impl Leader {
             registrar: Registrar::default(),
             admin: AdminQueue::default(),
             placement: Placement::new(now),
+            lag_watch: LagWatch::default(),
             seats: Vec::new(),
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
@@ -132,6 +136,10 @@ impl Leader {
 
     pub(crate) fn placement(&mut self) -> &mut Placement {
         &mut self.placement
+    }
+
+    pub(crate) fn lag_watch(&mut self) -> &mut LagWatch {
+        &mut self.lag_watch
     }
 
     pub(crate) fn hold_seat(&mut self, seat: Seat, now: u64) {

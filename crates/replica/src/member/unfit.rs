@@ -5,7 +5,6 @@ use super::Member;
 use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
-use seawall::Condition;
 use seawall::groups::Position;
 use seawall::raft::{NodeError, PeerStatus};
 
@@ -49,18 +48,15 @@ impl Member {
     }
 
     /// The node notices a hanging disk only by a write. A leader without one appends an empty
-    /// entry, if a follower waits for entries that it may be unable to read.
+    /// entry, if a follower waits for entries or a snapshot that it may be unable to read.
     pub(super) fn probe_hanging_disk(&mut self) {
-        if !self.leadership.is_own() || self.is_quiescent() || !self.now.is_multiple_of(ACTIVE_TICKS) {
-            return;
-        }
+        let is_due = !self.is_quiescent() && self.now.is_multiple_of(ACTIVE_TICKS);
+        let Some(leader) = self.leadership.own_mut().filter(|_| is_due) else { return };
         let status = self.node.status();
         let is_waiting =
-            |peer: &PeerStatus| peer.matched < status.last && self.liveness.is_active(peer.id, self.now);
-        if status.commit == status.last
-            && status.peers.iter().any(is_waiting)
-            && matches!(self.node.storage().log().wal().health().condition(), Condition::Busy(_))
-        {
+            |peer: &&PeerStatus| peer.matched < status.last && self.liveness.is_active(peer.id, self.now);
+        let waiting = status.peers.iter().filter(is_waiting).map(|peer| peer.matched);
+        if leader.lag_watch().check(waiting) && status.commit == status.last {
             // A leader that refuses the entry is handing over already.
             self.node.propose_untracked(Vec::new()).ok();
         }

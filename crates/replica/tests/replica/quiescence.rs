@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::RaftOptions;
+use seawall::raft::{PeerState, RaftOptions};
 use seawall_replica::{Error, HostOptions, Replica, StateMachine};
 use seawall_test_support::gated_disk::HangingDisk;
 use tokio::time::{Instant, sleep};
@@ -246,4 +246,44 @@ async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
     // Closing the log would wait for the disk, so open the gate before any assertion fails.
     gates[0].open();
     assert_eq!(leaders, [true; 4]);
+}
+
+/// A leader that writes nothing has only its reads to notice a hanging disk by.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_that_hangs_while_a_snapshot_is_sent_ends_the_leadership() {
+    let mesh = Mesh::default();
+    let start = async |id: u64| {
+        let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+        let wal = Options::new().segment_size(1 << 20).slow_sync(TICK);
+        let log = RaftOptions::new().node_id(id).wal(wal).open_on(disk).unwrap();
+        let options = HostOptions::new().tick(TICK / 4).snapshot_every(5).retained_bytes(0);
+        let options = options.timeout(Duration::from_secs(60)).transport(mesh.listen(&address(id)));
+        let host = options.start(log, [1, 2, 3].map(|id| (id, address(id)))).await.unwrap();
+        (host.create(1, [1, 2, 3], Journal::default()).await.unwrap(), gate)
+    };
+    let (leader, gate) = start(1).await;
+    let (follower, _) = start(2).await;
+    let (late, _) = start(3).await;
+    leader.transfer_leader(1).await.unwrap();
+    await_quiescence([&leader, &follower, &late]).await;
+    mesh.cut(&address(3));
+    while leader.status().await.unwrap().node.first <= late.status().await.unwrap().node.last + 1 {
+        leader.propose(Note(1, 0)).await.unwrap();
+    }
+    await_quiescence([&leader, &follower]).await;
+
+    // The leader opens its snapshot, connects, and only then reads it.
+    mesh.set_connect_time(Duration::from_secs(1));
+    mesh.heal();
+    status_when(&leader, |status| status.node.peers.iter().any(|peer| peer.state == PeerState::Snapshot))
+        .await;
+    gate.close("read", "snap");
+    let reading = Arc::clone(&gate);
+    tokio::task::spawn_blocking(move || reading.await_hanging(1)).await.unwrap();
+    gate.close_all();
+    let mut view = follower.watch();
+    let replaced = view.wait_for(|view| view.leader.is_some_and(|id| id != 1));
+    let is_replaced = tokio::time::timeout(Duration::from_secs(20), replaced).await.is_ok();
+    gate.open();
+    assert!(is_replaced);
 }
