@@ -66,9 +66,18 @@ impl SharedTicket {
 
     /// Wakes `waker` once, when the outcome is known.
     fn register(self: &Arc<Self>, waker: &Waker) {
+        self.register_unless(waker, |wakers| wakers.iter().any(|w| w.will_wake(waker)));
+    }
+
+    /// For each node of the batch, once. A search among all wakers would take quadratic time.
+    fn register_new(self: &Arc<Self>, waker: &Waker) {
+        self.register_unless(waker, |wakers| wakers.last().is_some_and(|w| w.will_wake(waker)));
+    }
+
+    fn register_unless(self: &Arc<Self>, waker: &Waker, is_known: impl FnOnce(&[Waker]) -> bool) {
         {
             let mut wakers = self.wakers.lock();
-            if !wakers.iter().any(|w| w.will_wake(waker)) {
+            if !is_known(&wakers) {
                 wakers.push(waker.clone());
             }
         }
@@ -224,7 +233,7 @@ impl Persists {
         }
         if let Some(ticket) = &item.ticket {
             self.commit_index = None;
-            self.waker.iter().for_each(|waker| ticket.register(waker));
+            self.waker.iter().for_each(|waker| ticket.register_new(waker));
         }
         self.queue.push_back(item);
     }

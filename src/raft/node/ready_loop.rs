@@ -365,18 +365,11 @@ impl Node {
         // its messages for the new term must wait until that is durable. Responses always wait, in
         // every role, because they assert durability.
         let hold_all = item.changes_vote || self.persists.any_vote_change();
-        for message in ready.take_messages() {
-            if hold_all || !may_send_before_durable(&message) {
-                item.messages.push(message);
-            } else {
-                self.send(message)?;
-            }
-        }
+        let mut early = ready.take_messages();
+        item.messages.extend(early.extract_if(.., |message| hold_all || !may_send_before_durable(message)));
+        self.send(early)?;
         let held = ready.take_persisted_messages();
-        mutant!(
-            item.messages.extend(held),
-            MessagesEarly => held.into_iter().try_for_each(|message| self.send(message))?
-        );
+        mutant!(move_all(held, &mut item.messages), MessagesEarly => self.send(held)?);
         for state in ready.take_read_states() {
             if let Some(context) = EntryContext::from_bytes(&state.request_ctx)
                 && self.reads.answered(context)
@@ -445,14 +438,17 @@ impl Node {
     }
 
     fn durable(&mut self, item: InFlight) -> NodeResult<()> {
-        let micros = item.since.elapsed().as_micros();
-        trace::event!(debug, group = self.group, bytes = item.bytes, micros = micros, "durable");
+        trace::event!(
+            debug,
+            group = self.group,
+            bytes = item.bytes,
+            micros = item.since.elapsed().as_micros(),
+            "durable"
+        );
         if let Some(number) = item.number {
             self.with_raft(|raft| raft.on_persist_ready(number))?;
         }
-        for message in item.messages {
-            self.send(message)?;
-        }
+        self.send(item.messages)?;
         if item.is_announcement {
             self.announced();
         }
@@ -470,18 +466,20 @@ impl Node {
         Ok(())
     }
 
-    fn send(&mut self, message: Message) -> NodeResult<()> {
-        trace::event!(
-            trace,
-            group = self.group,
-            to = message.to,
-            kind = message.get_msg_type() as i32,
-            term = message.term,
-            index = message.index,
-            entries = message.entries.len(),
-            "message out"
-        );
-        if message.get_msg_type() == MessageType::MsgSnapshot {
+    fn send(&mut self, mut messages: Vec<Message>) -> NodeResult<()> {
+        for message in &messages {
+            trace::event!(
+                trace,
+                group = self.group,
+                to = message.to,
+                kind = message.get_msg_type() as i32,
+                term = message.term,
+                index = message.index,
+                entries = message.entries.len(),
+                "message out"
+            );
+        }
+        for message in messages.extract_if(.., |message| message.get_msg_type() == MessageType::MsgSnapshot) {
             let metadata = message.get_snapshot().get_metadata();
             // If `take_snapshot` returns no data, raft has since requested another snapshot, or the
             // read failed. Treat the message as lost.
@@ -489,10 +487,19 @@ impl Node {
                 Some(data) => self.out.snapshots.push(self.outgoing.send(message, data)),
                 None => self.with_raft(|raft| raft.report_snapshot(message.to, SnapshotStatus::Failure))?,
             }
-        } else {
-            self.out.messages.push(message);
         }
+        move_all(messages, &mut self.out.messages);
         Ok(())
+    }
+}
+
+/// Appends `messages`, and reuses their allocation if it can. Messages are so large that even the
+/// smallest list of them misses the allocator's fast path.
+fn move_all(mut messages: Vec<Message>, to: &mut Vec<Message>) {
+    if to.is_empty() {
+        *to = messages;
+    } else {
+        to.append(&mut messages);
     }
 }
 

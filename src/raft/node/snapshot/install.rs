@@ -69,9 +69,8 @@ impl Node {
     /// The next Ready, unless the state machine must install a snapshot first.
     pub(in crate::raft::node) fn take_ready(&mut self) -> NodeResult<Taken> {
         self.finish_adoption()?;
-        let state_machine_is_first = self.storage.snapshot_policy() == SnapshotPolicy::OnDemand;
         if let Some(snapshot) = self.raft.raft_log.unstable_snapshot()
-            && mutant!(state_machine_is_first, SnapshotOrder => false)
+            && mutant!(self.storage.snapshot_policy() == SnapshotPolicy::OnDemand, SnapshotOrder => false)
         {
             match self.install {
                 None => {
