@@ -197,7 +197,7 @@ impl<M: StateMachine> ReplicatedState<M> {
                 && let Some(change) = decode_conf_change(&entry.data)
             {
                 self.system.metadata.apply_conf_change(entry.index, &change);
-                effects.metadata = Some(self.system.metadata.clone());
+                effects.metadata = Some(Box::new(self.system.metadata.clone()));
             }
             if is_suspect(entry.index) || is_suspect(entry.index + 1) || started.elapsed() >= time {
                 break;
@@ -228,7 +228,7 @@ impl<M: StateMachine> ReplicatedState<M> {
             }
             Ok(Payload::Control(control)) => {
                 self.system.metadata.apply(control);
-                effects.metadata = Some(self.system.metadata.clone());
+                effects.metadata = Some(Box::new(self.system.metadata.clone()));
                 return Ok(());
             }
         };

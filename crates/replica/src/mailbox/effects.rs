@@ -17,7 +17,7 @@ pub(crate) struct Effects {
     pub(crate) outcomes: Vec<(u64, Outcome)>,
     pub(crate) is_session_evicted: bool,
     /// The group's new metadata, if the batch changed it.
-    pub(crate) metadata: Option<Metadata>,
+    pub(crate) metadata: Option<Box<Metadata>>,
     /// The last digest that was computed.
     pub(crate) digest: Option<Digest>,
     /// The indexes of commands that the operator had skipped.

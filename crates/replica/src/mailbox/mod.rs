@@ -95,7 +95,7 @@ struct Inner {
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) applied: u64,
-    pub(crate) metadata: Option<Metadata>,
+    pub(crate) metadata: Option<Box<Metadata>>,
     pub(crate) digest: Option<Digest>,
     pub(crate) save: Option<SaveRequest>,
     /// The index of a snapshot that has become durable.
@@ -425,7 +425,10 @@ impl Mailbox {
 
     pub(crate) fn snapshot_installed(&self, index: u64, system: &SystemState) {
         self.inner.lock().session.snapshot_installed(index, &system.dedup, self.group);
-        self.applied(index, Effects { metadata: Some(system.metadata.clone()), ..Effects::default() });
+        self.applied(
+            index,
+            Effects { metadata: Some(Box::new(system.metadata.clone())), ..Effects::default() },
+        );
     }
 
     pub(crate) fn record_batch(&self, batch: AppliedBatch) {

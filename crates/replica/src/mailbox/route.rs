@@ -19,11 +19,13 @@ use crate::wire::stamp::Stamp;
 /// The destination of a running group's events: its driver's inbox, and the group's index (`slot`)
 /// in that driver's table of groups.
 #[derive(Clone)]
-pub(crate) struct Route {
+pub(crate) struct Route(Arc<Destination>);
+
+struct Destination {
     driver: mpsc::Sender<Event>,
     slot: usize,
     /// The stamp of a frame to no replica in particular, for connections and handles.
-    stamp: Arc<Mutex<Stamp>>,
+    stamp: Mutex<Stamp>,
 }
 
 pub(crate) struct Event {
@@ -135,20 +137,20 @@ pub(crate) struct Report {
 
 impl Route {
     pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
-        Route { driver, slot, stamp: Arc::default() }
+        Route(Arc::new(Destination { driver, slot, stamp: Mutex::default() }))
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
-        *self.stamp.lock()
+        *self.0.stamp.lock()
     }
 
     pub(crate) fn set_stamp(&self, stamp: Stamp) {
-        *self.stamp.lock() = stamp;
+        *self.0.stamp.lock() = stamp;
     }
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.
     pub(crate) async fn send(&self, kind: EventKind) {
-        drop(self.driver.send(Event { slot: self.slot, kind, sender: None, _permit: None }).await);
+        drop(self.0.driver.send(Event { slot: self.0.slot, kind, sender: None, _permit: None }).await);
     }
 
     /// Like [`Route::send`], for the content of a peer's frame.
@@ -158,12 +160,17 @@ impl Route {
         kind: EventKind,
         permit: Option<OwnedSemaphorePermit>,
     ) {
-        drop(self.driver.send(Event { slot: self.slot, kind, sender: Some(sender), _permit: permit }).await);
+        drop(
+            self.0
+                .driver
+                .send(Event { slot: self.0.slot, kind, sender: Some(sender), _permit: permit })
+                .await,
+        );
     }
 
     /// Drops the event if the driver's inbox is full.
     pub(crate) fn try_send(&self, kind: EventKind) {
-        drop(self.driver.try_send(Event { slot: self.slot, kind, sender: None, _permit: None }));
+        drop(self.0.driver.try_send(Event { slot: self.0.slot, kind, sender: None, _permit: None }));
     }
 }
 

@@ -28,7 +28,7 @@ impl Member {
             self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
         let has_new_metadata = progress.metadata.is_some();
         if let Some(metadata) = progress.metadata {
-            self.set_metadata(metadata);
+            self.set_metadata(*metadata);
         }
         self.report_applied(progress.applied);
         if has_new_metadata && self.identity.credentials().is_only_voter && self.node.leader().is_none() {

@@ -25,9 +25,10 @@ pub(super) fn screen(
     let context = network.context();
     let from = caller.id;
     let Some(route) = network.route(group) else { return Ok(None) };
-    let ours = route.stamp().cluster_id;
+    let own_stamp = route.stamp();
+    let ours = own_stamp.cluster_id;
     let theirs = stamp.cluster_id;
-    let required = route.stamp().protocol();
+    let required = own_stamp.protocol();
     if !context.settings.enforces(Guard::ClusterIdentity) {
         return Ok(Some(route));
     }
@@ -41,7 +42,7 @@ pub(super) fn screen(
         return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
     }
     // A frame can outlive its group. In protocol 3 it shows whether it is younger than this replica.
-    let is_current = stamp.sender.is_none() || stamp.last_heard == route.stamp().sender;
+    let is_current = stamp.sender.is_none() || stamp.last_heard == own_stamp.sender;
     if let (None, Some(theirs), Addressee::Founder, true) = (ours, theirs, stamp.to, is_current) {
         context.directories.check_deleted(group, theirs);
     }

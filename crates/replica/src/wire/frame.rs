@@ -7,7 +7,7 @@ use std::time::Duration;
 use seawall::raft::RepairMessage;
 use seawall::raft::raft::eraftpb::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use crate::wire::address_lookup::AddressLookup;
 use crate::wire::admin_request::{Reply, Request};
@@ -95,9 +95,14 @@ fn length_prefix(length: usize) -> io::Result<[u8; 4]> {
 
 /// Awaits one I/O call, which fails if it makes no progress for `limit`.
 async fn progress<T>(limit: Duration, call: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let stalled =
-        |_| io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", limit.as_secs()));
-    timeout(limit, call).await.map_err(stalled)?
+    tokio::select! {
+        biased;
+        done = call => done,
+        // The block reads the clock only if the call has to wait. Most reads are served from a buffer.
+        () = async { sleep(limit).await } => {
+            Err(io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", limit.as_secs())))
+        }
+    }
 }
 
 /// Writes and flushes bytes, however long that takes, unless the stream stalls for `stall`.
