@@ -13,7 +13,7 @@
 //! messages than that. So a host with more awake groups than it can serve slows their timers down,
 //! instead of spending its time on heartbeats and elections that time out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +21,14 @@ use std::time::Duration;
 use seawall::Condition;
 use seawall::raft::{Driven, drive_all};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::error::Error;
 use crate::mailbox::route::{Event, Route};
 use crate::mailbox::wakeup::{Wakeup, Wakeups};
 use crate::member::Member;
 use crate::member::driver_clock::DriverClock;
+use crate::member::notice_timer::NoticeTimer;
 use crate::network::Network;
 
 /// The capacity of a driver's inbox. Senders wait when it is full.
@@ -39,9 +40,6 @@ const EVENTS_PER_TURN: usize = 1024;
 /// The number of groups that a tick checks even if they are quiescent. The checks serve slow
 /// timers, such as those of gauges and digests.
 const CHECKS_PER_TICK: usize = 32;
-
-/// The longest time for which a [commit notice](crate::member::outbox) is held.
-const NOTICE_DELAY: Duration = Duration::from_millis(5);
 
 enum DriverCommand {
     Add(Box<Member>),
@@ -92,8 +90,7 @@ struct Driver {
     next_sweep: Option<Scope>,
     /// As of the last tick.
     log_condition: LogCondition,
-    /// The slots of the members that hold commit notices.
-    with_notices: BTreeSet<usize>,
+    notices: NoticeTimer,
     /// Whether the last turn had more than one group, or more than one entry in progress.
     has_concurrent_work: bool,
     /// The callers of [`DriverHandle::stop`].
@@ -117,7 +114,7 @@ impl DriverHandle {
             sweep: None,
             next_sweep: None,
             log_condition: LogCondition::default(),
-            with_notices: BTreeSet::new(),
+            notices: NoticeTimer::new(context.settings.tick),
             has_concurrent_work: false,
             stoppers: Vec::new(),
         };
@@ -163,7 +160,7 @@ impl Driver {
                     None => return,
                 },
                 _ = ticks.tick() => self.tick(),
-                () = &mut notices_due, if !self.with_notices.is_empty() => self.send_notices(),
+                () = &mut notices_due, if self.notices.next_check().is_some() => self.send_notices(),
                 () = std::future::ready(()), if is_sweeping => {}
             }
             // Clients that were just answered are likely to propose again. Let them run first, so
@@ -189,11 +186,10 @@ impl Driver {
                 }
             }
             self.continue_sweep();
-            let had_notices = !self.with_notices.is_empty();
             self.turn();
             self.start_elections();
-            if !had_notices && !self.with_notices.is_empty() {
-                notices_due.as_mut().reset(Instant::now() + NOTICE_DELAY.min(tick));
+            if let Some(check) = self.notices.next_check().filter(|check| *check != notices_due.deadline()) {
+                notices_due.as_mut().reset(check);
             }
         }
         for member in self.slots.drain(..).flatten() {
@@ -267,7 +263,7 @@ impl Driver {
     }
 
     fn send_notices(&mut self) {
-        for slot in std::mem::take(&mut self.with_notices) {
+        for slot in self.notices.take_due() {
             if let Some(Some(member)) = self.slots.get_mut(slot) {
                 member.outbox().send_notices();
             }
@@ -326,8 +322,11 @@ impl Driver {
             // The outputs are in the order in which the nodes were driven, which is that of this
             // loop.
             member.finish(outputs.next_if(|output| output.group == group), &mut self.clock);
+            let slot = member.mailbox().wakeup().slot();
             if member.outbox().has_notices() {
-                self.with_notices.insert(member.mailbox().wakeup().slot());
+                self.notices.start(slot);
+            } else {
+                self.notices.cancel(slot);
             }
             if let Some(e) = failed.get(&group) {
                 member.node_failed(e);

@@ -44,10 +44,24 @@ impl Wakeup {
     }
 
     pub(crate) fn wake_driver(&self) {
-        if !self.is_pending.swap(true, Ordering::AcqRel) {
-            self.wakeups.woken.lock().push(self.slot);
+        if self.enqueue() {
             self.wakeups.notify.notify_one();
         }
+    }
+
+    /// For the driver itself, when it is about to take a turn. A notification would cause a second,
+    /// empty one.
+    pub(crate) fn join_next_turn(&self) {
+        self.enqueue();
+    }
+
+    /// Returns false if the group has been woken already.
+    fn enqueue(&self) -> bool {
+        let is_new = !self.is_pending.swap(true, Ordering::AcqRel);
+        if is_new {
+            self.wakeups.woken.lock().push(self.slot);
+        }
+        is_new
     }
 
     /// Called by the driver before it serves the group. Any later wakeup causes another turn.

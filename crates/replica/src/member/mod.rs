@@ -10,6 +10,7 @@ mod gauges;
 mod handover;
 mod identity_checks;
 mod leadership;
+pub(crate) mod notice_timer;
 pub(crate) mod outbox;
 mod peers;
 pub(crate) mod quiescence;
@@ -362,7 +363,7 @@ impl Member {
             self.update_membership();
         }
         self.gauges.tick(&self.node, load.lag, now);
-        self.mailbox.wakeup().wake_driver();
+        self.mailbox.wakeup().join_next_turn();
     }
 
     fn compare_digests(&mut self) {
@@ -397,7 +398,7 @@ impl Member {
     }
 
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
-        self.mailbox.wakeup().wake_driver();
+        self.mailbox.wakeup().join_next_turn();
         if sender.is_some_and(|sender| !self.admit(sender, &event)) {
             return;
         }
@@ -493,6 +494,9 @@ impl Member {
             MessageType::MsgReadIndex | MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
         ) {
             self.liveness.record_message(message.from, self.now);
+        }
+        if kind == MessageType::MsgAppendResponse && !message.reject {
+            self.outbox.record_acknowledgement(message.from);
         }
         if kind == MessageType::MsgAppend {
             self.removal.heard_commit(message.commit);

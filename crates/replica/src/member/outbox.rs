@@ -5,6 +5,9 @@
 //! messages. It is therefore held for a few milliseconds, and dropped if another append follows. To
 //! Raft that is a late or a lost message. A follower that waits for the outcome of a forwarded
 //! command gets its notices at once.
+//!
+//! A follower that has acknowledged an append since the last heartbeat has heard from its leader, so
+//! the next heartbeat is left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +35,8 @@ pub(crate) struct Outbox {
     /// By follower, the index of its last forwarded command, until it is told that this is
     /// committed.
     awaited: BTreeMap<u64, u64>,
+    /// The followers that have acknowledged an append since their last heartbeat was due.
+    acknowledged: Vec<u64>,
 }
 
 impl Outbox {
@@ -44,6 +49,7 @@ impl Outbox {
             last_heard: BTreeMap::new(),
             notices: Vec::new(),
             awaited: BTreeMap::new(),
+            acknowledged: Vec::new(),
         }
     }
 
@@ -96,6 +102,12 @@ impl Outbox {
         self.awaited.insert(follower, index);
     }
 
+    pub(crate) fn record_acknowledgement(&mut self, follower: u64) {
+        if !self.acknowledged.contains(&follower) {
+            self.acknowledged.push(follower);
+        }
+    }
+
     /// Sends a Raft message. A commit notice is held if `may_delay`, and a leader's heartbeat is
     /// sent as `kind_of_request`. Returns false if an append was dropped, which Raft should be
     /// told.
@@ -109,7 +121,13 @@ impl Outbox {
         let term = message.term;
         let commit = message.commit;
         match HeartbeatKind::of(&message).filter(|_| self.stamp.cluster_id.is_some()) {
-            Some(HeartbeatKind::Request) => self.send_heartbeat(to, kind_of_request(), term, commit),
+            Some(HeartbeatKind::Request) => {
+                let kind = kind_of_request();
+                let has_heard = self.acknowledged.extract_if(.., |follower| *follower == to).count() > 0;
+                if !(has_heard && kind == HeartbeatKind::Request) {
+                    self.send_heartbeat(to, kind, term, commit);
+                }
+            }
             Some(kind) => self.send_heartbeat(to, kind, term, commit),
             None if message.get_msg_type() == MessageType::MsgAppend => {
                 return self.send_append(message, may_delay);
