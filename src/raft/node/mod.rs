@@ -79,6 +79,7 @@ mod startup_checks;
 mod status;
 mod trace;
 mod validate_message;
+mod written_entries;
 
 use std::sync::Arc;
 

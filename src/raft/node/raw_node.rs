@@ -63,6 +63,7 @@ use super::healing::read_with_corruption::{self, GuardedReads};
 use super::pending_writes::dedup_heartbeat_responses;
 use super::status::Role;
 use super::trace;
+use super::written_entries::WrittenEntries;
 use crate::groups::Position;
 use crate::groups::raft_interface::{Terms, Versions};
 use crate::raft::reconcile_state_machine::check_members;
@@ -239,16 +240,21 @@ impl Raw {
 
     /// Records that this Ready was submitted to the log. Returns whether it changes the term or
     /// vote.
-    pub(super) fn note_written(&mut self, ready: &Ready) -> bool {
+    pub(super) fn note_written(&mut self, ready: &mut Ready) -> bool {
         let log = self.node.mut_store();
         let meta = ready.snapshot().get_metadata();
         if meta.index != 0 {
             log.restored = meta.index;
+            log.written = WrittenEntries::default();
             log.guarded = log.guarded.map(|_| GuardedReads::default());
             log.last = Position { index: meta.index, term: meta.term };
         }
         if let Some(e) = ready.entries().last() {
             log.last = Position { index: e.index, term: e.term };
+        }
+        log.written.append(ready.take_entries());
+        if let Some(handed_out) = ready.committed_entries().last() {
+            log.written.release(handed_out.index);
         }
         let before = std::mem::replace(&mut self.last, ReadyState::of(&self.node.raft));
         ready.hs().is_some_and(|hs| (hs.term, hs.vote) != before.vote)
@@ -417,6 +423,7 @@ pub(super) struct NodeLog {
     before: Position,
     last: Position,
     terms: Terms,
+    written: WrittenEntries,
     /// The index of the newest snapshot that replaced the log. Raft treats it as applied once it is
     /// durable.
     restored: u64,
@@ -444,6 +451,7 @@ impl NodeLog {
             before,
             last,
             terms: group.terms().clone(),
+            written: WrittenEntries::default(),
             restored: 0,
             guarded: None,
         })
@@ -489,12 +497,16 @@ impl Storage for NodeLog {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
+        let max_size = max_size.into();
+        let is_applying = !context.can_async() && !self.guarded.is_some_and(|reads| reads.lacks_state);
+        if let Some(max_size) = max_size.filter(|_| is_applying)
+            && let Some(entries) = self.written.get(low..high, max_size)
+        {
+            return Ok(entries);
+        }
         let Some(reads) = self.guarded else { return self.group.entries(low, high, max_size, context) };
         let for_member = context.can_async();
-        self.group.answer_entries(
-            reads.entries(self.group.group(), low..high, max_size.into(), context),
-            for_member,
-        )
+        self.group.answer_entries(reads.entries(self.group.group(), low..high, max_size, context), for_member)
     }
 
     fn term(&self, idx: u64) -> ::raft::Result<u64> {

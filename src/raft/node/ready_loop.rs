@@ -350,7 +350,6 @@ impl Node {
         let snapshot: Snapshot = ready.snapshot().clone();
         item.number = Some(ready.number());
         item.changes_log = !ready.entries().is_empty() || !snapshot.is_empty();
-        item.changes_vote = self.raft.note_written(&ready);
         trace::event!(
             debug,
             group = self.group,
@@ -361,6 +360,7 @@ impl Node {
             commit = self.raft.raft_log.committed,
             "ready submitted"
         );
+        item.changes_vote = self.raft.note_written(&mut ready);
         // A sole voter becomes leader without an election, so its vote is in this same Ready, and
         // its messages for the new term must wait until that is durable. Responses always wait, in
         // every role, because they assert durability.

@@ -1,0 +1,103 @@
+//! Keeps a node's entries in memory from their write until they are handed out to be applied. That
+//! usually takes one round trip, and reading them back costs a system call for each group.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use ::raft::eraftpb::Entry;
+
+/// Entries beyond this many bytes are read from the log.
+const MAX_BYTES: usize = 2 << 20;
+
+/// Consecutive entries that equal those in the log.
+#[derive(Default)]
+pub(super) struct WrittenEntries {
+    entries: VecDeque<Entry>,
+    bytes: usize,
+}
+
+fn memory(entry: &Entry) -> usize {
+    size_of::<Entry>() + entry.data.len() + entry.context.len()
+}
+
+impl WrittenEntries {
+    /// Takes the entries of a write, which replace all entries from the first one's index on.
+    pub(super) fn append(&mut self, entries: Vec<Entry>) {
+        let Some(first) = entries.first().map(|entry| entry.index) else { return };
+        while let Some(replaced) = self.entries.back().filter(|last| last.index >= first) {
+            self.bytes -= memory(replaced);
+            self.entries.pop_back();
+        }
+        let is_next = self.entries.back().is_none_or(|last| last.index + 1 == first);
+        let bytes = self.bytes + entries.iter().map(memory).sum::<usize>();
+        if !is_next || bytes > MAX_BYTES {
+            return;
+        }
+        self.bytes = bytes;
+        if self.entries.is_empty() {
+            self.entries = entries.into();
+        } else {
+            self.entries.extend(entries);
+        }
+    }
+
+    /// Drops the entries up to and including `index`.
+    pub(super) fn release(&mut self, index: u64) {
+        while let Some(released) = self.entries.front().filter(|first| first.index <= index) {
+            self.bytes -= memory(released);
+            self.entries.pop_front();
+        }
+        if self.entries.is_empty() {
+            // An idle group holds no memory.
+            self.entries = VecDeque::new();
+        }
+    }
+
+    /// The entries of `range`, if all of them are here and have at most `max_size` bytes.
+    pub(super) fn get(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
+        let first = self.entries.front()?.index;
+        let start = usize::try_from(range.start.checked_sub(first)?).ok()?;
+        let end = usize::try_from(range.end.checked_sub(first)?).ok()?;
+        let wanted = (start < end && end <= self.entries.len()).then(|| self.entries.range(start..end))?;
+        // An entry takes more memory than its encoding, by which raft counts.
+        let fits = wanted.clone().map(memory).sum::<usize>() as u64 <= max_size;
+        fits.then(|| wanted.cloned().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[allow(clippy::field_reassign_with_default, clippy::useless_conversion)]
+    fn entries(indexes: Range<u64>, term: u64, bytes: usize) -> Vec<Entry> {
+        let entry = |index| {
+            let mut entry = Entry::default();
+            entry.index = index;
+            entry.term = term;
+            entry.data = vec![0; bytes].into();
+            entry
+        };
+        indexes.map(entry).collect()
+    }
+
+    fn terms(written: &WrittenEntries, range: Range<u64>) -> Option<Vec<u64>> {
+        Some(written.get(range, u64::MAX)?.iter().map(|entry| entry.term).collect())
+    }
+
+    #[test]
+    fn a_write_replaces_entries_even_if_it_is_too_large_to_be_kept() {
+        let mut written = WrittenEntries::default();
+        written.append(entries(5..9, 1, 10));
+        written.append(entries(7..8, 2, 10));
+        assert_eq!(terms(&written, 5..8), Some(vec![1, 1, 2]));
+        assert_eq!(terms(&written, 5..9), None);
+        written.append(entries(6..7, 3, MAX_BYTES));
+        written.append(entries(7..8, 3, 10));
+        assert_eq!(terms(&written, 5..6), Some(vec![1]));
+        assert_eq!(terms(&written, 5..7), None);
+        assert_eq!(written.get(5..6, 10), None);
+        written.release(5);
+        assert_eq!((written.bytes, written.entries.capacity()), (0, 0));
+    }
+}
