@@ -70,6 +70,11 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    /// Whether `Partitions` can learn of every removal. Older protocols cannot ask about one.
+    pub fn deletes_strays(&self) -> bool {
+        self.uses_partitions && self.first_release.old_protocol.is_none()
+    }
+
     pub fn draw(random: &mut Random, disabled_guard: Option<Guard>, is_unprotected: bool) -> Scenario {
         let largest_command: u64 = match random.one_in(20) {
             true => 2 << 20,

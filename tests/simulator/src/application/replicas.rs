@@ -244,7 +244,7 @@ impl Process {
     fn is_left_to_partitions(&self, service: &Service, group: u64) -> bool {
         let has_left =
             |stored: &Incarnation| !stored.is_retired() && !stored.membership().newest().has(self.id());
-        self.boot.scenario.uses_partitions && self.stored_incarnation(service, group).is_some_and(has_left)
+        self.boot.scenario.deletes_strays() && self.stored_incarnation(service, group).is_some_and(has_left)
     }
 
     /// Deletes a group unless it is placed on this host. Returns whether the log lacks it now.

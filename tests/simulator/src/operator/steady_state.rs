@@ -53,7 +53,7 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
 /// `Partitions` deletes the replicas of the groups that a host has left, without the operator.
 #[cfg(not(feature = "earlier-release"))]
 async fn check_strays(world: &'static World) {
-    if !world.scenario.uses_partitions {
+    if !world.scenario.deletes_strays() {
         return;
     }
     // An empty replica is deleted only after 30 s without a leader.
