@@ -41,6 +41,14 @@ fn rule(predecessor: Option<ReplicaRecord>, stamp: Stamp) -> Rule {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    Join,
+    Wait,
+    /// The group was deleted here, and lives on elsewhere.
+    Decline,
+}
+
 pub(super) struct JoinPolicy {
     /// The time for which a doubtful request must be repeated.
     lasting: Duration,
@@ -57,16 +65,15 @@ impl JoinPolicy {
         JoinPolicy { lasting, repeated: HashMap::new() }
     }
 
-    pub(super) fn accepts(&mut self, invitation: Invitation, predecessor: Option<ReplicaRecord>) -> bool {
-        let is_accepted = match rule(predecessor, invitation.stamp) {
-            Rule::Join => true,
-            Rule::JoinIfRepeated => self.has_lasted(invitation.group),
-            Rule::Ignore => false,
+    pub(super) fn decide(&mut self, invitation: Invitation, predecessor: Option<ReplicaRecord>) -> Decision {
+        let decision = match rule(predecessor, invitation.stamp) {
+            Rule::Join => Decision::Join,
+            _ if !self.has_lasted(invitation.group) => return Decision::Wait,
+            Rule::JoinIfRepeated => Decision::Join,
+            Rule::Ignore => Decision::Decline,
         };
-        if is_accepted {
-            self.repeated.remove(&invitation.group);
-        }
-        is_accepted
+        self.repeated.remove(&invitation.group);
+        decision
     }
 
     fn has_lasted(&mut self, group: u64) -> bool {
@@ -124,7 +131,7 @@ mod tests {
         let invitation = Invitation { group: 1, stamp: stamp(9, Addressee::Nobody) };
         for (pause, expected) in [(0, false), (60, false), (1, false), (1, false), (1, true)] {
             tokio::time::sleep(Duration::from_secs(pause)).await;
-            assert_eq!(policy.accepts(invitation, Some(deleted())), expected);
+            assert_eq!(policy.decide(invitation, Some(deleted())) == Decision::Join, expected);
         }
     }
 }

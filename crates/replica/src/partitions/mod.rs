@@ -120,8 +120,8 @@ impl<M: StateMachine> Partitions<M> {
     }
 
     /// Deletes this host's replica of a group, if it has one. Call it on all hosts. Those that
-    /// still have the group do not bring it back here, unless they remove this member and add it
-    /// again.
+    /// still have the group do not bring it back here, unless this host had a working replica, and
+    /// they remove its member and add it again. The host reports a group that it declines.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the group is outside the range; [`Error::Failed`] if

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::factory::Factory;
-use super::join_policy::{JoinPolicy, LASTING_TICKS};
+use super::join_policy::{Decision, JoinPolicy, LASTING_TICKS};
 use super::strays::{STRAY_ROUND_TICKS, Suspect, Suspects};
 use crate::api::host::Host;
 use crate::api::replica::Replica;
@@ -283,10 +283,17 @@ impl<M: StateMachine> Supervisor<M> {
             let (Some(invitation), Some(this)) = (invitation, this.upgrade()) else { return };
             let group = invitation.group;
             let predecessor = context.incarnations.record(group);
-            if this.is_stored(group)
-                || !policy.accepts(invitation, predecessor)
-                || !this.joining.lock().insert(group)
-            {
+            if this.is_stored(group) {
+                continue;
+            }
+            let decision = policy.decide(invitation, predecessor);
+            if decision == Decision::Decline {
+                context.troubles.record(format_args!(
+                    "group {group} was deleted on this host, and others still run it. Delete it there too, or \
+                     move this host's replica to another host"
+                ));
+            }
+            if decision != Decision::Join || !this.joining.lock().insert(group) {
                 continue;
             }
             let joined = this.run(group, move |this| this.join(group, predecessor));

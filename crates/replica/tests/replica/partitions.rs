@@ -419,3 +419,12 @@ async fn a_caller_that_no_listed_host_knows_stays_a_stranger() {
     let status = replica.status().await.unwrap().to_string();
     assert!(status.contains("add it to the addresses with which host 4 is started"), "{status}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_says_why_it_declines_a_group_that_was_deleted_there() {
+    let service = Service::with(1..=1).await;
+    service.nodes[&4].partitions.delete(1).await.unwrap();
+    let other = service.nodes[&4].partitions.create(2, [4]).await.unwrap().unwrap();
+    service.replica(1, 1).await.add_learner(4).await.unwrap();
+    crate::cluster::status_says(&other, "group 1 was deleted on this host").await;
+}
