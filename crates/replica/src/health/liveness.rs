@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use seawall::raft::{Node, PeerState};
 
+use crate::balance::Balancer;
+use crate::wire::host_report::Availability;
 use crate::wire::load::Load;
 
 /// A peer is active for this many ticks after a message: one election timeout.
@@ -87,9 +89,10 @@ impl Liveness {
         self.loads(now).any(|(peer, load)| peer == id && load.lag > HANGING_AFTER)
     }
 
-    /// The best next leader among the voters heard since `tick`: the one with the least apply lag,
-    /// because clients wait for the leader to apply their commands, and then with the longest log.
-    pub(crate) fn successor(&self, node: &Node, tick: u64, now: u64) -> Option<u64> {
+    /// The best next leader among the voters heard since `tick`: one that is not drained, then the
+    /// one with the least apply lag, because clients wait for the leader to apply their commands,
+    /// and then with the longest log.
+    pub(crate) fn successor(&self, node: &Node, balancer: &Balancer, tick: u64, now: u64) -> Option<u64> {
         let voters = node.conf_state().voters;
         let peers = node.status().peers;
         let lag =
@@ -97,6 +100,9 @@ impl Liveness {
         let candidates =
             peers.iter().filter(|peer| voters.contains(&peer.id) && self.was_heard_since(peer.id, tick));
         let ready = candidates.filter(|peer| peer.state != PeerState::Snapshot);
-        ready.min_by_key(|peer| (lag(peer.id), std::cmp::Reverse(peer.matched))).map(|peer| peer.id)
+        let is_drained = |id| balancer.availability(id) == Availability::Drained;
+        ready
+            .min_by_key(|peer| (is_drained(peer.id), lag(peer.id), std::cmp::Reverse(peer.matched)))
+            .map(|peer| peer.id)
     }
 }

@@ -84,6 +84,10 @@ impl AdminQueue {
         self.0.is_empty()
     }
 
+    pub(crate) fn has_removal(&self) -> bool {
+        self.0.iter().any(|queued| queued.request.operation == Operation::Remove)
+    }
+
     pub(crate) fn push(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
         if request.operation == Operation::AppendEmpty {
             let appended = group.node.propose(Vec::new(), NO_TIMEOUT);
@@ -233,7 +237,8 @@ impl QueuedRequest {
         if id != own {
             return self.change(group, controller, ConfChangeType::RemoveNode);
         }
-        match group.liveness.successor(group.node, self.arrived, group.now) {
+        let balancer = &group.network.context().balancer;
+        match group.liveness.successor(group.node, balancer, self.arrived, group.now) {
             Some(successor) => hand_over(group.node, successor),
             None => Step::Wait("no other voter can take over from the leader yet"),
         }

@@ -155,6 +155,10 @@ impl Leader {
         !self.admin.is_empty() || self.registrar.has_announcements() || !self.seats.is_empty()
     }
 
+    pub(crate) fn has_removal_request(&self) -> bool {
+        self.admin.has_removal()
+    }
+
     /// Records a response that counts towards a quorum.
     pub(crate) fn record_response(&mut self, member: u64, replica: Option<ReplicaId>) {
         self.registrar.record_response(member, replica);

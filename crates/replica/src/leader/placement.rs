@@ -16,7 +16,12 @@ const TENURE_TICKS: u64 = 30;
 /// ticks.
 const RESUME_TICKS: u64 = 10;
 
+/// A leader that is to be removed hands over first. Its successor stays for this many ticks even if
+/// it is drained, within which the caller repeats the removal there.
+const REMOVAL_TICKS: u64 = 10;
+
 pub(crate) struct Placement {
+    elected_at: u64,
     /// An operator has transferred leadership here.
     is_pinned: bool,
     may_move_at: u64,
@@ -33,6 +38,7 @@ struct Transfer {
 impl Placement {
     pub(super) fn new(now: u64) -> Placement {
         Placement {
+            elected_at: now,
             is_pinned: false,
             may_move_at: now + TENURE_TICKS,
             transfer: None,
@@ -47,6 +53,10 @@ impl Placement {
     /// Whether leadership may move although this member could keep it.
     pub(crate) fn may_move(&self, now: u64) -> bool {
         !self.is_pinned && now >= self.may_move_at
+    }
+
+    pub(crate) fn may_get_removal(&self, now: u64) -> bool {
+        now < self.elected_at + REMOVAL_TICKS
     }
 
     /// Takes a request for a transfer to a drained member. Returns whether it may still wait.

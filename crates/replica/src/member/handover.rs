@@ -32,7 +32,9 @@ impl Member {
             return;
         }
         let may_move = leader.placement().may_move(now) && !leader.has_requests();
+        let is_needed = leader.placement().may_get_removal(now) || leader.has_removal_request();
         let successor = match self.metadata.preferred_leader {
+            _ if is_needed && occasion == Occasion::Tick => None,
             preferred if balancer.is_drained() => {
                 let mut fit = self.fit_successors();
                 // A peer of an older protocol may be drained too, and would hand back without end.

@@ -302,7 +302,11 @@ impl Member {
 
     fn successor(&self) -> Option<u64> {
         let since = self.now.saturating_sub(ACTIVE_TICKS);
-        self.node.is_leader().then(|| self.liveness.successor(&self.node, since, self.now)).flatten()
+        let balancer = &self.context().balancer;
+        self.node
+            .is_leader()
+            .then(|| self.liveness.successor(&self.node, balancer, since, self.now))
+            .flatten()
     }
 
     pub(crate) fn can_stop(&self) -> bool {

@@ -243,3 +243,17 @@ async fn two_drained_hosts_of_an_older_protocol_do_not_pass_a_group_back_and_for
     sleep(HALF_A_MINUTE).await;
     assert_eq!(hosts.terms(3).await, terms);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_is_removed_although_only_drained_hosts_can_take_over() {
+    let hosts = Hosts::new(12, HostOptions::new).await;
+    hosts.mesh.set_latency(&address(3), Duration::from_millis(60));
+    for id in [1, 2] {
+        hosts.servers[&id].host.drain().await.unwrap();
+    }
+    for replica in hosts.servers[&1].replicas.values() {
+        let term = replica.status().await.unwrap().node.term;
+        replica.remove(3).await.unwrap();
+        assert_eq!(replica.status().await.unwrap().node.term, term + 1);
+    }
+}
