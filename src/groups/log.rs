@@ -245,7 +245,7 @@ impl GroupLog {
     /// The encryption keys that the log needs: see [`Wal::key_usage`].
     ///
     /// # Errors
-    /// [`Error::Log`] when a segment cannot be read.
+    /// [`Error::Log`] when a segment cannot be read, or corruption may hide a key.
     pub fn key_usage(&self) -> Result<KeyUsage> {
         Ok(self.wal().key_usage()?)
     }

@@ -42,9 +42,12 @@ impl LogView {
     /// The keys that the segments need. Reads all records.
     ///
     /// # Errors
-    /// [`Error::Io`].
+    /// [`Error::Io`]; [`Error::Corruption`] for a missing or corrupt segment, which may hide a key.
     #[doc(hidden)]
     pub fn key_usage(&self) -> Result<KeyUsage> {
+        if let Some(damage) = self.damage() {
+            return Err(damage.clone().into());
+        }
         let mut usage = KeyUsage::default();
         self.segments().iter().try_for_each(|segment| segment.add_key_usage(&mut usage))?;
         Ok(usage)

@@ -13,12 +13,20 @@ impl RaftLog {
     /// all records.
     ///
     /// # Errors
-    /// [`Error::Log`] when a file cannot be read.
+    /// [`Error::Log`] when a file cannot be read, a snapshot is missing, or corruption may hide a
+    /// key.
     pub fn key_usage(&self) -> Result<KeyUsage> {
         // The segments first: that includes the keys of the snapshots that are being written.
         let mut usage = self.wal().key_usage()?;
         self.shared().sweep_snapshots();
         self.shared().snapshots().add_key_usage(&mut usage)?;
+        // A missing snapshot needs its key again once it is put back.
+        for group in self.groups().into_iter().filter_map(|id| self.group(id)) {
+            match group.snapshot_source() {
+                Ok(_) | Err(Error::NoSuchGroup { .. }) => {}
+                Err(e) => return Err(e),
+            }
+        }
         Ok(usage)
     }
 

@@ -91,7 +91,7 @@ impl RaftView {
     /// The encryption keys that the segments of `log` and the snapshots in `disk` need.
     ///
     /// # Errors
-    /// `Io` when a file cannot be read.
+    /// As [`LogView::key_usage`]; `Corruption` for a snapshot's header.
     #[doc(hidden)]
     pub fn key_usage(disk: &Arc<dyn Disk>, log: &LogView) -> Result<KeyUsage> {
         let mut usage = log.key_usage()?;

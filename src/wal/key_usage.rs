@@ -11,7 +11,10 @@ impl Wal {
     ///
     /// For a Raft log, call `RaftLog::key_usage` instead, which includes the snapshots.
     ///
+    /// While a quarantined file cannot be read completely, all of the log's keys count as needed.
+    ///
     /// # Errors
+    /// [`Error::Corruption`] for a corrupt record, unless its segment's footer lists the keys;
     /// [`Error::Io`] when a segment cannot be read; as [`Wal::commit`].
     pub fn key_usage(&self) -> Result<KeyUsage> {
         self.log.opener.check()?;
@@ -22,14 +25,19 @@ impl Wal {
         self.commit(Batch::new())?;
         for segment in self.segments() {
             match self.segment_reader(segment.id) {
-                Ok(reader) => reader.add_key_usage(&mut usage)?,
+                Ok(reader) => match reader.add_key_usage(&mut usage) {
+                    Err(Error::Corruption(_)) if reader.lists_keys() => {}
+                    added => added?,
+                },
                 Err(Error::Released { .. }) => {}
                 Err(e) => return Err(e),
             }
         }
-        for reader in self.quarantined().into_iter().filter_map(|id| self.quarantined_reader(id)) {
-            // A file is quarantined because of read errors, so they are expected here.
-            drop(reader.add_key_usage(&mut usage));
+        for id in self.quarantined() {
+            // Read errors are expected here, but the records may become readable again.
+            if self.quarantined_reader(id).is_none_or(|reader| reader.add_key_usage(&mut usage).is_err()) {
+                usage.keys.extend(self.keys().cipher().map(|cipher| cipher.keys()).unwrap_or_default());
+            }
         }
         Ok(usage)
     }

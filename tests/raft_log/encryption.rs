@@ -221,12 +221,15 @@ fn reencrypt_fails_while_a_quarantined_file_needs_the_old_key() {
     }
     node.log().reencrypt().unwrap();
     service.rotate(2);
+    // The unreadable record's key is unknown, so even a key that was never used counts.
+    service.rotate(3);
+    assert_eq!(node.log().key_usage().unwrap().keys, ids(&[1, 2, 3]));
     let refused = node.log().reencrypt().unwrap_err();
     let is_named =
         |c: &seawall::error::Corruption| c.hit.iter().any(|hit| (hit.stream, hit.first) == (7, 30));
     assert!(matches!(&refused, Error::Log(seawall::Error::Corruption(c)) if is_named(c)), "{refused}");
     assert!(node.group(7).replace_entry(&entry(30, 2)).unwrap());
-    assert_eq!(node.log().reencrypt().unwrap().keys, ids(&[2]));
+    assert_eq!(node.log().reencrypt().unwrap().keys, ids(&[3]));
 }
 
 #[test]

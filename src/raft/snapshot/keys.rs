@@ -4,17 +4,20 @@ use super::files::SnapshotDir;
 use super::header::Identity;
 use super::source::SnapshotSource;
 use crate::Error;
+use crate::error::CorruptionReason;
 use crate::raft::state::SnapshotRef;
 use crate::wal::codec::cipher::KeyUsage;
 
 impl SnapshotDir {
-    /// Adds the keys of all complete files to `usage`. A corrupt file needs no key.
+    /// Adds the keys of all complete files to `usage`. Fails for a corrupt header, which hides
+    /// the file's key.
     pub(crate) fn add_key_usage(&self, usage: &mut KeyUsage) -> Result<(), Error> {
         for identity in self.list()? {
             match SnapshotSource::open(self, identity).map(|source| source.key()) {
                 Ok(Some(key)) => usage.keys.extend([key]),
                 Ok(None) => usage.has_plain_text = true,
-                Err(Error::Corruption(_)) => {}
+                // A writer has removed the file since it was listed.
+                Err(Error::Corruption(c)) if c.reason == CorruptionReason::MissingFile => {}
                 Err(e) => return Err(e),
             }
         }

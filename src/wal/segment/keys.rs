@@ -64,20 +64,22 @@ impl SegmentReader {
         checked.map_err(|missing| missing.at(self.path().to_owned(), 0))
     }
 
-    /// Adds the keys of the footer and of all records to `usage`. Corrupt records need no key.
+    /// Adds the keys of the footer and of all records to `usage`.
     ///
     /// # Errors
-    /// The first read error. `usage` then has the keys of all other records.
+    /// The first read error or corruption. `usage` then has the keys of all other records.
     pub(crate) fn add_key_usage(&self, usage: &mut KeyUsage) -> Result<()> {
         usage.keys.extend(self.needs_of_footer().unwrap_or_default().keys);
         let mut failure = None;
         for head in self.salvage() {
-            match head.and_then(|head| self.add_record(&head, usage)) {
-                Ok(()) | Err(Error::Corruption(_)) => {}
-                Err(e) => failure = failure.or(Some(e)),
-            }
+            failure = failure.or(head.and_then(|head| self.add_record(&head, usage)).err());
         }
         failure.map_or(Ok(()), Err)
+    }
+
+    /// Whether the segment has a footer that lists the keys of its records.
+    pub(crate) fn lists_keys(&self) -> bool {
+        self.needs_of_footer().is_some_and(|needs| !needs.keys.is_empty())
     }
 
     /// The key of the newest encrypted record that can be read.
