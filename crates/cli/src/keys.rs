@@ -11,17 +11,28 @@ use crate::failure::Failure;
 struct Given {
     files: Vec<PathBuf>,
     options: Options,
+    #[cfg(feature = "encryption")]
+    encryption: seawall::encryption::Encryption,
 }
 
 static GIVEN: OnceLock<Given> = OnceLock::new();
 
-/// Loads the key files, once, before the command runs.
+/// Loads the key files before the command runs.
 pub(crate) fn load(files: &[PathBuf]) -> Result<(), Failure> {
     if !files.is_empty() {
-        let options = options_with(files)?;
-        GIVEN.get_or_init(|| Given { files: files.to_vec(), options });
+        let given = read(files)?;
+        GIVEN.get_or_init(|| given);
     }
     Ok(())
+}
+
+/// Reads the key files again, for a command that runs across a rotation. After a failure the keys
+/// are unchanged and may still suffice, so it is only a warning.
+pub(crate) fn reload() {
+    #[cfg(feature = "encryption")]
+    if let Some(Err(e)) = GIVEN.get().map(|given| given.encryption.reload()) {
+        crate::output::warn(&e);
+    }
 }
 
 pub(crate) fn are_given() -> bool {
@@ -49,7 +60,7 @@ pub(crate) fn check_given(log: &LogView) -> seawall::Result<()> {
 }
 
 #[cfg(feature = "encryption")]
-fn options_with(files: &[PathBuf]) -> Result<Options, Failure> {
+fn read(files: &[PathBuf]) -> Result<Given, Failure> {
     use seawall::encryption::{Encryption, Key, KeyFile, KeyProvider};
 
     struct KeyFiles(Vec<PathBuf>);
@@ -62,10 +73,11 @@ fn options_with(files: &[PathBuf]) -> Result<Options, Failure> {
         }
     }
 
-    Ok(Options::new().encryption(Encryption::new(KeyFiles(files.to_vec()))?))
+    let encryption = Encryption::new(KeyFiles(files.to_vec()))?;
+    Ok(Given { files: files.to_vec(), options: Options::new().encryption(encryption.clone()), encryption })
 }
 
 #[cfg(not(feature = "encryption"))]
-fn options_with(_: &[PathBuf]) -> Result<Options, Failure> {
+fn read(_: &[PathBuf]) -> Result<Given, Failure> {
     Err(Failure::Undone(crate::disabled_commands::hint("the option --key-file", "encryption")))
 }

@@ -12,7 +12,7 @@ use crate::output::{self, say};
 use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
-use crate::{dump, open_log_view};
+use crate::{dump, keys, open_log_view};
 
 /// Follow a running log until Ctrl-C. The records shown are written; only the writer knows whether
 /// they are durable.
@@ -57,9 +57,11 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
             |log| read_new_records(args, &selection, log, &at, left, as_json),
             |_| false,
         ) {
-            // Retry once: a read that races with the writer may fail spuriously.
+            // Retry once: a read that races with the writer may fail spuriously, and the writer may
+            // have rotated to a key that was added to the key file.
             Err(_) if !std::mem::replace(&mut is_doubtful, true) => {
                 std::thread::sleep(Duration::from_millis(args.every));
+                keys::reload();
                 continue;
             }
             found => found?,

@@ -15,7 +15,14 @@ use crate::output::say;
 /// The log's standby directory, and whether it is present.
 fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
     let is_there = match LogView::open_damaged(&args.dir) {
-        Ok(log) => log.standby().is_some(),
+        Ok(log) => {
+            // The open copies the standby's segments before it checks the keys.
+            let log = open_log_view::decoding(log);
+            if args.yes && log.standby().is_some() {
+                log.check_keys()?;
+            }
+            log.standby().is_some()
+        }
         Err(Error::Standby { problem: StandbyProblem::Missing, .. }) => false,
         Err(e) => return Err(e.into()),
     };

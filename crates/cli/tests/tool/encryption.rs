@@ -14,7 +14,7 @@ use seawall_test_support::encryption::files_with;
 use seawall_test_support::golden::{self, files_in};
 use tempfile::TempDir;
 
-use crate::tool_support::{damage_an_entry, text};
+use crate::tool_support::{damage_an_entry, edit, segments, text};
 
 const MARKER: &str = "nobody's business";
 
@@ -56,6 +56,12 @@ impl Site {
     fn says(&self, status: i32, command: &str, expected: &str) {
         let said = self.run(status, command);
         assert!(said.contains(expected), "{command}: {said}");
+    }
+
+    /// The output of `key needed` without a key, apart from its warning about snapshots.
+    fn needed(&self, dir: &str) -> String {
+        let said = self.run(0, &format!("key needed {dir}"));
+        said.lines().filter(|line| !line.contains("not checked")).collect()
     }
 
     fn assert_no_plain_text(&self) {
@@ -133,9 +139,9 @@ fn key_files_are_created_once_and_logs_list_their_keys() {
     assert_eq!(site.key_id(1), first);
     let added = site.run(0, "key add keys-1");
     assert!(added.contains(&site.key_id(1)) && !added.contains(&first), "{added}");
-    assert_eq!(site.run(0, "key needed log-1").trim(), first);
+    assert_eq!(site.needed("log-1"), first);
     site.open(1, "log-1").reencrypt().unwrap();
-    assert_eq!(site.run(0, "key needed log-1").trim(), site.key_id(1));
+    assert_eq!(site.needed("log-1"), site.key_id(1));
 }
 
 #[test]
@@ -152,7 +158,7 @@ fn repair_changes_nothing_without_the_key_and_copies_from_a_peer_with_another() 
 
     site.run(0, "repair log-1 --from log-2 --yes --key-file keys-2 --key-file keys-1");
     site.run(0, "verify log-1 --key-file keys-1");
-    assert_eq!(site.run(0, "key needed log-1").trim(), site.key_id(1));
+    assert_eq!(site.needed("log-1"), site.key_id(1));
     site.assert_no_plain_text();
     site.run(0, "repair log-1 --undo --yes");
     site.run(0, "repair log-1 --drop-groups --yes --key-file keys-1");
@@ -166,7 +172,7 @@ fn recover_writes_with_each_members_own_key() {
     site.says(2, recover, "--key-file");
     site.run(0, &format!("{recover} --key-file keys-2 --key-file keys-1"));
     let is_recovered = |node| {
-        assert_eq!(site.run(0, &format!("key needed log-{node}")).trim(), site.key_id(node));
+        assert_eq!(site.needed(&format!("log-{node}")), site.key_id(node));
         site.open(node, &format!("log-{node}")).group(8).unwrap().recovered().forced_conf.is_some()
     };
     assert!([1, 2].map(is_recovered).contains(&true));
@@ -200,7 +206,7 @@ fn upgrade_writes_an_encrypted_log() {
         golden::put(&site.path(name), &files_in(&golden::golden_file(name)));
     }
     site.run(0, "upgrade v0-raft-closed groups --key-file keys-1");
-    assert_eq!(site.run(0, "key needed groups").trim(), site.key_id(1));
+    assert_eq!(site.needed("groups"), site.key_id(1));
     site.says(2, "upgrade v0-log-closed records --key-file keys-1", "cannot encrypt it");
 }
 
@@ -276,4 +282,104 @@ fn an_interrupted_key_add_leaves_the_key_file_usable() {
     assert!(!std::fs::read(site.path("keys-1")).unwrap().ends_with(b"\n"));
     let added = site.run(0, "key add keys-1");
     assert!(added.contains(&site.key_id(1)), "{added}");
+}
+
+#[test]
+fn key_needed_lists_nothing_if_a_file_is_missing_or_corrupt() {
+    let site = Site::with_nodes(&[1]);
+    let log = site.path("log-1");
+    let refuses = |arguments: &str, file: &str| {
+        let said = site.run(1, &format!("key needed log-1{arguments}"));
+        assert!(said.contains("cannot tell which keys") && said.contains(file), "{said}");
+        assert!(!said.contains(&site.key_id(1)), "{said}");
+    };
+    let segment = segments(&log).remove(0);
+    let snapshot = log.join("snapshots").read_dir().unwrap().next().unwrap().unwrap().path();
+    let name = |file: &Path| file.file_name().unwrap().to_str().unwrap().to_owned();
+
+    std::fs::rename(&segment, site.path("aside")).unwrap();
+    refuses("", "missing");
+    std::fs::rename(site.path("aside"), &segment).unwrap();
+
+    std::fs::rename(&snapshot, site.path("aside")).unwrap();
+    refuses(" --key-file keys-1", &name(&snapshot));
+    site.says(0, "key needed log-1", "not checked: whether a snapshot is missing");
+    std::fs::rename(site.path("aside"), &snapshot).unwrap();
+
+    edit(&snapshot, |bytes| bytes[20] ^= 1);
+    refuses("", &name(&snapshot));
+    edit(&snapshot, |bytes| bytes[20] ^= 1);
+    assert_eq!(site.run(0, "key needed log-1 --key-file keys-1").trim(), site.key_id(1));
+
+    damage_an_entry(&log, 0);
+    refuses("", &name(&segment));
+}
+
+#[test]
+fn key_usage_of_an_open_log_fails_if_a_key_may_be_hidden() {
+    let site = Site::with_nodes(&[1]);
+    let log = site.open(1, "log-1");
+    let assert_corrupt = |log: &RaftLog| {
+        let error = log.key_usage().unwrap_err();
+        assert!(matches!(error, seawall::raft::Error::Log(seawall::Error::Corruption(_))), "{error}");
+    };
+    log.key_usage().unwrap();
+    let snapshot = site.path("log-1/snapshots").read_dir().unwrap().next().unwrap().unwrap().path();
+    edit(&snapshot, |bytes| bytes[20] ^= 1);
+    assert_corrupt(&log);
+    std::fs::remove_file(&snapshot).unwrap();
+    assert_corrupt(&log);
+
+    // The segment that is being written has no footer that lists its keys.
+    let keys = Encryption::from_key_file(site.path("keys-1")).unwrap();
+    let wal = Options::new().segment_size(32 << 10).encryption(keys).open(site.path("wal")).unwrap();
+    wal.append([7; 1000]).unwrap();
+    wal.append([7; 1000]).unwrap();
+    let mut file = std::fs::File::options().write(true).open(&segments(&site.path("wal"))[0]).unwrap();
+    std::io::Seek::seek(&mut file, std::io::SeekFrom::Start(8192 + 500)).unwrap();
+    std::io::Write::write_all(&mut file, &[0; 16]).unwrap();
+    assert!(matches!(wal.key_usage(), Err(seawall::Error::Corruption(_))));
+}
+
+#[test]
+fn tail_follows_a_rotation() {
+    use std::io::{BufRead as _, BufReader};
+
+    let site = Site::with_nodes(&[]);
+    site.run(0, "key new keys-1");
+    let keys = Encryption::from_key_file(site.path("keys-1")).unwrap();
+    let wal = Options::new().encryption(keys.clone()).open(site.path("log")).unwrap();
+    wal.append("old key").unwrap();
+    let mut tail = std::process::Command::new(env!("CARGO_BIN_EXE_seawall"))
+        .args("tail log --from 0 --count 2 --key-file keys-1".split(' '))
+        .current_dir(site.0.path())
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(tail.stdout.take().unwrap()).lines();
+    let first = lines.next();
+    site.run(0, "key add keys-1");
+    keys.reload().unwrap();
+    wal.append("new key").unwrap();
+    assert!(tail.wait().unwrap().success());
+    assert!(first.unwrap().unwrap().contains("old key"));
+    assert!(lines.next().unwrap().unwrap().contains("new key"));
+}
+
+#[test]
+fn a_standby_is_not_copied_without_the_key() {
+    let site = Site::with_nodes(&[]);
+    site.run(0, "key new keys-1");
+    site.run(0, "key new keys-2");
+    let keys = Encryption::from_key_file(site.path("keys-1")).unwrap();
+    fill(&open(1, Options::new().encryption(keys).standby(site.path("standby")), &site.path("log")));
+    // As after a failover, only the standby has this segment.
+    let segment = segments(&site.path("log")).pop().unwrap();
+    std::fs::rename(&segment, site.path("standby").join(segment.file_name().unwrap())).unwrap();
+    let before = files_in(site.0.path());
+    site.says(2, "repair log --give-up-standby --yes", "--key-file");
+    site.says(2, "repair log --give-up-standby --yes --key-file keys-2", &site.key_id(1));
+    assert!(files_in(site.0.path()) == before);
+    site.run(0, "repair log --give-up-standby --yes --key-file keys-1");
+    assert!(segment.exists());
 }
