@@ -475,6 +475,9 @@ impl Host {
     pub(crate) async fn delete_stored_group(&self, group: u64) -> Result<(), Error> {
         let log = self.runtime.log(group)?;
         let context = self.runtime.context();
+        // A stop can take long, so only the replica of a concurrent start is stopped under the lock.
+        self.runtime.stop_group(group).await;
+        let lock = self.runtime.lock_group(group).await;
         let route = self.runtime.stop_group(group).await;
         let cluster_id = route.and_then(|route| route.stamp().cluster_id);
         let has_registry = context.incarnations.has_met_registry(group);
@@ -482,10 +485,11 @@ impl Host {
         context.incarnations.mark_deleted(group);
         // A full disk must not prevent the deletion that frees it. The write is repeated later.
         context.sync_identity().await.ok();
-        let removed = context.tasks.block(move || log.remove_group(group)).await;
-        removed.map_err(|e| Error::failed(group, e))??;
+        let removed = context.tasks.block(move || log.remove_group(group).map(|()| lock)).await;
+        let lock = removed.map_err(|e| Error::failed(group, e))??;
         self.runtime.unregister(group);
         context.inventory.remove(group);
+        drop(lock);
         context.sync_inventory().await.ok();
         Ok(())
     }
@@ -600,7 +604,9 @@ impl Host {
             // An only voter asks for no vote, so it must hear otherwise that its group has grown.
             runtime.network().meet_peers().await;
         }
+        let lock = runtime.lock_group(group).await;
         let starting = self.runtime.context().tasks.block(move || {
+            let _lock = lock;
             let storage = storage_of(&runtime, &log, group, if_missing)?;
             let started = runtime.start_group(storage, machine).inspect_err(|e| {
                 // Otherwise the group may be in use by a concurrent start, or by the application.

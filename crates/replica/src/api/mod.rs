@@ -6,6 +6,7 @@ pub(crate) mod census;
 mod certificate_watch;
 mod drain;
 pub(crate) mod group_handle;
+mod group_locks;
 pub(crate) mod host;
 #[cfg(feature = "metrics")]
 mod host_gauges;

@@ -10,6 +10,7 @@ use seawall::groups::Position;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
+use super::group_locks::{GroupLock, GroupLocks};
 use crate::api::group_handle::GroupHandle;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
@@ -43,6 +44,7 @@ pub(crate) struct RunningHost {
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
     groups: Mutex<HashMap<u64, HostedGroup>>,
+    locks: Arc<GroupLocks>,
     /// The groups in the log whose start has failed, with the cause.
     unstartable: Mutex<HashMap<u64, Error>>,
 }
@@ -77,6 +79,7 @@ impl RunningHost {
             drivers,
             started: AtomicUsize::new(0),
             groups: Mutex::default(),
+            locks: Arc::default(),
             unstartable: Mutex::default(),
         }
     }
@@ -91,6 +94,10 @@ impl RunningHost {
 
     pub(crate) fn log(&self, group: u64) -> Result<RaftLog, Error> {
         self.log.lock().clone().ok_or(Error::Stopped { group })
+    }
+
+    pub(super) async fn lock_group(&self, group: u64) -> GroupLock {
+        self.locks.lock(group).await
     }
 
     /// Recovers a group's state and hands the group to a driver. Blocks.

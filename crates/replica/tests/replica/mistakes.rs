@@ -491,3 +491,27 @@ async fn a_late_frame_of_a_young_deleted_group_does_not_stop_its_successor() {
     let served = cluster.replica(1).within(SOON).propose(Note(1, 0)).await;
     assert!(served.is_ok(), "{}", cluster.replica(1).status().await.unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_joined_during_its_deletion_is_either_stopped_or_whole() {
+    let mut cluster = Cluster::of_three(25).await;
+    for yields in 0..40 {
+        cluster.settle().await;
+        let host = cluster.servers[&3].host.clone();
+        host.stop_group(GROUP).await;
+        let joining = async {
+            for _ in 0..yields {
+                tokio::task::yield_now().await;
+            }
+            host.join(GROUP, Journal::default()).await
+        };
+        let (deleted, joined) = tokio::join!(host.delete_group(GROUP), joining);
+        deleted.unwrap();
+        let mut replica = joined.unwrap();
+        if let Err(e) = replica.within(SOON).read(|_| ()).await {
+            assert!(matches!(e, Error::Stopped { .. }), "{e}");
+            replica = host.join(GROUP, Journal::default()).await.unwrap();
+        }
+        cluster.servers.get_mut(&3).unwrap().replica = replica;
+    }
+}
