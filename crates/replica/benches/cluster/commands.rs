@@ -1,7 +1,7 @@
 //! The throughput and latency of three members, beside the floor, in interleaved rounds.
 //!
-//! `--rows 1x1,16x16,16x1:reads` chooses the [workloads](Workload); `--clients 1,16` is short for one
-//! group. Each client connects to the leader of its group, or with `--at-follower` to a follower.
+//! `--rows 1x1,16x16,16x1:reads` chooses the [workloads](Workload); `--clients 1,16` is short for
+//! one group. Each client connects to its group's leader, or with `--at-follower` to a follower.
 //! `--against PROGRAM` also measures the members of another build of this benchmark, and
 //! `--etcd PROGRAM` measures etcd in the rows that have one group and no TLS.
 

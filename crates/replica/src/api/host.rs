@@ -475,7 +475,7 @@ impl Host {
     pub(crate) async fn delete_stored_group(&self, group: u64) -> Result<(), Error> {
         let log = self.runtime.log(group)?;
         let context = self.runtime.context();
-        // A stop can take long, so only the replica of a concurrent start is stopped under the lock.
+        // A stop can take long, so only a concurrent start is stopped under the lock.
         self.runtime.stop_group(group).await;
         let lock = self.runtime.lock_group(group).await;
         let route = self.runtime.stop_group(group).await;

@@ -6,8 +6,8 @@
 //! Raft that is a late or a lost message. A follower that waits for the outcome of a forwarded
 //! command gets its notices at once.
 //!
-//! A follower that has acknowledged an append since the last heartbeat has heard from its leader, so
-//! the next heartbeat is left out.
+//! A follower that has acknowledged an append since the last heartbeat has heard from its leader,
+//! so the next heartbeat is left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

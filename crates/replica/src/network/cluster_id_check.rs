@@ -41,7 +41,7 @@ pub(super) fn screen(
     {
         return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
     }
-    // A frame can outlive its group. In protocol 3 it shows whether it is younger than this replica.
+    // A frame can outlive its group. In protocol 3 it shows whether it postdates this replica.
     let is_current = stamp.sender.is_none() || stamp.last_heard == own_stamp.sender;
     if let (None, Some(theirs), Addressee::Founder, true) = (ours, theirs, stamp.to, is_current) {
         context.directories.check_deleted(group, theirs);

@@ -98,7 +98,7 @@ async fn progress<T>(limit: Duration, call: impl Future<Output = io::Result<T>>)
     tokio::select! {
         biased;
         done = call => done,
-        // The block reads the clock only if the call has to wait. Most reads are served from a buffer.
+        // The block reads the clock only if the call waits. Most reads are served from a buffer.
         () = async { sleep(limit).await } => {
             Err(io::Error::new(io::ErrorKind::TimedOut, format!("no progress for {} s", limit.as_secs())))
         }
