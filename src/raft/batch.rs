@@ -11,7 +11,7 @@ use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::error::{Error, Result};
-use super::inner::RaftShared;
+use super::raft_shared::RaftShared;
 use super::snapshot::Meta;
 use super::snapshot::receiver::ReceivedSnapshot;
 use super::state::{ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};

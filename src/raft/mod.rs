@@ -97,7 +97,7 @@ mod validate_batch;
 pub mod recover {
     pub use super::lost_quorum::*;
 }
-mod inner;
+mod raft_shared;
 mod reconcile_state_machine;
 mod reencrypt;
 pub mod repair;

@@ -1,8 +1,8 @@
 //! Key rotation for a Raft log, which has snapshot files beside its segments.
 
 use super::error::{Error, Result};
-use super::inner::Replaces;
 use super::log::RaftLog;
+use super::raft_shared::Replaces;
 use super::snapshot::{FileWriter, Meta};
 use super::storage::GroupStorage;
 use crate::error::KeyId;

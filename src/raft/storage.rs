@@ -13,7 +13,7 @@ use parking_lot::RwLockReadGuard;
 use super::async_fetch::{Fetch, FetchRange};
 use super::codec::{entry, state_fields};
 use super::error::{Error, Missing, Result};
-use super::inner::RaftShared;
+use super::raft_shared::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::snapshot::receiver::SnapshotReceiver;
 use super::snapshot::sink::SnapshotSink;

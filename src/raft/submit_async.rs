@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use super::batch::WriteBatch;
 use super::error::Result;
-use super::inner::RaftShared;
+use super::raft_shared::RaftShared;
 use crate::{Flush, Ticket};
 
 /// The future returned by [`RaftLog::submit_async`](super::RaftLog::submit_async).

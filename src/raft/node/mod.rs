@@ -98,7 +98,7 @@ use self::reads::Reads;
 use self::snapshot::incoming::Incoming;
 use self::snapshot::install::Install;
 use self::snapshot::outgoing::Outgoing;
-use super::inner::Drive;
+use super::raft_shared::Drive;
 use super::{GroupStorage, SnapshotPolicy};
 use crate::Wal;
 

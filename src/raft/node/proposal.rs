@@ -24,11 +24,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use ::raft::eraftpb::Entry;
 use parking_lot::{Condvar, Mutex};
@@ -37,6 +36,7 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::raw_node::Raw;
 use crate::io::Process;
+use crate::util::random::random_u64;
 
 /// Identifies a proposal. Unique across all nodes and restarts.
 ///
@@ -297,11 +297,7 @@ pub(super) struct Proposals {
 
 impl Proposals {
     pub(super) fn new(group: u64, id: u64) -> Self {
-        // `RandomState` is seeded from the OS. The clock, the process id and the node id also
-        // separate two nodes in one process, and two processes with the same seed.
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |d| d.as_nanos());
-        let run = RandomState::new().hash_one((now, std::process::id(), id));
-        Proposals { group, open: BTreeMap::new(), context: [id, run, 0] }
+        Proposals { group, open: BTreeMap::new(), context: [id, random_u64(), 0] }
     }
 
     /// Returns a new, unique context for an entry or a read.

@@ -16,7 +16,7 @@ use crate::groups::raft_interface::Contents;
 use crate::groups::{Group, Position};
 use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
-use crate::raft::inner::RaftShared;
+use crate::raft::raft_shared::RaftShared;
 use crate::raft::state::{SnapshotRef, Snapshots};
 use crate::raft::storage::GroupStorage;
 use crate::raft::validate_batch::View;

@@ -8,7 +8,7 @@ use ::raft::eraftpb::ConfState;
 use super::{FileWriter, Meta};
 use crate::groups::Group;
 use crate::raft::error::{Error, Result};
-use crate::raft::inner::{RaftShared, Replaces};
+use crate::raft::raft_shared::{RaftShared, Replaces};
 use crate::raft::validate_batch;
 
 /// Writes a snapshot of the application's state, of any size, buffering at most one chunk

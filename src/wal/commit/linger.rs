@@ -62,7 +62,7 @@ pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Dura
         let used_by_writers = WINDOW / 4 * u32::try_from(new).unwrap_or(u32::MAX);
         if now.duration_since(yielded_at) > used_by_writers + 4 * WINDOW {
             // Unrelated threads got the CPU, and they may keep it for longer than a sync takes.
-            return backoff.record(false, true);
+            return backoff.record(Outcome::CpusBusy);
         }
         if new > 0 {
             // Once three quarters of the woken writers are waiting again, wait less for the
@@ -71,7 +71,15 @@ pub(super) fn linger(waits: &WaitCounter, before: u64, woken: usize, limit: Dura
             until = now + if 4 * returned >= 3 * woken { WINDOW / 4 } else { WINDOW };
         }
     }
-    backoff.record(2 * seen >= woken, false);
+    backoff.record(if 2 * seen >= woken { Outcome::WritersReturned } else { Outcome::TooFewReturned });
+}
+
+/// How a linger has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    WritersReturned,
+    TooFewReturned,
+    CpusBusy,
 }
 
 /// Exponential backoff that suspends lingering while too few writers submit again in time, or the
@@ -98,10 +106,10 @@ impl Backoff {
         self.remaining == 0
     }
 
-    /// Records the outcome of a linger.
-    fn record(&mut self, came_back: bool, is_busy: bool) {
+    fn record(&mut self, outcome: Outcome) {
+        let is_busy = outcome == Outcome::CpusBusy;
         let longer = (self.length * 2).clamp(if is_busy { BUSY_BACKOFF } else { 2 }, MAX_BACKOFF);
-        self.length = if came_back && !is_busy { self.length / 2 } else { longer };
+        self.length = if outcome == Outcome::WritersReturned { self.length / 2 } else { longer };
         self.remaining = self.length;
         self.is_busy = is_busy;
     }
@@ -113,13 +121,13 @@ mod tests {
 
     /// Simulates 1000 blocks in which every linger has the given outcome. Returns the number of
     /// lingers, and the number of blocks that the committer may lead.
-    fn simulate(backoff: &mut Backoff, came_back: bool, is_busy: bool) -> (usize, usize) {
+    fn simulate(backoff: &mut Backoff, outcome: Outcome) -> (usize, usize) {
         let mut lingers = 0;
         let mut allowed = 0;
         for _ in 0..1000 {
             allowed += usize::from(backoff.tick());
             if backoff.should_linger() {
-                backoff.record(came_back, is_busy);
+                backoff.record(outcome);
                 lingers += 1;
             }
         }
@@ -129,12 +137,12 @@ mod tests {
     #[test]
     fn lingering_backs_off_while_it_does_not_pay() {
         let mut backoff = Backoff::default();
-        assert_eq!(simulate(&mut backoff, true, false), (1000, 1000));
-        assert_eq!(simulate(&mut backoff, false, false), (9, 1000));
+        assert_eq!(simulate(&mut backoff, Outcome::WritersReturned), (1000, 1000));
+        assert_eq!(simulate(&mut backoff, Outcome::TooFewReturned), (9, 1000));
         let mut backoff = Backoff::default();
-        assert_eq!(simulate(&mut backoff, false, true), (5, 5));
+        assert_eq!(simulate(&mut backoff, Outcome::CpusBusy), (5, 5));
         // Lingering resumes once the machine has been quiet for a while.
-        let [_, _, _, last] = [(); 4].map(|()| simulate(&mut backoff, true, false));
+        let [_, _, _, last] = [(); 4].map(|()| simulate(&mut backoff, Outcome::WritersReturned));
         assert_eq!(last, (1000, 1000));
     }
 }
