@@ -407,6 +407,13 @@ impl Error {
             _ => None,
         }
     }
+
+    /// Whether the OS reports a failure of the device, as it does for a bad sector.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_device_failure(error: &io::Error) -> bool {
+        error.raw_os_error().and_then(Cause::of) == Some(Cause::DeviceFailed)
+    }
 }
 
 impl From<Corruption> for Error {

@@ -18,6 +18,7 @@ use super::storage::GroupStorage;
 use super::submit_async::Submitting;
 use super::validate_batch;
 use crate::groups::{Position, PurgeReport, Space};
+use crate::inspect::masked_disk::MaskedDisk;
 use crate::io::Disk;
 use crate::repair::OfflineLog;
 use crate::{
@@ -490,18 +491,28 @@ impl RaftOptions {
         Ok(log)
     }
 
-    /// Fails if the log in `disk`, which may be corrupt, needs a key that these options lack.
+    /// Fails if the log in `disk`, which may have corrupt or unreadable sectors, needs a key that
+    /// these options lack.
     ///
     /// # Errors
     /// [`Error::Log`] with `MissingKey`, or if the log cannot be read.
     #[doc(hidden)]
     pub fn check_keys(&self, disk: &Arc<dyn Disk>) -> Result<()> {
-        match LogView::open_damaged_on(disk) {
+        match LogView::open_damaged_on(&MaskedDisk::over(Arc::clone(disk))) {
             Ok(view) => Ok(view.with_codecs_of(&self.below()?).check_keys()?),
             // No file identifies the log, so no key would help.
             Err(crate::Error::Corruption(_)) => Ok(()),
             Err(e) => Err(e.into()),
         }
+    }
+
+    /// Fails if these options are for another node than `owner`, which the directory belongs to.
+    ///
+    /// # Errors
+    /// [`Error::Log`] with `OwnerMismatch`.
+    #[doc(hidden)]
+    pub fn check_owner(&self, disk: &dyn Disk, owner: u64) -> Result<()> {
+        Ok(self.below()?.check_owner(disk.path(), Some(owner))?)
     }
 
     pub(super) fn open_even_if_migrating(self, disk: Arc<dyn Disk>) -> Result<RaftLog> {

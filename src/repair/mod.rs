@@ -21,11 +21,12 @@
 //!
 //! **A replica that lost acknowledged records must not continue as the same member**: it may have
 //! voted with them, or counted towards a majority. Remove it from its cluster and add it again
-//! under another id.
+//! under another id. A host of `seawall-replica` takes new replica ids by itself.
 
 mod loss;
 mod offline;
 mod repaired;
+mod replica_files;
 mod set_aside;
 mod undo;
 mod undo_dir;
@@ -307,6 +308,11 @@ impl Plan {
         // Without its superblock, nothing proves that the log still has its newest segments.
         if self.loss.is_some() || self.rebuilt.is_some() {
             History::mark_rewound_if_tracked(&*self.dirs.at(Side::Primary))?;
+        }
+        // The segments before `oldest` may not have been released.
+        let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
+        if self.loss.is_some() || drops_segments {
+            replica_files::mark_truncated(disk)?;
         }
         for kept in self.footers() {
             let segment = &kept.member.segment;

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::replica_files;
 use super::undo_dir::{Entry, Layer, MANIFEST, Manifest, copy, existing, fingerprint_of, is_ours, place};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
@@ -44,7 +45,10 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     }
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
-    for layer in manifest.directories.iter().map(Some).chain([None]) {
+    // The identity goes last, so that an interruption cannot leave it beside the truncated log.
+    let (identity, others): (Vec<_>, Vec<_>) =
+        manifest.directories.iter().partition(|layer| **layer == replica_files::layer());
+    for layer in others.into_iter().map(Some).chain([None]).chain(identity.into_iter().map(Some)) {
         restore(disk, undo_dir, &manifest, layer, &mut done)?;
     }
     SuperblockFile::prefer_primary(&dirs)?;

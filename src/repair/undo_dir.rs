@@ -5,6 +5,7 @@
 //! repair-1/
 //!   superblock, *.seg     as they were: what the repair changes, and what the log may write to after the next open
 //!   snapshots/            as it was, if a layer above keeps files there
+//!   replica/              as it was, if a host has run on the log
 //!   manifest              written last: with it, the copy is complete
 //! ```
 //!
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use crc32fast::Hasher;
 
+use super::replica_files;
 use crate::error::{Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME;
@@ -104,7 +106,8 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
 }
 
 /// Saves the files that [`undo`](super::undo()) must restore: all files of the log except the
-/// `untouched` ones, plus the files in `directories`. The target is `undo_dir`, which must be
+/// `untouched` ones, plus the files in `directories` and a host's identity.
+/// The target is `undo_dir`, which must be
 /// empty, or a new subdirectory of the log. Returns that directory and the copied files, all
 /// synced. The log's lock must be held.
 pub(super) fn copy_to_undo_dir(
@@ -114,6 +117,8 @@ pub(super) fn copy_to_undo_dir(
     untouched: &[&str],
     directories: &[Layer],
 ) -> Result<(PathBuf, Vec<String>)> {
+    let identity = replica_files::directory(disk)?.map(|_| replica_files::layer());
+    let directories: &[Layer] = &directories.iter().cloned().chain(identity).collect::<Vec<_>>();
     let undo_dir =
         undo_dir.map_or_else(|| fresh_undo_dir(disk, directories), |given| Ok(Arc::clone(given)))?;
     let copied = save(disk, &undo_dir, uuid, untouched, directories)?;

@@ -147,9 +147,9 @@ fn why_rebuild_waits(set_aside: &[String]) -> String {
     };
     format!(
         "this member's log was corrupt, and was set aside in {place}. The member does not vote until a leader has \
-         rebuilt it: start the other members. If a majority has lost its logs, stop this member, run `seawall \
-         repair` on that directory, and make it the member's directory. Delete the group here only if this member \
-         was removed from it"
+         rebuilt it: start the other members. If a majority has lost its logs, and `seawall repair` can repair \
+         that directory without dropping data, stop this member, repair the directory, and make it the member's. \
+         Otherwise use `seawall recover`. Delete the group here only if this member was removed from it"
     )
 }
 
@@ -168,14 +168,16 @@ fn why_no_leader(
     } else if node.stuck {
         "this member's log is stuck: a write has not completed".to_owned()
     } else if node.forgotten.is_some() {
-        "this member has lost acknowledged data, and does not vote until it has caught up".to_owned()
+        "this member has lost acknowledged data, and does not vote until it has caught up. If a majority has lost \
+         data, use `seawall recover`"
+            .to_owned()
     } else if node.corrupt.iter().any(|entry| entry.is_lost) {
         "no member has an intact copy of an entry that may be committed".to_owned()
     } else if 2 * (voters - lost.len()) <= voters {
         format!(
             "the voters {lost:?} have lost their data, and the others are no majority. Start them on their own \
-             directories, or on the logs that they have set aside (see their statuses), or else use `seawall \
-             recover`. But if they have deleted the group on purpose, delete it here too"
+             directories, or on the logs that they have set aside if a repair drops nothing (see their \
+             statuses), or else use `seawall recover`. But if they have deleted the group on purpose, delete it here too"
         )
     } else if !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters {
         format!(

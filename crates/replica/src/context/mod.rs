@@ -64,13 +64,13 @@ impl Context {
     ) -> Result<Arc<Context>, IdentityError> {
         let inventory = Inventory::load(Arc::clone(disk))?;
         if inventory.unfinished_rebuild().is_none() {
-            inventory.set_groups(groups);
+            inventory.set_groups(id, groups);
         }
         let may_rebuild = settings.max_set_aside > 0 && inventory.has_majorities_elsewhere();
         let log = log.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
         let set_aside = SetAsideLogs::load(disk, id, log)?;
         let directories = Directories::load(Arc::clone(disk), id, log, may_rebuild)?;
-        let incarnations = Incarnations::load(Arc::clone(disk), directories.own(), groups.iter().copied())?;
+        let incarnations = Incarnations::load(Arc::clone(disk), &directories, groups.iter().copied())?;
         Ok(Arc::new(Context {
             id,
             settings,

@@ -55,7 +55,10 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub(crate) fn electorate(&self) -> Electorate {
         let Some(registry) = &self.registry else {
-            let is_waiting = matches!(self.origin, Origin::Joining | Origin::Rejoining) && !self.is_forced;
+            // A replica that was rolled back may have lost the entry that began the registry.
+            let has_lost_data = self.origin == Origin::RolledBack && !self.is_only_voter;
+            let is_joining = matches!(self.origin, Origin::Joining | Origin::Rejoining);
+            let is_waiting = (has_lost_data || is_joining) && !self.is_forced;
             return if is_waiting { Electorate::None } else { Electorate::Founders };
         };
         match self.origin {

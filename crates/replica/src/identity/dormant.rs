@@ -18,6 +18,7 @@ use super::identity_file::IdentityFile;
 use super::incarnations::renew_if_rolled_back;
 use super::incarnations_file::IncarnationsFile;
 use super::stored_file::{copy, read, store};
+use super::truncation_mark;
 use crate::wire::starts::Start;
 
 pub(crate) struct DormantIdentity {
@@ -39,6 +40,7 @@ pub(crate) fn log_of_identity(disk: &dyn Disk, id: u64) -> Option<u64> {
 impl DormantIdentity {
     /// Copies the identity files into the directory of the log that is set aside. Blocks.
     pub(crate) fn save(from: &dyn Disk, to: &dyn Disk) -> Result<(), IdentityError> {
+        truncation_mark::copy(from, to)?;
         copy::<IdentityFile>(from, to)?;
         copy::<IncarnationsFile>(from, to)
     }

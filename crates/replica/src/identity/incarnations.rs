@@ -11,11 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use seawall::io::Disk;
 
+use super::directories::Directories;
 use super::error::IdentityError;
 use super::incarnations_file::{IncarnationsFile, Origin, ReplicaRecord};
 use super::stored_file::{self, StoredFile};
+use super::truncation_mark;
 use crate::util::random::random_id;
-use crate::wire::roster::DirectoryId;
 use crate::wire::stamp::ReplicaId;
 use crate::wire::starts::{Start, Starts};
 
@@ -45,30 +46,44 @@ fn mix(number: u64) -> u64 {
 pub(super) fn renew_if_rolled_back(contents: &mut IncarnationsFile, remembered: Start) -> bool {
     let is_rolled_back = contents.starts.has_forgotten(remembered);
     if is_rolled_back {
-        contents.starts = Starts::first(random_id(), random_id());
-        let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
-        with_data.for_each(|record| record.origin = Origin::RolledBack);
+        renew(contents);
     }
     is_rolled_back
 }
 
+/// Begins a new incarnation, whose replicas may have lost acknowledged data.
+fn renew(contents: &mut IncarnationsFile) {
+    contents.starts = Starts::first(random_id(), random_id());
+    let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
+    with_data.for_each(|record| record.origin = Origin::RolledBack);
+}
+
 impl Incarnations {
     /// Reads the file, and counts a start. If the file is missing, corrupt or of another directory,
-    /// the `existing` groups get new replica ids, and count as restored.
+    /// the `existing` groups get new replica ids, and count as restored. If a repair has truncated
+    /// the log, they get new ids and count as rolled back. Blocks.
     pub(crate) fn load(
         disk: Arc<dyn Disk>,
-        directory: DirectoryId,
+        directories: &Directories,
         existing: impl Iterator<Item = u64>,
     ) -> Result<Incarnations, IdentityError> {
+        let directory = directories.own();
         let stored = stored_file::read_unless_corrupt::<IncarnationsFile>(&*disk)?;
         let stored = stored.filter(|stored| stored.directory == directory.nonce);
         let restored = ReplicaRecord { origin: Origin::Restored, ..ReplicaRecord::default() };
-        let contents = stored.unwrap_or_else(|| IncarnationsFile {
+        let mut contents = stored.unwrap_or_else(|| IncarnationsFile {
             directory: directory.nonce,
             starts: Starts::first(random_id(), random_id()),
             peers: BTreeMap::new(),
             replicas: existing.map(|group| (group, restored)).collect(),
         });
+        if truncation_mark::exists(&*disk)? {
+            renew(&mut contents);
+            // Without its identity file, the next start would take these replicas for restored ones.
+            directories.sync()?;
+            stored_file::store(&*disk, &contents)?;
+            truncation_mark::remove(&*disk)?;
+        }
         let incarnation = AtomicU64::new(contents.starts.latest().incarnation);
         let shown = Mutex::new(ShownStarts { starts: contents.starts.clone(), is_final: false });
         let file = StoredFile::new(disk, contents);

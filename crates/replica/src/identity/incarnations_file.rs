@@ -19,7 +19,8 @@ pub(crate) enum Origin {
     /// The data is older than the replica's id. The replica may begin a new timeline with others
     /// like it.
     Restored = 2,
-    /// A peer has shown that the directory was rolled back. Only a sole voter continues by itself.
+    /// A peer has shown that the directory was rolled back, or a repair has truncated its log. Only
+    /// a sole voter continues by itself.
     RolledBack = 3,
     /// The replica has met a registered one, and waits to be registered. It was new, or restored.
     Joining = 4,

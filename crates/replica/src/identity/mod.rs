@@ -36,7 +36,8 @@
 //! the fork.
 //!
 //! **Rolled-back directories.** A disk image keeps its replica ids. Hosts therefore remember each
-//! other's latest start, and a directory that has forgotten one takes new ids.
+//! other's latest start, and a directory that has forgotten one takes new ids. So does one
+//! whose log `seawall repair` has truncated.
 
 mod credentials;
 mod directories;
@@ -48,6 +49,7 @@ mod incarnations_file;
 #[cfg(test)]
 mod model;
 mod stored_file;
+mod truncation_mark;
 
 pub(crate) use self::credentials::{Credentials, Electorate, Judgement, MessageClass};
 pub(crate) use self::directories::Directories;

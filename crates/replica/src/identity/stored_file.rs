@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use seawall::io::{Access, Disk, read_exact_at, replace_file};
 
 use super::error::{FormatError, IdentityError};
+use crate::util::bad_sector::retry_unreadable;
 use crate::wire::cursor::{Cursor, put_u32};
 
-const DIRECTORY: &str = "replica";
+pub(super) const DIRECTORY: &str = "replica";
 const FILE_VERSION: u8 = 1;
 const MAX_FILE_LENGTH: u64 = 256 << 20;
 
@@ -58,12 +59,16 @@ fn path<T: FileFormat>(disk: &dyn Disk) -> String {
     disk.path().join(DIRECTORY).join(T::NAME).display().to_string()
 }
 
-/// Returns `None` if there is no file.
+/// Returns `None` if there is no file, and no bytes if it has a bad sector, which makes it corrupt.
 fn read_bytes<T: FileFormat>(disk: &dyn Disk) -> Result<Option<Vec<u8>>, IdentityError> {
     let read = || {
         let file = disk.open_dir(DIRECTORY)?.open(T::NAME, Access::Read)?;
         let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_FILE_LENGTH)).map_err(io::Error::other)?];
-        read_exact_at(&*file, &mut bytes, 0).map(|()| bytes)
+        let is_unreadable = seawall::Error::is_device_failure;
+        match retry_unreadable(|| read_exact_at(&*file, &mut bytes, 0), is_unreadable) {
+            Err(e) if is_unreadable(&e) => Ok(Vec::new()),
+            read => read.map(|()| bytes),
+        }
     };
     match read() {
         Ok(bytes) => Ok(Some(bytes)),
@@ -100,7 +105,7 @@ pub(crate) fn read_unless_corrupt<T: FileFormat>(disk: &dyn Disk) -> Result<Opti
     }
 }
 
-fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
     let dir = disk.subdir(DIRECTORY)?;
     replace_file(&*dir, &format!("{name}.tmp"), name, bytes)?;
     dir.sync()

@@ -48,6 +48,10 @@ impl Inventory {
         self.file.close();
     }
 
+    pub(super) fn owner(&self) -> Option<u64> {
+        self.file.get(|contents| contents.owner)
+    }
+
     pub(super) fn phase(&self) -> Phase {
         self.file.get(|contents| contents.phase)
     }
@@ -97,11 +101,12 @@ impl Inventory {
         self.enter(Phase::Intact).map_err(Error::invalid)
     }
 
-    /// Lists exactly these groups, which an older release may have changed.
-    pub(crate) fn set_groups(&self, ids: &[u64]) {
-        self.file.update(|InventoryFile { groups, .. }| {
+    /// Lists exactly these groups of this member, which an older release may have changed.
+    pub(crate) fn set_groups(&self, member: u64, ids: &[u64]) {
+        self.file.update(|InventoryFile { groups, owner, .. }| {
+            let is_new_owner = owner.replace(member) != Some(member);
             let listed = ids.iter().map(|id| (*id, groups.get(id).copied().unwrap_or_default())).collect();
-            std::mem::replace(groups, listed) != *groups || !self.was_stored
+            std::mem::replace(groups, listed) != *groups || is_new_owner
         });
     }
 

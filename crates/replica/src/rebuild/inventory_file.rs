@@ -27,6 +27,8 @@ pub(crate) struct InventoryFile {
     pub(super) phase: Phase,
     pub(super) is_drained: bool,
     pub(super) groups: BTreeMap<u64, ListedGroup>,
+    /// The member that the directory belongs to, which a corrupt superblock cannot tell.
+    pub(super) owner: Option<u64>,
 }
 
 impl FileFormat for InventoryFile {
@@ -45,6 +47,7 @@ impl FileFormat for InventoryFile {
             put_u64(to, *id);
             to.extend([group.has_majority_elsewhere, group.is_rebuilt].map(u8::from));
         }
+        put_u64(to, self.owner.unwrap_or(0));
     }
 
     fn decode_body(from: &mut Cursor<'_>) -> Option<InventoryFile> {
@@ -60,7 +63,12 @@ impl FileFormat for InventoryFile {
                 ListedGroup { has_majority_elsewhere: from.bool()?, is_rebuilt: from.bool()? },
             ))
         };
-        Some(InventoryFile { phase, is_drained: from.bool()?, groups: from.list(group)? })
+        Some(InventoryFile {
+            phase,
+            is_drained: from.bool()?,
+            groups: from.list(group)?,
+            owner: Some(from.u64()?).filter(|id| *id != 0),
+        })
     }
 }
 
@@ -72,8 +80,12 @@ mod tests {
     #[test]
     fn the_file_matches_the_golden_file() {
         let group = ListedGroup { has_majority_elsewhere: true, is_rebuilt: false };
-        let contents =
-            InventoryFile { phase: Phase::Moving(2), is_drained: true, groups: [(7, group)].into() };
+        let contents = InventoryFile {
+            phase: Phase::Moving(2),
+            is_drained: true,
+            groups: [(7, group)].into(),
+            owner: Some(3),
+        };
         assert_eq!(InventoryFile::decode(&golden::check("groups-1", &contents.encode())), Ok(contents));
     }
 }

@@ -17,6 +17,7 @@
 //! 3. Each phase is durable before its work begins, and that work can be repeated after a crash.
 //! 4. The log is set aside with a copy of `replica/`, so that its directory is the member's as it
 //!    was. An operator who repairs it and puts it back has undone the rebuild.
+//! 5. Only the member that the directory belongs to sets its log aside, or creates the new one.
 
 mod error;
 mod inventory;

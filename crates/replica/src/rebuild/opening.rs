@@ -1,7 +1,8 @@
-//! Opens a host's log, and sets it aside first if it is corrupt.
+//! Opens a host's log, and sets it aside first if it is corrupt or has a bad sector.
 
 use std::sync::Arc;
 
+use seawall::LogView;
 use seawall::io::Disk;
 use seawall::raft::repair::files_beside_the_log;
 use seawall::raft::{Error as StoreError, RaftLog, RaftOptions};
@@ -12,17 +13,34 @@ use super::inventory::{Inventory, MAX_SET_ASIDE, directory};
 use super::inventory_file::Phase;
 use crate::error::Error;
 use crate::identity::{DormantIdentity, IdentityError};
+use crate::util::bad_sector::retry_unreadable;
 
 /// `limit` bounds the total size of the logs that are set aside. Blocks.
 pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -> Result<RaftLog, Error> {
-    let inventory = || Inventory::load(Arc::clone(disk)).map_err(Error::invalid);
-    if let Phase::Moving(_) = inventory()?.phase() {
+    let found = Inventory::load(Arc::clone(disk)).map_err(Error::invalid)?;
+    let for_owner = || match found.owner() {
+        Some(owner) => options.check_owner(&**disk, owner).map(|()| options.clone().node_id(owner)),
+        None => Ok(options.clone()),
+    };
+    if let Phase::Moving(_) = found.phase() {
+        for_owner()?;
         set_aside(disk, limit).map_err(Error::invalid)?;
     }
-    let may_create = inventory()?.phase() != Phase::Intact;
-    let first = if may_create { options.clone().create_if_missing() } else { options.clone() };
-    match first.open_on(Arc::clone(disk)) {
-        Err(corrupt) if is_corruption(&corrupt) && limit > 0 => {
+    let first = match found.phase() {
+        Phase::Intact => {
+            // A rebuilt superblock may record no owner, and the open would adopt the log.
+            if let Err(mismatch) = for_owner()
+                && LogView::open_on(disk).is_ok_and(|log| log.owner().is_none())
+            {
+                return Err(mismatch.into());
+            }
+            options.clone()
+        }
+        Phase::Moving(_) | Phase::Creating(_) => for_owner()?.create_if_missing(),
+    };
+    match retry_unreadable(|| first.clone().open_on(Arc::clone(disk)), is_unreadable) {
+        Err(corrupt) if (is_corruption(&corrupt) || is_unreadable(&corrupt)) && limit > 0 => {
+            let options = for_owner()?;
             // A new log would be written under the wrong key, or in plain text.
             options.check_keys(disk)?;
             let refusal =
@@ -36,6 +54,14 @@ pub(crate) fn open_log(disk: &Arc<dyn Disk>, options: RaftOptions, limit: u64) -
 
 fn is_corruption(error: &StoreError) -> bool {
     matches!(error, StoreError::Log(seawall::Error::Corruption(_)) | StoreError::Incomplete { .. })
+}
+
+/// Other I/O errors say nothing about the stored data, and a new log would not cure them.
+fn is_unreadable(error: &StoreError) -> bool {
+    matches!(
+        error,
+        StoreError::Log(seawall::Error::Io { op: "read", source, .. }) if seawall::Error::is_device_failure(source)
+    )
 }
 
 fn set_aside(disk: &Arc<dyn Disk>, limit: u64) -> Result<(), NotRebuilt> {
