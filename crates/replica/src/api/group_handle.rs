@@ -185,6 +185,9 @@ impl GroupHandle {
             let separator = if reasons.is_empty() { "" } else { ": " };
             format!("{problem}{separator}{}", reasons.join(", "))
         };
+        if let Some(corruption) = self.mailbox.corruption() {
+            return with_unreachable_voters(corruption.to_string());
+        }
         match view.leader {
             Some(_) if lag > self.timeout / 2 => {
                 format!("this member is slow to apply, and is {} ms behind", lag.as_millis())

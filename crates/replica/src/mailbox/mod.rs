@@ -11,6 +11,7 @@
 //! and no channel of its own.
 
 pub(crate) mod admission;
+pub(crate) mod corruption;
 pub(crate) mod effects;
 pub(crate) mod reads;
 pub(crate) mod route;
@@ -35,6 +36,7 @@ use crate::context::telemetry::{ProposalOutcome, event};
 use crate::context::troubles::Troubles;
 use crate::error::Error;
 use crate::mailbox::admission::{Admission, AppliedBatch, ApplyWaits, Backlog, Overload};
+use crate::mailbox::corruption::Corruption;
 use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
@@ -74,6 +76,8 @@ struct Inner {
     last_index: u64,
     /// This member's apply lag, as of the last tick.
     lag: Duration,
+    /// As of the last sample of the gauges.
+    corruption: Option<Corruption>,
     /// Reads for which no read index has been requested yet.
     readers: Vec<Reader>,
     /// Reads that wait for an index to be applied, with the time at which that read index was
@@ -133,6 +137,7 @@ impl Mailbox {
             admission: Admission::default(),
             last_index: applied,
             lag: Duration::ZERO,
+            corruption: None,
             readers: Vec::new(),
             waiting: BTreeMap::new(),
             fresh_at: None,
@@ -293,6 +298,14 @@ impl Mailbox {
     pub(crate) fn fresh_at(&self) -> Result<Option<Timestamp>, Error> {
         let inner = self.inner.lock();
         inner.ended.clone().map_or(Ok(inner.fresh_at), Err)
+    }
+
+    pub(crate) fn corruption(&self) -> Option<Corruption> {
+        self.inner.lock().corruption
+    }
+
+    pub(crate) fn set_corruption(&self, corruption: Option<Corruption>) {
+        self.inner.lock().corruption = corruption;
     }
 
     pub(crate) fn lag(&self) -> Duration {

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use seawall::raft::Node;
+use seawall::raft::{Node, NodeStatus};
 
 use crate::context::telemetry::{GroupMetrics, GroupSample};
+use crate::mailbox::Mailbox;
+use crate::mailbox::corruption::Corruption;
 
 /// Ticks between updates of the gauges that need the node's whole status.
 const SAMPLE_TICKS: u64 = 10;
@@ -28,17 +30,18 @@ impl Gauges {
         self.metrics.diverged.set(is_diverged);
     }
 
-    pub(super) fn tick(&mut self, node: &Node, apply_lag: Duration, now: u64) {
+    pub(super) fn tick(&mut self, node: &Node, mailbox: &Mailbox, apply_lag: Duration, now: u64) {
         self.metrics.leaderless.set(node.leader().is_none());
         if now >= self.sample_at {
             self.sample_at = now + SAMPLE_TICKS;
-            self.metrics.publish(|| sample(node, apply_lag));
+            let status = node.status();
+            mailbox.set_corruption(Corruption::of(&status));
+            self.metrics.publish(|| sample(&status, apply_lag));
         }
     }
 }
 
-fn sample(node: &Node, apply_lag: Duration) -> GroupSample {
-    let status = node.status();
+fn sample(status: &NodeStatus, apply_lag: Duration) -> GroupSample {
     let lags = status.peers.iter().map(|peer| status.last.saturating_sub(peer.matched));
     GroupSample {
         leader: status.leader.unwrap_or(0),

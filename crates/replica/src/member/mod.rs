@@ -366,7 +366,7 @@ impl Member {
             self.is_rereading = false;
             self.update_membership();
         }
-        self.gauges.tick(&self.node, load.lag, now);
+        self.gauges.tick(&self.node, &self.mailbox, load.lag, now);
         self.mailbox.wakeup().join_next_turn();
     }
 

@@ -71,7 +71,24 @@ async fn an_entry_that_all_members_have_lost_is_named_and_never_skipped() {
     for id in 1..=3 {
         status_says(cluster.replica(id), "LOST: no member has it").await;
         assert!(cluster.replica(id).read(Clone::clone).await.is_err());
+        let refusal = cluster.replica(id).propose(Note(1, 0)).await.unwrap_err().to_string();
+        assert!(refusal.contains("no member has an intact copy"), "{refusal}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_to_an_only_voter_names_its_lost_entry() {
+    let mut cluster = Cluster::new(5, |_| HostOptions::new());
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    for command in FIRST..FIRST + 5 {
+        cluster.replica(1).propose(Note(command, 100)).await.unwrap();
+    }
+    let disk = cluster.kill(1, CrashStyle::KeepAll);
+    corrupt(&disk, ".seg", FIRST + 2);
+    cluster.start(1, disk, How::Open).await;
+    status_says(cluster.replica(1), "LOST: no member has it").await;
+    let refusal = cluster.replica(1).read(|_| ()).await.unwrap_err().to_string();
+    assert!(refusal.contains("no member has an intact copy, so an operator"), "{refusal}");
 }
 
 #[tokio::test(start_paused = true)]
