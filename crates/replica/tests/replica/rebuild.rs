@@ -1,12 +1,13 @@
 //! A member whose log is too corrupt to open is rebuilt from its peers.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::io::sim::{CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
+use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
-use seawall::repair::{Choice, Plan};
+use seawall::repair::{Choice, Plan, undo};
 use seawall_replica::{Error, HostOptions, Status};
 use tokio::time::sleep;
 
@@ -16,6 +17,11 @@ use crate::cluster::{
 };
 
 const COMMANDS: u64 = 25;
+
+/// A sweep tries one case in `sampled`, and every case with `SEAWALL_DAMAGE=all`.
+fn stride(sampled: usize) -> usize {
+    if std::env::var("SEAWALL_DAMAGE").is_ok_and(|which| which == "all") { 1 } else { sampled }
+}
 
 /// Three members with a snapshot, a sealed segment, and commands in the newest segment.
 async fn cluster() -> Cluster {
@@ -70,28 +76,37 @@ async fn assert_is_whole(cluster: &mut Cluster) {
     assert_eq!(cluster.journal().await, Vec::from_iter(0..COMMANDS + 2));
 }
 
-/// The sectors of each file that are not all zeros.
-fn written_sectors(disk: &SimDisk) -> Vec<(String, usize)> {
+/// A sample of each file's sectors that are not all zeros, beginning with the first.
+fn written_sectors(disk: &SimDisk, sampled: usize) -> Vec<(String, usize)> {
     let of_file = |name: String| {
         let bytes = disk.contents(&name).unwrap();
         let is_written = |(_, sector): &(usize, &[u8])| sector.iter().any(|byte| *byte != 0);
         let written: Vec<_> = bytes.chunks(SECTOR).enumerate().filter(is_written).map(|(at, _)| at).collect();
-        written.into_iter().map(move |sector| (name.clone(), sector))
+        written.into_iter().step_by(stride(sampled)).map(move |sector| (name.clone(), sector))
     };
     disk.files().into_iter().flat_map(of_file).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_member_returns_whichever_sector_is_corrupt() {
+    sweep_sectors(overwrite_sector, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_returns_whichever_sector_is_unreadable() {
+    sweep_sectors(SimDisk::break_sector, 4).await;
+}
+
+async fn sweep_sectors(harm: fn(&SimDisk, &str, usize), sampled: usize) {
     let mut original = cluster().await;
     let disks = [1, 2, 3].map(|id| original.kill(id, CrashStyle::KeepAll));
-    let sectors = written_sectors(&disks[2]);
+    let sectors = written_sectors(&disks[2], sampled);
     let mut rebuilt = 0;
     for (name, sector) in &sectors {
         println!("sector {sector} of {name}");
         let mut cluster = Cluster::new(2, |_| HostOptions::new());
         let [first, second, third] = disks.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
-        overwrite_sector(&third, name, *sector);
+        harm(&third, name, *sector);
         cluster.start(1, first, How::Open).await;
         cluster.start(2, second, How::Open).await;
         start(&mut cluster, 3, third.clone(), HostOptions::new()).await.unwrap();
@@ -116,7 +131,7 @@ async fn a_running_member_stays_whole_whichever_sector_becomes_corrupt() {
         cluster.settle().await;
         cluster
     };
-    let sectors = written_sectors(&running(3).await.servers[&3].disk);
+    let sectors = written_sectors(&running(3).await.servers[&3].disk, 5);
     let mut noticed = 0;
     for ((name, sector), leader) in sectors.iter().zip([2, 3].into_iter().cycle()) {
         let mut cluster = running(leader).await;
@@ -149,7 +164,7 @@ async fn a_running_member_stays_whole_whichever_sector_becomes_corrupt() {
 async fn a_rebuild_keeps_every_file_and_resumes_after_a_crash_at_any_call() {
     let mut original = cluster().await;
     let disks = [1, 2, 3].map(|id| original.kill(id, CrashStyle::KeepAll));
-    for call in 0.. {
+    for call in (0..).step_by(stride(17)) {
         let mut cluster = Cluster::new(3, |_| HostOptions::new());
         let [first, second, third] = disks.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
         let third = lose_superblock(third);
@@ -266,7 +281,7 @@ async fn a_member_returns_whichever_header_byte_has_a_flipped_bit() {
         let intact = disks[2].contents(name).unwrap();
         let offsets = header_bytes(name, &intact);
         assert!(!offsets.is_empty(), "{name}");
-        for at in offsets {
+        for at in offsets.into_iter().step_by(stride(13)) {
             println!("byte {at} of {name}");
             let mut cluster = Cluster::new(2, |_| HostOptions::new());
             let [first, second, third] = disks.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
@@ -327,16 +342,29 @@ async fn rebuild(cluster: &mut Cluster, id: u64, disk: SimDisk) {
     start(cluster, id, lose_superblock(disk), HostOptions::new()).await.unwrap();
 }
 
-/// The directory `corrupt-1` as a disk of its own, repaired.
-fn set_aside_log(disk: &SimDisk, id: u64) -> SimDisk {
+/// The directory `corrupt-1` as a disk of its own.
+fn corrupt_log(disk: &SimDisk) -> SimDisk {
     let log = SimDisk::new();
     for name in disk.files() {
         if let Some(within) = name.strip_prefix("corrupt-1/") {
             log.put(within, disk.contents(&name).unwrap());
         }
     }
-    let choice = Choice::RebuildSuperblock { owner: Some(id), oldest: None };
-    Plan::of(&(Arc::new(log.clone()) as Arc<dyn Disk>), choice).unwrap().apply(None).unwrap();
+    log
+}
+
+fn shared(disk: &SimDisk) -> Arc<dyn Disk> {
+    Arc::new(disk.clone())
+}
+
+fn repair(disk: &SimDisk, choice: Choice) {
+    Plan::of(&shared(disk), choice).unwrap().apply(None).unwrap();
+}
+
+/// The directory `corrupt-1` as a disk of its own, repaired.
+fn set_aside_log(disk: &SimDisk, id: u64) -> SimDisk {
+    let log = corrupt_log(disk);
+    repair(&log, Choice::RebuildSuperblock { owner: Some(id), oldest: None });
     log
 }
 
@@ -419,6 +447,139 @@ async fn a_log_that_is_put_back_without_its_identity_is_refused() {
     }
     let refusal = start(&mut cluster, 3, mixed, HostOptions::new()).await.unwrap_err().to_string();
     assert!(refusal.contains("replace `replica` with sim/corrupt-1/replica"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn truncated_logs_do_not_vote_until_the_repair_is_undone() {
+    const COMMAND: u64 = 0x5eaa_0000_2222_0000;
+    let mut cluster = Cluster::new(1, |_| HostOptions::new()).with_three().await;
+    cluster.settle().await;
+    for command in COMMAND..COMMAND + 30 {
+        cluster.replica(1).propose(Note(command, 100)).await.unwrap();
+    }
+    cluster.settle().await;
+    cluster.kill(1, CrashStyle::KeepAll);
+    let mut sectors = BTreeMap::new();
+    for (id, disk) in [2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
+        let find = |name: String| {
+            let at =
+                disk.contents(&name)?.windows(8).position(|bytes| bytes == (COMMAND + 15).to_le_bytes())?;
+            Some((name, at / SECTOR))
+        };
+        let (name, sector) = disk.files().into_iter().find_map(find).unwrap();
+        overwrite_sector(&disk, &name, sector);
+        sectors.insert(id, (name, sector));
+        start(&mut cluster, id, disk, HostOptions::new()).await.unwrap();
+        let log = corrupt_log(&cluster.kill(id, CrashStyle::KeepAll));
+        repair(&log, Choice::Cut);
+        start(&mut cluster, id, log, HostOptions::new()).await.unwrap();
+    }
+    cluster.restart(3).await;
+    sleep(Duration::from_secs(10)).await;
+    cluster.replica(2).read(|_| ()).await.unwrap_err();
+    no_leader_because(&cluster, 2, "If a majority has lost data, use `seawall recover`").await;
+
+    for (id, disk) in [2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
+        undo(&shared(&disk), &disk.open_dir("repair-1").unwrap()).unwrap();
+        // Overwriting a sector twice restores it.
+        let (name, sector) = &sectors[&id];
+        overwrite_sector(&disk, name, *sector);
+        start(&mut cluster, id, disk, HostOptions::new()).await.unwrap();
+    }
+    let journal = cluster.replica(2).within(Duration::from_secs(30)).read(Journal::clone).await.unwrap();
+    assert_eq!(journal.0, Vec::from_iter(COMMAND..COMMAND + 30));
+}
+
+#[tokio::test(start_paused = true)]
+async fn logs_that_are_truncated_before_their_first_registry_do_not_vote() {
+    let mut original = Cluster::new(1, |_| HostOptions::new()).with_three().await;
+    original.settle().await;
+    once(original.replica(1).clone(), 0).await.unwrap();
+    original.settle().await;
+    let disks = [2, 3].map(|id| original.kill(id, CrashStyle::KeepAll));
+    let mut tried = 0;
+    for (name, sector) in written_sectors(&disks[0], 1).iter().filter(|(name, _)| name.ends_with(".seg")) {
+        let mut cluster = Cluster::new(2, |_| HostOptions::new());
+        for (id, disk) in (2..).zip(&disks) {
+            let disk = disk.crash(CrashStyle::KeepAll);
+            overwrite_sector(&disk, name, *sector);
+            let plan = Plan::of(&shared(&disk), Choice::Cut).ok().filter(|plan| plan.loss().is_some());
+            let Some(plan) = plan else { continue };
+            plan.apply(None).unwrap();
+            match start(&mut cluster, id, disk, HostOptions::new()).await {
+                Ok(()) => {}
+                Err(e) => println!("sector {sector} of {name}: {e}"),
+            }
+        }
+        if cluster.servers.len() == 2 {
+            tried += 1;
+            sleep(Duration::from_secs(6)).await;
+            let status = cluster.replica(2).status().await.unwrap();
+            assert_eq!(status.leader, None, "sector {sector} of {name}: {status}");
+        }
+    }
+    assert!(tried > 2, "{tried}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncated_member_is_registered_anew_by_the_others() {
+    let mut cluster = cluster().await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    let sectors = written_sectors(&disk, 1);
+    let mut in_segments = sectors.iter().filter(|(name, _)| name.ends_with(".seg"));
+    let is_cut = |(name, sector): &(String, usize)| {
+        let copy = disk.crash(CrashStyle::KeepAll);
+        overwrite_sector(&copy, name, *sector);
+        Plan::of(&shared(&copy), Choice::Cut).is_ok_and(|plan| plan.loss().is_some())
+    };
+    let (name, sector) = in_segments.rfind(|sector| is_cut(sector)).unwrap();
+    overwrite_sector(&disk, name, *sector);
+    repair(&disk, Choice::Cut);
+    assert!(disk.contents("replica/truncated").is_some());
+    start(&mut cluster, 3, disk.clone(), HostOptions::new()).await.unwrap();
+    assert!(disk.contents("replica/truncated").is_none());
+    assert_is_whole(&mut cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_member_changes_nothing_in_a_directory_whose_superblock_names_no_owner() {
+    let mut cluster = cluster().await;
+    cluster.kill(2, CrashStyle::KeepAll);
+    let corrupt = lose_superblock(cluster.kill(3, CrashStyle::KeepAll));
+    let ownerless = corrupt.crash(CrashStyle::KeepAll);
+    repair(&ownerless, Choice::RebuildSuperblock { owner: None, oldest: None });
+    let half_moved = corrupt.crash(CrashStyle::KeepAll);
+    half_moved.plan(FaultPlan::none().with(Trigger::From(Call::Rename, 2), Fault::PowerOff));
+    start(&mut cluster, 3, half_moved.clone(), HostOptions::new()).await.unwrap_err();
+    for disk in [corrupt, ownerless, half_moved.crash(CrashStyle::KeepAll)] {
+        let contents = || Vec::from_iter(disk.files().into_iter().map(|name| (disk.contents(&name), name)));
+        let before = contents();
+        let refusal = start(&mut cluster, 2, disk.clone(), HostOptions::new()).await.unwrap_err().to_string();
+        assert!(refusal.contains("belongs to owner 3"), "{refusal}");
+        assert!(contents() == before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_io_error_that_is_no_bad_sector_sets_nothing_aside() {
+    const EIO: Fault = Fault::Os(5);
+    let mut cluster = cluster().await;
+    let original = cluster.kill(3, CrashStyle::KeepAll);
+    // The first read is that of `replica/groups`, and the next is the log's.
+    for (trigger, fault, starts) in [
+        (Trigger::Nth(Call::Read, 0), EIO, true),
+        (Trigger::Nth(Call::Read, 1), EIO, true),
+        (Trigger::From(Call::Read, 0), EIO, false),
+        (Trigger::From(Call::Read, 1), Fault::Error(ErrorKind::PermissionDenied), false),
+        (Trigger::From(Call::List, 0), EIO, false),
+    ] {
+        let disk = original.crash(CrashStyle::KeepAll);
+        disk.plan(FaultPlan::none().with(trigger, fault));
+        let started = start(&mut cluster, 3, disk.clone(), HostOptions::new()).await;
+        assert_eq!(started.is_ok(), starts, "{trigger:?}: {started:?}");
+        assert!(!disk.files().iter().any(|name| name.starts_with("corrupt-")), "{trigger:?}");
+        cluster.servers.remove(&3);
+    }
 }
 
 #[cfg(unix)]
