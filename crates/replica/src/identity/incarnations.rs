@@ -79,7 +79,7 @@ impl Incarnations {
         });
         if truncation_mark::exists(&*disk)? {
             renew(&mut contents);
-            // Without its identity file, the next start would take these replicas for restored ones.
+            // Without the identity file, the next start would count these replicas as restored.
             directories.sync()?;
             stored_file::store(&*disk, &contents)?;
             truncation_mark::remove(&*disk)?;
@@ -172,15 +172,23 @@ impl Incarnations {
 
     /// Notes that the group is about to be deleted, so that the next replica gets another id.
     pub(crate) fn mark_deleted(&self, group: u64) {
-        self.set_record(group, self.record(group).unwrap_or_default());
+        let mut record = self.record(group).unwrap_or_default();
+        if record.origin == Origin::RolledBack {
+            // The next replica is empty on purpose, and may found a new group.
+            record.origin = Origin::Joining;
+        }
+        self.set_record(group, record);
     }
 
     /// Gives a replica that starts without entries another id than its predecessor had. Returns
     /// whether there was one; the file must then be synced before the replica starts.
     pub(crate) fn start_empty(&self, group: u64) -> bool {
         let Some(predecessor) = self.record(group) else { return false };
+        // Replicas whose entries a repair has all truncated must not found the group again.
+        let has_lost_all = predecessor.origin == Origin::RolledBack && predecessor.cluster_id.is_some();
         let record = ReplicaRecord {
             nonce: random_id(),
+            origin: if has_lost_all { Origin::RolledBack } else { Origin::New },
             cluster_id: predecessor.cluster_id,
             ..ReplicaRecord::default()
         };
