@@ -43,9 +43,9 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
                     "ids begin at 1, and an address has 1 to {MAX_TEXT} bytes"
                 )));
             }
-            if host.network().address(member).is_none() {
-                host.network().set_address(member, address.clone(), Source::Fallback);
-            }
+            let is_known = host.network().address(member).is_some();
+            let source = if is_known { Source::Introduced } else { Source::Fallback };
+            host.network().set_address(member, address.clone(), source);
             json(())
         }
         AdminCall::Drain => {

@@ -60,7 +60,8 @@ pub enum AdminCall {
     Group {
         group: u64,
     },
-    /// Gives the host a member's address, unless it has one.
+    /// Gives the host a member's address. It replaces a known one only if the member answers there,
+    /// and is ignored while the host is connected to the member.
     Introduce {
         member: u64,
         address: String,

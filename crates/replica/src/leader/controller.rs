@@ -182,6 +182,10 @@ fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
             None => false,
             Some(stored) if stored.address == address => continue,
             Some(_) if source == Source::Set => true,
+            // The member has answered at an operator's address, which it need not advertise.
+            Some(stored) if source == Source::Introduced && network.error(member).is_none() => {
+                stored.is_update
+            }
             // The member has moved since the address was stored.
             Some(stored) if network.confirmed_address(member).as_ref() == Some(&address) => stored.is_update,
             Some(_) => continue,

@@ -232,7 +232,7 @@ impl Network {
                 // The group has stored a different address for this member. Keep the local one, but
                 // demote it from `Set`, so that this host does not propose it over the group's.
                 Source::Replicated if own.0 != address => own.1 = Source::Configured,
-                Source::Replicated | Source::Fallback => return,
+                Source::Replicated | Source::Fallback | Source::Introduced => return,
             }
             self.generation.fetch_add(1, Ordering::Release);
             return;

@@ -47,6 +47,9 @@ pub(crate) enum Source {
     /// Set on some running host and replicated. The configuration may be older or newer than this
     /// address, so both addresses are tried.
     Replicated,
+    /// Given by an operator while there was no connection. It may be mistyped, so it is tried
+    /// besides the known address, and is preferred only once the member has answered there.
+    Introduced,
 }
 
 #[derive(Debug)]
@@ -201,11 +204,29 @@ impl Peer {
     }
 
     pub(super) fn set_address(&self, address: String, source: Source) {
+        if source == Source::Introduced && self.dialed.lock().is_some() {
+            return;
+        }
         self.addresses.send_if_modified(|known| {
             let is_new = known.current.0 != address;
             let is_local = |source| matches!(source, Source::Configured | Source::Set);
+            let alternative_source = known.alternative.as_ref().map(|(_, source)| *source);
             match source {
+                Source::Introduced => {
+                    if is_new {
+                        known.alternative = Some((address, source));
+                    }
+                    return is_new;
+                }
+                // A stored address may be the one that was corrected, or that of a later move.
+                Source::Fallback if known.current.1 == Source::Introduced => {
+                    if is_new && alternative_source == Some(Source::Fallback) {
+                        known.alternative = Some((address, source));
+                    }
+                    return false;
+                }
                 Source::Fallback if known.current.1 != Source::Fallback => return false,
+                Source::Fallback if alternative_source == Some(Source::Introduced) => {}
                 Source::Replicated if !is_new => return false,
                 Source::Replicated if is_local(known.current.1) => {
                     known.alternative = Some((known.current.0.clone(), Source::Configured));
