@@ -92,7 +92,7 @@ impl Status {
         network: &Network,
         cluster_id: Option<ClusterId>,
     ) -> Status {
-        let Report { node, is_quiescent, unregistered, since, lags, diverged } = report;
+        let Report { node, is_quiescent, unregistered, silent, since, lags, diverged } = report;
         let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
             let peer = node.peers.iter().find(|peer| peer.id == id);
@@ -117,7 +117,7 @@ impl Status {
             if node.last == 0 && context.inventory.is_rebuilt(node.group) {
                 why_rebuild_waits(&context.set_aside.paths())
             } else {
-                why_no_leader(&node, &members, &unregistered, since.elapsed())
+                why_no_leader(&node, &members, &unregistered, &silent, since.elapsed())
             }
         });
         Status {
@@ -157,6 +157,7 @@ fn why_no_leader(
     node: &NodeStatus,
     members: &[MemberStatus],
     unregistered: &[u64],
+    silent: &[u64],
     leaderless: Duration,
 ) -> String {
     let is_lost = |member: &&MemberStatus| member.votes && unregistered.contains(&member.id);
@@ -195,10 +196,28 @@ fn why_no_leader(
             entry.index
         )
     } else if leaderless > LONG_ELECTION {
-        "no election has succeeded, although a majority can be reached from here: see the other members' statuses"
-            .to_owned()
+        why_elections_fail(node.id, members, silent)
     } else {
         "an election is under way".to_owned()
+    }
+}
+
+/// A host that accepts connections need not have a replica of the group.
+fn why_elections_fail(own: u64, members: &[MemberStatus], silent: &[u64]) -> String {
+    let voters: Vec<_> = members.iter().filter(|member| member.votes).collect();
+    let reachable = voters.iter().filter(|member| member.trouble.is_none()).map(|member| member.id);
+    let (unanswered, answering): (Vec<_>, Vec<_>) = reachable.partition(|id| silent.contains(id));
+    if voters.iter().all(|member| member.id != own) {
+        // A learner asks for no votes, so it cannot tell who would answer.
+        "no leader has contacted this learner: see the voters' statuses".to_owned()
+    } else if 2 * answering.len() <= voters.len() {
+        format!(
+            "the hosts of the voters {unanswered:?} can be reached but do not answer for this group, and the \
+             others are no majority. Check that they run it, on their own directories. If their data is gone \
+             for good, see \"Recovering from a lost quorum\" in the guide (`seawall recover`)"
+        )
+    } else {
+        "no election has succeeded, although a majority answers: see the other members' statuses".to_owned()
     }
 }
 

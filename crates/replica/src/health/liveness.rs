@@ -64,6 +64,13 @@ impl Liveness {
         self.0.iter().filter(is_recent).map(|peer| peer.id)
     }
 
+    /// The peers that have not answered for longer than a candidate takes to ask again.
+    pub(crate) fn silent(&self, now: u64) -> impl Iterator<Item = u64> {
+        let is_silent =
+            move |peer: &&PeerActivity| peer.heard_at.is_none_or(|at| at + ANNOUNCEMENT_TICKS < now);
+        self.0.iter().filter(is_silent).map(|peer| peer.id)
+    }
+
     pub(crate) fn record_load(&mut self, from: u64, load: Load, now: u64) {
         self.0.iter_mut().filter(|peer| peer.id == from).for_each(|peer| peer.load = Some((now, load)));
     }

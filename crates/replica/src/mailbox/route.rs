@@ -127,6 +127,8 @@ pub(crate) struct Report {
     pub(crate) is_quiescent: bool,
     /// The members that have lately answered with a replica that is not registered.
     pub(crate) unregistered: Vec<u64>,
+    /// The members whose registered replica has not answered lately.
+    pub(crate) silent: Vec<u64>,
     /// When the leader last changed.
     pub(crate) since: Instant,
     /// The apply lag of the members that have one, this member included.

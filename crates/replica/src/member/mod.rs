@@ -482,6 +482,7 @@ impl Member {
             node,
             is_quiescent: self.is_quiescent(),
             unregistered: self.liveness.unregistered(self.now).collect(),
+            silent: self.liveness.silent(self.now).collect(),
             since: self.leadership.since(),
             lags: peers.chain(own).collect(),
             diverged: self.digests.iter().flat_map(Digests::diverged).collect(),
