@@ -6,14 +6,18 @@
 use std::collections::BTreeSet;
 
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
-use crate::api::group_handle::GroupHandle;
+use crate::api::group_handle::{GroupHandle, after};
 use crate::error::Error;
 use crate::mailbox::view::View;
 use crate::wire::admin_request::{Operation, Request};
 
 /// The groups that [`replace_in_all`] changes at a time. Their snapshots compete with the clients.
 const CONCURRENT_REPLACEMENTS: usize = 16;
+
+/// Ticks for which a surplus voter may belong to a concurrent replacement of another member.
+const SURPLUS_TICKS: u64 = 20;
 
 /// The progress of [`Host::replace_member`](crate::Host::replace_member), after one of its groups.
 #[derive(Clone, Debug)]
@@ -95,12 +99,50 @@ pub(crate) async fn replace(handle: &GroupHandle, old: u64, new: u64) -> Result<
         return Err(Error::Refused { group: handle.group(), why });
     }
     handle.add_learner(new).await?;
-    if view.voters.contains(&old) {
-        promote(handle, new).await?;
+    let is_voter = view.voters.contains(&old);
+    if is_voter {
+        // Another call may be replacing the same member. Either its removal comes first and this
+        // promotion is refused, or that call finds the surplus voter.
+        handle
+            .administer(Request { predecessor: Some(old), ..Request::new(Operation::Promote, new) })
+            .await?;
     }
     // Another call may be replacing another member by the same new one, and only one may go ahead.
     let min_voters = view.voters.iter().filter(|id| **id != new).count() as u64;
-    handle.administer(Request { min_voters, ..Request::new(Operation::Remove, old) }).await
+    handle.administer(Request { min_voters, ..Request::new(Operation::Remove, old) }).await?;
+    if is_voter { check_surplus(handle, &view, old, new).await } else { Ok(()) }
+}
+
+/// Fails if the replacement of a voter has ended with more voters than it should.
+async fn check_surplus(handle: &GroupHandle, before: &View, old: u64, new: u64) -> Result<(), Error> {
+    let context = handle.context();
+    let group = handle.group();
+    let expected = before.voters.iter().filter(|id| **id != new).count();
+    let deadline = after(context.settings.ticks(SURPLUS_TICKS));
+    // A removed replica cannot read any more, so its last view has to do.
+    let last_view = || handle.mailbox().view().borrow().clone();
+    loop {
+        let view = if old == context.id { Ok(last_view()) } else { handle.current_view().await };
+        let mut voters = match view {
+            Err(Error::Removed { .. }) => last_view().voters,
+            view => view?.voters,
+        };
+        voters.retain(|id| *id != old);
+        if voters.len() <= expected {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let surplus = voters.iter().copied().rfind(|id| !before.voters.contains(id)).unwrap_or(new);
+            let staying = voters.iter().copied().find(|id| *id != surplus).unwrap_or(new);
+            let why = format!(
+                "member {old} is removed, but a concurrent change has left the voters {voters:?}, where there \
+                 should be {expected}. Once it has ended, remove the surplus with `seawall cluster move {group} \
+                 --from {surplus} --to {staying}`, or with `Replica::set_members`"
+            );
+            return Err(Error::Refused { group, why });
+        }
+        sleep(context.settings.tick).await;
+    }
 }
 
 /// An interrupted replacement leaves both members as voters, one more than before. With an even

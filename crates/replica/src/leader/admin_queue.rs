@@ -150,11 +150,17 @@ impl QueuedRequest {
         let is_voter = conf.voters.contains(&id);
         let is_learner = conf.learners.contains(&id);
         let not_a_member = || refuse(format!("member {id} is not in the group: add it as a learner first"));
+        let is_superseded = self.request.predecessor.is_some_and(|old| !conf.voters.contains(&old));
         match self.request.operation {
             Operation::AddLearner if is_voter || is_learner => DONE,
             Operation::AddLearner => self.add_learner(group, controller),
             Operation::Promote if is_voter => DONE,
             Operation::Promote if !is_learner => not_a_member(),
+            Operation::Promote if is_superseded => refuse(format!(
+                "another change has removed the voter that member {id} was to replace, so member {id} stays a \
+                 learner. Remove it with `seawall cluster move {} --from {id} --to {own}`",
+                group.node.group()
+            )),
             Operation::Promote => match lag(group.node, id) {
                 None => retry(format!("member {id} has not received any entry yet")),
                 Some(0..=MAX_PROMOTION_LAG) => self

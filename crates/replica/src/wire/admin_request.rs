@@ -31,6 +31,8 @@ pub(crate) struct Request {
     pub(crate) address: Option<String>,
     /// A removal is refused if it would leave fewer voters. Older protocols than 3 drop it.
     pub(crate) min_voters: u64,
+    /// A promotion is refused unless this member still votes. Older protocols than 3 drop it.
+    pub(crate) predecessor: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +50,7 @@ pub(crate) type Responder = Box<dyn FnOnce(Reply) + Send>;
 
 impl Request {
     pub(crate) fn new(operation: Operation, member: u64) -> Request {
-        Request { operation, member, is_forced: false, address: None, min_voters: 0 }
+        Request { operation, member, is_forced: false, address: None, min_voters: 0, predecessor: None }
     }
 
     /// The lowest protocol version that has this operation.
@@ -70,6 +72,9 @@ impl Request {
         if protocol.includes(Protocol::V3) && self.operation == Operation::Remove {
             put_u64(to, self.min_voters);
         }
+        if let Some(predecessor) = self.predecessor.filter(|_| protocol.includes(Protocol::V3)) {
+            put_u64(to, predecessor);
+        }
     }
 
     pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Request> {
@@ -90,6 +95,9 @@ impl Request {
         }
         if protocol.includes(Protocol::V3) && operation == Operation::Remove {
             request.min_voters = from.u64()?;
+        }
+        if protocol.includes(Protocol::V3) && operation == Operation::Promote {
+            request.predecessor = from.u64();
         }
         (request.protocol() <= protocol).then_some(request)
     }

@@ -12,7 +12,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, host, log, once};
+use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, host, log, once, status_says};
 use crate::mesh::Mesh;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -234,6 +234,52 @@ async fn two_replacements_by_one_member_remove_only_one_voter() {
     assert!(format!("{results:?}").contains("removed a voter meanwhile"), "{results:?}");
     sleep(Duration::from_secs(1)).await;
     assert!((20..=25).all(|group| service.voters(1, group).len() == 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_replacements_of_one_member_never_leave_a_surplus_voter_silently() {
+    for delay in (0..500).step_by(50).map(Duration::from_millis) {
+        let service = Service::with(20..=20).await;
+        let replace = async |at: u64, old, new, delay| {
+            sleep(delay).await;
+            service.nodes[&at].host.replace_member(old, new, PATIENCE, drop).await
+        };
+        let results = tokio::join!(replace(1, 3, 4, Duration::ZERO), replace(2, 3, 5, delay));
+        sleep(Duration::from_secs(1)).await;
+        let view = service.nodes[&1].host.replicas()[&20].clone().unwrap();
+        let has_surplus = view.voters.len() + view.learners.len() > 3;
+        assert!(has_surplus || !delay.is_zero(), "the calls did not overlap");
+        let is_reported = format!("{results:?}").contains("`seawall cluster move 20 --from");
+        assert_eq!(is_reported, has_surplus, "{delay:?}: {view:?}, {results:?}");
+        let surplus = view.learners.first().copied().unwrap_or(5);
+        if has_surplus {
+            replace(1, surplus, 1, Duration::ZERO).await.unwrap();
+        }
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(service.voters(1, 20).len(), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_identical_replacements_both_succeed() {
+    let service = Service::with(20..=25).await;
+    let replace = |at: u64| service.nodes[&at].host.replace_member(3, 4, PATIENCE, drop);
+    tokio::try_join!(replace(1), replace(2)).unwrap();
+    assert!((20..=25).all(|group| service.voters(1, group) == [1, 2, 4]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reachable_hosts_without_a_replica_are_no_majority() {
+    let mut service = Service::with(1..=1).await;
+    service.kill(2);
+    service.kill(3);
+    sleep(Duration::from_secs(5)).await;
+    for id in [2, 3] {
+        service.start(id, SimDisk::new()).await;
+    }
+    let replica = service.replica(1, 1).await;
+    let status = status_says(&replica, "voters [2, 3] can be reached but do not answer").await;
+    assert!(status.to_string().contains("seawall recover"), "{status}");
 }
 
 #[tokio::test(start_paused = true)]
