@@ -64,6 +64,16 @@ fn each_mutant_of_the_archive_has_a_negative_control() {
 }
 
 #[test]
+fn each_mutant_of_the_replica_has_a_negative_control() {
+    let searches = code_in("tests/simulator/tests");
+    let mutants = mutants_in("crates/replica/src");
+    assert!(!mutants.is_empty());
+    for name in mutants {
+        assert!(searches.contains(&format!("\"{name}\"")), "{name} is missing in tests/simulator/tests");
+    }
+}
+
+#[test]
 fn each_disk_mutant_has_a_row() {
     let found: BTreeSet<String> = SkippedSync::ALL.iter().map(|forgotten| format!("{forgotten:?}")).collect();
     assert_eq!(found, names(ON_THE_DISK));

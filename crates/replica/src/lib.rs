@@ -114,9 +114,6 @@ pub use application::data::Json;
 pub use application::in_memory::InMemory;
 pub use application::snapshot_view::SnapshotView;
 pub use application::state_machine::{Durable, StateMachine};
-#[cfg(feature = "test-hooks")]
-#[doc(hidden)]
-pub use context::settings::Guard;
 pub use error::Error;
 pub use mailbox::view::View;
 #[cfg(feature = "tls")]

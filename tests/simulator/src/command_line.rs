@@ -10,7 +10,7 @@ use clap::{Args, Parser, ValueEnum as _, value_parser};
 use crate::operator::Action;
 use crate::product_events::Verbosity;
 use crate::report::{Property, Report};
-use crate::run::{DisabledGuard, Run};
+use crate::run::Run;
 use crate::search::{CHILD_ARGUMENT, Search, child_variables, perform, shrink};
 
 /// Searches for faults in simulated clusters of seawall-replica. Exits with 1 if it finds one.
@@ -67,9 +67,6 @@ struct RunOptions {
     /// Never draws these actions.
     #[arg(long, value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Action>,
-    /// Turns off a check of the product, as a negative control.
-    #[arg(long)]
-    disable: Option<DisabledGuard>,
     /// Also takes volumes from groups whose members have not all met in protocol 3, and creates
     /// such groups again.
     #[arg(long)]
@@ -91,7 +88,6 @@ impl RunOptions {
             seed,
             allowed: allowed.collect(),
             steps: None,
-            disabled_guard: self.disable,
             is_unprotected: self.unprotected,
             verbosity: Verbosity::Events,
         }
@@ -103,14 +99,12 @@ impl RunOptions {
             true => String::new(),
             false => format!(" --{flag} {}", items.join(",")),
         };
-        let guards = self.disable.iter().filter_map(|guard| guard.to_possible_value());
         let steps =
             run.steps.as_ref().map(|steps| steps.iter().map(usize::to_string).collect::<Vec<_>>().join(","));
         [
             format!("replay {}", run.seed),
             list("only", self.only.iter().map(Action::to_string).collect()),
             list("without", self.without.iter().map(Action::to_string).collect()),
-            list("disable", guards.map(|guard| guard.get_name().to_owned()).collect()),
             if self.unprotected { " --unprotected".to_owned() } else { String::new() },
             steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
         ]

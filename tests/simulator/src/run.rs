@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use seawall_replica::Guard;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -18,30 +17,6 @@ use crate::schedule::Schedule;
 /// A run that takes longer in simulated time makes no progress.
 const MAX_TIME: Duration = Duration::from_secs(3600);
 
-/// The checks of the product that a negative control can turn off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
-pub enum DisabledGuard {
-    ClusterIdentity,
-    DataLoss,
-    LiveMajority,
-    Admission,
-    ApplicationVersion,
-    FailureDetection,
-}
-
-impl From<DisabledGuard> for Guard {
-    fn from(guard: DisabledGuard) -> Guard {
-        match guard {
-            DisabledGuard::ClusterIdentity => Guard::ClusterIdentity,
-            DisabledGuard::DataLoss => Guard::DataLoss,
-            DisabledGuard::LiveMajority => Guard::LiveMajority,
-            DisabledGuard::Admission => Guard::Admission,
-            DisabledGuard::ApplicationVersion => Guard::ApplicationVersion,
-            DisabledGuard::FailureDetection => Guard::FailureDetection,
-        }
-    }
-}
-
 /// Everything that determines a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Run {
@@ -49,7 +24,6 @@ pub struct Run {
     pub allowed: BTreeSet<Action>,
     /// The numbers of the steps that are performed; all if `None`. The others only take their time.
     pub steps: Option<BTreeSet<usize>>,
-    pub disabled_guard: Option<DisabledGuard>,
     pub is_unprotected: bool,
     pub verbosity: Verbosity,
 }
@@ -80,7 +54,7 @@ impl Run {
     async fn simulate(&self) {
         let schedule = self.schedule();
         let mut random = Random::new(!self.seed);
-        let scenario = Scenario::draw(&mut random, self.disabled_guard.map(Guard::from), self.is_unprotected);
+        let scenario = Scenario::draw(&mut random, self.is_unprotected);
         note(format_args!("{scenario:?}"));
         let world = World::start(scenario, &schedule.enabled, &mut random);
         for step in schedule.steps {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use seawall::raft::RaftOptions;
 use seawall::{Compression, Options};
-use seawall_replica::{Guard, HostOptions};
+use seawall_replica::HostOptions;
 
 use crate::random::Random;
 
@@ -63,8 +63,6 @@ pub struct Scenario {
     pub workers: usize,
     pub has_cluster_name: bool,
     pub first_release: Release,
-    /// A check of the product that is turned off, to show that the oracle notices.
-    pub disabled_guard: Option<Guard>,
     /// Whether groups that have no registry yet are held to the promises of those with one.
     pub is_unprotected: bool,
 }
@@ -75,7 +73,7 @@ impl Scenario {
         self.uses_partitions && self.first_release.old_protocol.is_none()
     }
 
-    pub fn draw(random: &mut Random, disabled_guard: Option<Guard>, is_unprotected: bool) -> Scenario {
+    pub fn draw(random: &mut Random, is_unprotected: bool) -> Scenario {
         let largest_command: u64 = match random.one_in(20) {
             true => 2 << 20,
             false => random.one_of([16, 16, 16, 16, 1000, 1000, 1000, 20_000, 20_000, 200_000]),
@@ -108,7 +106,6 @@ impl Scenario {
                 old_protocol: random.one_of([None, None, None, None, None, None, Some(1), Some(2)]),
                 application_version: random.one_of([1, 2, 2, 2]),
             },
-            disabled_guard,
             is_unprotected,
         }
     }
@@ -141,8 +138,7 @@ impl Scenario {
             .max_pending_bytes(self.max_pending_bytes)
             .digest_interval(Duration::from_secs(2))
             .scrub(8 << 20, Duration::from_secs(15))
-            .application_version(release.application_version)
-            .disable_guard(self.disabled_guard);
+            .application_version(release.application_version);
         if let Some(protocol) = release.old_protocol {
             options = options.max_protocol(protocol);
         }

@@ -9,7 +9,11 @@ use std::process::Command;
 const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
 
 fn simulator(arguments: &str) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_simulator")).args(arguments.split(' ')).output().unwrap();
+    run(Command::new(env!("CARGO_BIN_EXE_simulator")), arguments)
+}
+
+fn run(mut simulator: Command, arguments: &str) -> String {
+    let output = simulator.args(arguments.split(' ')).output().unwrap();
     assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
@@ -62,19 +66,21 @@ fn known_faults_still_fail() {
 
 /// Negative controls: without each guard, a random search reports the harm that the guard prevents.
 #[test]
+#[cfg_attr(not(mutation), ignore = "needs --cfg mutation")]
 fn the_search_notices_each_missing_guard() {
-    for (guard, actions, harms) in [
-        ("cluster-identity", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
-        ("data-loss", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
-        ("application-version", "upgrade,roll-back-application", &["EqualStates"]),
-        ("live-majority", "kill,remove", &["SafeMembershipChange"]),
-        ("admission", "slow-link", &["BoundedMemory"]),
-        ("failure-detection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
+    for (mutant, actions, harms) in [
+        ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
+        ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
+        ("AnyVersion", "upgrade,roll-back-application", &["EqualStates"]),
+        ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
+        ("NoAdmission", "slow-link", &["BoundedMemory"]),
+        ("NoFailureDetection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {
         let harms = harms.join(",");
-        let output =
-            simulator(&format!("search --seeds 2000 --disable {guard} --only {actions} --until {harms}"));
+        let mut mutated = Command::new(env!("CARGO_BIN_EXE_simulator"));
+        mutated.env("SEAWALL_MUTATION", mutant);
+        let output = run(mutated, &format!("search --seeds 2000 --only {actions} --until {harms}"));
         let found = line(&output, "found: ");
-        println!("{guard}: {found}");
+        println!("{mutant}: {found}");
     }
 }

@@ -240,13 +240,6 @@ impl HostOptions {
 
     #[cfg(feature = "test-hooks")]
     #[doc(hidden)]
-    pub fn disable_guard(mut self, guard: Option<crate::context::settings::Guard>) -> Self {
-        self.settings.disabled_guard = guard;
-        self
-    }
-
-    #[cfg(feature = "test-hooks")]
-    #[doc(hidden)]
     pub fn tiny_limits(mut self) -> Self {
         self.settings.limits = crate::context::limits::Limits::TINY;
         self

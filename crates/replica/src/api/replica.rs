@@ -14,7 +14,6 @@ use crate::api::status::Status;
 use crate::application::data::Data as _;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier as _, Applier};
-use crate::context::settings::Guard;
 use crate::context::telemetry::ProposalOutcome;
 use crate::error::Error;
 use crate::mailbox::Mailbox;
@@ -22,6 +21,7 @@ use crate::mailbox::route::Route;
 use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
+use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
 
@@ -170,7 +170,8 @@ impl<M: StateMachine> Replica<M> {
     fn check_version(&self, required: u32) -> Result<(), Error> {
         let group = self.shared.mailbox.group();
         let settings = &self.shared.runtime.context().settings;
-        if required == 0 || !settings.enforces(Guard::ApplicationVersion) || self.shared.mailbox.has_ended() {
+        mutant!(AnyVersion => return Ok(()));
+        if required == 0 || self.shared.mailbox.has_ended() {
             return Ok(());
         }
         let own = settings.application_version;

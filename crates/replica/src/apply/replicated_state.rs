@@ -19,10 +19,10 @@ use crate::application::data::Data as _;
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
-use crate::context::settings::Guard;
 use crate::error::Error;
 use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{Outcome, cached_outcome};
+use crate::util::mutant::mutant;
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
 use crate::wire::metadata::Control;
@@ -118,7 +118,8 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     fn check_version(&self, what: Versioned, required: u32) -> Result<(), ApplyError> {
         let own = self.context.settings.application_version;
-        if required > own && self.context.settings.enforces(Guard::ApplicationVersion) {
+        mutant!(AnyVersion => return Ok(()));
+        if required > own {
             return Err(ApplyError::OldApplication { what, required, own });
         }
         Ok(())

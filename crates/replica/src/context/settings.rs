@@ -10,25 +10,6 @@ use crate::wire::protocol::Protocol;
 /// snapshot.
 const RETAINED_ENTRIES: u64 = 1000;
 
-/// A safety check that the simulation disables to show that it would notice the check's absence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "test-hooks"), allow(unreachable_pub))]
-#[doc(hidden)]
-pub enum Guard {
-    /// Connections and frames from another cluster are refused.
-    ClusterIdentity,
-    /// Only the replica that made a member's promises votes for it.
-    DataLoss,
-    /// A membership change must leave a live majority.
-    LiveMajority,
-    /// Pending commands are limited in bytes and in backlog.
-    Admission,
-    /// A command is proposed and applied only at the application version that it requires.
-    ApplicationVersion,
-    /// A quiescent member wakes when a peer's host falls silent.
-    FailureDetection,
-}
-
 /// The options of a running host. Each is documented at one of the methods of
 /// [`HostOptions`](crate::HostOptions), usually under the same name.
 #[derive(Clone, Debug)]
@@ -55,7 +36,6 @@ pub(crate) struct Settings {
     /// Group and log index of each command to skip.
     pub(crate) skipped: BTreeSet<(u64, u64)>,
     pub(crate) limits: Limits,
-    pub(crate) disabled_guard: Option<Guard>,
 }
 
 impl Default for Settings {
@@ -83,7 +63,6 @@ impl Default for Settings {
             max_set_aside: 64 << 30,
             skipped: BTreeSet::new(),
             limits: Limits::DEFAULT,
-            disabled_guard: None,
         }
     }
 }
@@ -108,11 +87,5 @@ impl Settings {
     /// The duration of a number of ticks.
     pub(crate) fn ticks(&self, count: u64) -> Duration {
         self.tick.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
-    }
-
-    /// Always true, except when the simulation has disabled `guard` to show that it detects the
-    /// missing check.
-    pub(crate) fn enforces(&self, guard: Guard) -> bool {
-        !cfg!(feature = "test-hooks") || self.disabled_guard != Some(guard)
     }
 }

@@ -16,7 +16,6 @@ use seawall::raft::{Node, NodeResult};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::health::liveness::ACTIVE_TICKS;
@@ -24,6 +23,7 @@ use crate::leader::controller::Controller;
 use crate::leader::led_group::LedGroup;
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
+use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
 use crate::wire::metadata::{Control, StoredAddress};
 use crate::wire::protocol::Protocol;
@@ -269,9 +269,8 @@ impl QueuedRequest {
         // same tick may have been sent before the request.
         let is_live = |id: u64| id == group.node.id() || group.liveness.was_heard_since(id, self.arrived + 1);
         let silent: Vec<_> = voters.iter().copied().filter(|id| !is_live(*id)).collect();
-        let is_checked =
-            !self.request.is_forced && group.network.context().settings.enforces(Guard::LiveMajority);
-        if !is_checked {
+        mutant!(AnyMajority => return None);
+        if self.request.is_forced {
             return None;
         }
         if 2 * silent.len() < voters.len() {

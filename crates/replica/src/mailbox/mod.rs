@@ -31,7 +31,6 @@ use seawall::raft::raft::eraftpb::Entry;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::context::Context;
-use crate::context::settings::Guard;
 use crate::context::telemetry::{ProposalOutcome, event};
 use crate::context::troubles::Troubles;
 use crate::error::Error;
@@ -41,6 +40,7 @@ use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
+use crate::util::mutant::mutant;
 use crate::util::timestamp::Timestamp;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::envelope::SystemState;
@@ -252,10 +252,8 @@ impl Mailbox {
             self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
             Error::Unavailable { group: self.group, why: why.to_string() }
         };
-        let (max_bytes, max_backlog) = match settings.enforces(Guard::Admission) {
-            true => (settings.max_pending_bytes, settings.backlog_limit(timeout)),
-            false => (u64::MAX, Duration::MAX),
-        };
+        let max_bytes = mutant!(settings.max_pending_bytes, NoAdmission => u64::MAX);
+        let max_backlog = mutant!(settings.backlog_limit(timeout), NoAdmission => Duration::MAX);
         let mut inner = self.inner.lock();
         inner.check_open(self.group)?;
         let backlog = Backlog {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::election_queue::ElectionQueue;
-use crate::context::settings::Guard;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
+use crate::util::mutant::mutant;
 
 pub(crate) struct DriverClock {
     network: Arc<Network>,
@@ -38,10 +38,11 @@ impl DriverClock {
         let context = self.network.context();
         let generations =
             [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
-        let mut received = self.network.received_heartbeats();
-        if !self.network.context().settings.enforces(Guard::FailureDetection) {
+        let received = mutant!(self.network.received_heartbeats(), NoFailureDetection => {
+            let mut received = self.network.received_heartbeats();
             received.iter_mut().for_each(|(_, received)| received.host_heartbeats = self.now);
-        }
+            received
+        });
         let have_hosts_changed = self.hosts.tick(received);
         std::mem::replace(&mut self.generations, generations) != generations || have_hosts_changed
     }

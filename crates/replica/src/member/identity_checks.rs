@@ -4,10 +4,10 @@
 use seawall::raft::Membership;
 
 use super::Member;
-use crate::context::settings::Guard;
 use crate::error::Error;
 use crate::identity::{Electorate, Judgement, MessageClass};
 use crate::mailbox::route::{EventKind, FrameSender};
+use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
@@ -182,7 +182,7 @@ impl Member {
         let is_founder = !self.mailbox.view().borrow().voters.is_empty();
         // A group gets its cluster id only when all members have stored an entry.
         let has_lost_entries = candidate.stamp.cluster_id.is_some() && self.node.last_index() == 0;
-        is_founder && !(has_lost_entries && self.context().settings.enforces(Guard::DataLoss))
+        mutant!(is_founder && !has_lost_entries, AnyReplica => is_founder)
     }
 
     fn announce(&mut self, requester: FrameSender) {

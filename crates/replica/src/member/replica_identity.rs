@@ -7,11 +7,11 @@ use seawall::raft::Node;
 use seawall::raft::lost_quorum::ForcedConf;
 
 use crate::context::Context;
-use crate::context::settings::Guard;
 use crate::identity::{
     Credentials, Electorate, Incarnations, Judgement, MessageClass, Origin, ReplicaRecord,
 };
 use crate::mailbox::route::FrameSender;
+use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::metadata::Metadata;
@@ -118,10 +118,10 @@ impl ReplicaIdentity {
     }
 
     pub(super) fn may_lead(&self) -> bool {
-        let is_checked = self.context.settings.enforces(Guard::DataLoss);
         let is_eligible =
             self.credentials.electorate() != Electorate::None && self.probation == Probation::Over;
-        (!is_checked || is_eligible) && !self.record.is_removed
+        mutant!(AnyReplica => return !self.record.is_removed);
+        is_eligible && !self.record.is_removed
     }
 
     /// Takes a tick. Returns whether the probation has just ended.
@@ -225,10 +225,9 @@ impl ReplicaIdentity {
         let is_for_predecessor = self.record.origin == Origin::New
             && sender.stamp.to == Addressee::Founder
             && sender.stamp.cluster_id.is_some_and(|id| Some(id) == self.record.cluster_id);
-        let enforces = |guard| self.context.settings.enforces(guard);
+        mutant!(AnyCluster => return Judgement::Accept);
+        mutant!(AnyReplica => if class != MessageClass::Other { return Judgement::Accept; });
         match judgement {
-            _ if !enforces(Guard::ClusterIdentity) => Judgement::Accept,
-            _ if !enforces(Guard::DataLoss) && class != MessageClass::Other => Judgement::Accept,
             // The sender lags behind the first registry of a group that was deleted here.
             _ if is_for_predecessor => Judgement::Ignore,
             // Its predecessor had the same id if it was deleted before its record was durable.

@@ -24,9 +24,9 @@ use super::address_lookup::look_up;
 use super::error::{ConnectionError, Refusal, UnreachablePeer};
 use super::network::Network;
 use super::peer::{Dialed, Peer, Versions};
-use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;
+use crate::util::mutant::mutant;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
 use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
 use crate::wire::protocol::Protocol;
@@ -105,7 +105,7 @@ fn negotiate(
         });
     }
     let is_same_cluster = ours.shares_timeline(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
-    if !is_same_cluster && context.settings.enforces(Guard::ClusterIdentity) {
+    if !mutant!(is_same_cluster, AnyCluster => true) {
         return Err(Refusal::OtherDirectories { own: id, peer });
     }
     context.directories.compare_own(&theirs.roster);
@@ -185,9 +185,8 @@ fn check_starts(network: &Network, peer: u64, theirs: &Introduction) -> Result<(
         network.check_rollback(peer, remembered);
     }
     let both = theirs.starts.as_ref().zip(context.incarnations.remembered(peer));
-    if both.is_some_and(|(starts, start)| starts.has_forgotten(start))
-        && context.settings.enforces(Guard::DataLoss)
-    {
+    mutant!(AnyReplica => return Ok(()));
+    if both.is_some_and(|(starts, start)| starts.has_forgotten(start)) {
         return Err(Refusal::RolledBack { own: context.id, peer });
     }
     Ok(())
@@ -216,10 +215,7 @@ async fn call(
     let mut ours = introduce(network, peer);
     let negotiated = negotiate(network, &ours, peer, &theirs);
     let is_replaced = negotiated.is_ok() && theirs.party(peer).is_replaced_for(ours.party(context.id));
-    if is_replaced
-        && context.settings.enforces(Guard::DataLoss)
-        && context.settings.enforces(Guard::ClusterIdentity)
-    {
+    if mutant!(is_replaced, AnyReplica => false, AnyCluster => false) {
         ours.lost_groups = network.unprotected_groups_with(peer);
     }
     // The introduction is sent even to a host that is refused, so that the refused host's status
@@ -368,9 +364,8 @@ async fn admit(
     };
     // The peer is up, so there is no reason to wait for a backoff before calling it.
     peer.retry_now();
-    if !context.directories.record(from, &theirs.roster, false)
-        && context.settings.enforces(Guard::ClusterIdentity)
-    {
+    let is_recorded = context.directories.record(from, &theirs.roster, false);
+    if !mutant!(is_recorded, AnyCluster => true) {
         return Err(Refusal::UnverifiedDirectory { own: context.id, peer: from });
     }
     match theirs.starts.as_ref().map(Starts::latest) {
@@ -387,9 +382,8 @@ async fn admit(
 fn check_process(network: &Network, peer: &Peer, start: Start) -> Result<(), Refusal> {
     let context = network.context();
     let is_other_incarnation = |known: Start| known.incarnation != start.incarnation;
-    if !context.settings.enforces(Guard::ClusterIdentity) {
-        Ok(())
-    } else if context.incarnations.remembered(peer.id()).is_some_and(is_other_incarnation) {
+    mutant!(AnyCluster => return Ok(()));
+    if context.incarnations.remembered(peer.id()).is_some_and(is_other_incarnation) {
         Err(Refusal::UnverifiedDirectory { own: context.id, peer: peer.id() })
     } else if peer.connected_start().is_some_and(|connected| connected != start) {
         Err(Refusal::DuplicateMember { peer: peer.id() })

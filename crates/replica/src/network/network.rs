@@ -16,11 +16,11 @@ use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
 use super::snapshot_queue::SnapshotQueue;
 use crate::context::Context;
-use crate::context::settings::Guard;
 use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
+use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cluster_id::ClusterId;
@@ -178,7 +178,7 @@ impl Network {
                 .troubles
                 .record(format_args!("a log that was set aside is outdated; never put it back: {why}"));
         }
-        if context.settings.enforces(Guard::DataLoss) && context.incarnations.check_rollback(remembered) {
+        if mutant!(context.incarnations.check_rollback(remembered), AnyReplica => false) {
             event!(error, "this directory was rolled back", member = context.id, peer = peer);
             context.troubles.record(format_args!(
                 "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"

@@ -1,5 +1,6 @@
-//! Random ids and timestamps.
+//! Small helpers that know nothing of Raft.
 
 pub(crate) mod bad_sector;
+pub(crate) mod mutant;
 pub(crate) mod random;
 pub(crate) mod timestamp;
