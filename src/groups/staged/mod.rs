@@ -198,6 +198,7 @@ impl Staged {
         self.groups.len() - 1
     }
 
+    #[inline]
     pub(in crate::groups) fn at(&self, nth: usize) -> Result<&InBatch> {
         self.groups.get(nth).ok_or_else(no_such_number)
     }

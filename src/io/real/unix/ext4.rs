@@ -71,6 +71,7 @@ impl JournalProbe {
     }
 
     /// Fails if the journal has aborted.
+    #[inline(always)]
     fn check(&self, file: &fs::File) -> io::Result<()> {
         if self.unprobed().is_some() || self.refusal.get().is_some() {
             return Ok(());
@@ -88,6 +89,7 @@ impl JournalProbe {
         Ok(())
     }
 
+    #[inline]
     fn unprobed(&self) -> Option<Unprobed> {
         match self.refusal.get() {
             _ if is_disabled() || self.has_fast_commit.get() == Some(&true) => Some(Unprobed::Disabled),

@@ -161,7 +161,7 @@ impl Staging {
 
     /// Appends a batch to the open block, which assigns its LSNs. Returns `None` if an invariant is
     /// violated: see [`StagedBlock::append`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn append(&mut self, batch: &Batch) -> Option<(BlockSeq, Placement)> {
         let open = self.open.as_mut()?;
         let len = batch.size_in_log();

@@ -63,7 +63,10 @@ impl Recorder {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
         self.sum.fetch_add(value, Ordering::Relaxed);
-        self.max.fetch_max(value, Ordering::Relaxed);
+        // A new maximum is rare, and x86 has no atomic instruction for it.
+        if value > self.max.load(Ordering::Relaxed) {
+            self.max.fetch_max(value, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn read(&self) -> Histogram {
