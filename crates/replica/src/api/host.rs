@@ -318,6 +318,7 @@ impl HostOptions {
         let context = context.await.map_err(Error::invalid)??;
         if let rate @ 1.. = context.settings.scrub_rate {
             log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
+            context.tasks.spawn(Arc::clone(&context).scrub_files());
         }
         // A host with a full disk must still start, so that it can compact. The status shows the
         // error.

@@ -214,7 +214,7 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// The local state of a follower lags the leader's by about 5 ms after the last command of a
     /// burst, because the leader waits that long for another command to carry the news of the
-    /// commit.
+    /// commit. With many busy groups the leader waits longer, up to one tick.
     ///
     /// # Errors
     /// As [`Replica::read`].

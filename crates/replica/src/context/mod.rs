@@ -27,11 +27,15 @@ use self::tasks::Tasks;
 use self::telemetry::Metrics;
 use self::troubles::Troubles;
 use crate::balance::Balancer;
-use crate::identity::{Directories, IdentityError, Incarnations};
-use crate::rebuild::{Inventory, SetAsideLogs};
+use crate::identity::{Directories, IdentityError, IdentityFile, Incarnations, IncarnationsFile, is_corrupt};
+use crate::rebuild::{Inventory, InventoryFile, SetAsideLogs};
 
 /// The pause before a failed write of the identity files is repeated.
 const IDENTITY_RETRY: Duration = Duration::from_secs(1);
+
+/// The bounds of the time between two checks of the files beside the log, which are small.
+const MIN_FILE_SCRUB: Duration = Duration::from_secs(1);
+const MAX_FILE_SCRUB: Duration = Duration::from_secs(60);
 
 pub(crate) struct Context {
     /// This member's id.
@@ -62,6 +66,16 @@ impl Context {
         log: LogUuid,
         groups: &[u64],
     ) -> Result<Arc<Context>, IdentityError> {
+        let troubles = Troubles::default();
+        if is_corrupt::<InventoryFile>(&**disk) {
+            troubles.record("`replica/groups` was corrupt: if this host was drained, drain it again");
+        }
+        if is_corrupt::<IdentityFile>(&**disk) || is_corrupt::<IncarnationsFile>(&**disk) {
+            troubles.record(
+                "a file in `replica/` was corrupt: this host has forgotten which partitions were deleted, and its \
+                 replicas do not vote until they are registered again",
+            );
+        }
         let inventory = Inventory::load(Arc::clone(disk))?;
         if inventory.unfinished_rebuild().is_none() {
             inventory.set_groups(id, groups);
@@ -84,7 +98,7 @@ impl Context {
             log_usage: Arc::default(),
             pending_bytes: ByteBudget::new(metrics.pending_bytes.clone()),
             metrics,
-            troubles: Troubles::default(),
+            troubles,
             identity_changed: Notify::new(),
         }))
     }
@@ -122,6 +136,19 @@ impl Context {
             self.identity_changed.notified().await;
             if self.sync_identity().await.is_err() || self.sync_inventory().await.is_err() {
                 sleep(IDENTITY_RETRY).await;
+            }
+        }
+    }
+
+    /// Writes the files beside the log again when they are lost, while their contents are known.
+    pub(crate) async fn scrub_files(self: Arc<Self>) {
+        loop {
+            sleep(self.settings.scrub_interval.clamp(MIN_FILE_SCRUB, MAX_FILE_SCRUB)).await;
+            let this = Arc::clone(&self);
+            let scrub = move || [this.directories.scrub(), this.incarnations.scrub(), this.inventory.scrub()];
+            for path in self.tasks.block(scrub).await.into_iter().flatten().flatten() {
+                self.troubles.record(format_args!("{path} was corrupt or missing, and is written again"));
+                self.sync_identity_soon();
             }
         }
     }

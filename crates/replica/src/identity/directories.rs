@@ -94,6 +94,11 @@ impl Directories {
         self.file.sync()
     }
 
+    /// See [`StoredFile::scrub`].
+    pub(crate) fn scrub(&self) -> Option<String> {
+        self.file.scrub()
+    }
+
     pub(crate) fn close(&self) {
         self.file.close();
     }

@@ -117,6 +117,11 @@ impl Incarnations {
         Ok(())
     }
 
+    /// See [`StoredFile::scrub`].
+    pub(crate) fn scrub(&self) -> Option<String> {
+        self.file.scrub()
+    }
+
     pub(crate) fn close(&self) {
         self.file.close();
     }

@@ -105,6 +105,10 @@ pub(crate) fn read_unless_corrupt<T: FileFormat>(disk: &dyn Disk) -> Result<Opti
     }
 }
 
+pub(crate) fn is_corrupt<T: FileFormat>(disk: &dyn Disk) -> bool {
+    matches!(read::<T>(disk), Err(IdentityError::Format { source: FormatError::Corrupt, .. }))
+}
+
 pub(super) fn write(disk: &dyn Disk, name: &str, bytes: &[u8]) -> io::Result<()> {
     let dir = disk.subdir(DIRECTORY)?;
     replace_file(&*dir, &format!("{name}.tmp"), name, bytes)?;
@@ -157,6 +161,17 @@ impl<T: FileFormat> StoredFile<T> {
         store_bytes::<T>(disk, &bytes)?;
         self.synced_generation.store(generation, Ordering::Release);
         Ok(())
+    }
+
+    /// Makes the next sync write the file if it is corrupt or missing, and returns its path then.
+    /// Blocks.
+    pub(crate) fn scrub(&self) -> Option<String> {
+        let disk = self.disk.lock();
+        // A file that has changed is about to be written anyway.
+        let disk = disk.as_deref().filter(|_| self.has_synced(self.generation()))?;
+        let is_lost = matches!(read_unless_corrupt::<T>(disk), Ok(None));
+        self.update(|_| is_lost);
+        is_lost.then(|| path::<T>(disk))
     }
 
     /// Waits for a write that is in progress and prevents further ones, because the directory may

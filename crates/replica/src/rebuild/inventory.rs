@@ -44,6 +44,11 @@ impl Inventory {
         self.file.has_synced(self.file.generation())
     }
 
+    /// See [`StoredFile::scrub`].
+    pub(crate) fn scrub(&self) -> Option<String> {
+        self.file.scrub()
+    }
+
     pub(crate) fn close(&self) {
         self.file.close();
     }

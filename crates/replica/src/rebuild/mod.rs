@@ -26,7 +26,6 @@ mod opening;
 mod set_aside_logs;
 
 pub(crate) use self::inventory::Inventory;
-#[cfg(feature = "test-hooks")]
 pub(crate) use self::inventory_file::InventoryFile;
 pub(crate) use self::opening::open_log;
 pub(crate) use self::set_aside_logs::SetAsideLogs;

@@ -608,3 +608,22 @@ async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up
     assert!(dir.path().join("snapshots").read_dir().unwrap().count() > 0);
     host.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_running_host_rewrites_the_files_beside_its_log() {
+    let mut cluster = cluster().await;
+    cluster.servers[&3].host.drain().await.unwrap();
+    for name in ["identity", "incarnations", "groups"] {
+        cluster.servers[&3].disk.put(&format!("replica/{name}"), b"rot");
+    }
+    tokio::time::sleep(std::time::Duration::from_secs(61)).await;
+    status_says(cluster.replica(3), "is written again").await;
+    cluster.restart(3).await;
+    assert!(cluster.servers[&3].host.is_drained());
+    assert_is_whole(&mut cluster).await;
+
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    disk.put("replica/groups", b"rot");
+    start(&mut cluster, 3, disk, HostOptions::new()).await.unwrap();
+    status_says(cluster.replica(3), "drain it again").await;
+}
