@@ -145,6 +145,23 @@ fn aborted_transfer_is_retried() {
 }
 
 #[test]
+fn an_outdated_snapshot_is_answered_with_the_commit_index() {
+    let (mut group, index) = left_behind(10);
+    let mut sent = snapshot_for_3(&mut group);
+    let message = sent.message().clone();
+    let mut receiving = group.node(3).receive_snapshot(message.clone()).unwrap();
+    io::copy(&mut sent, &mut receiving).unwrap();
+    receiving.finish().unwrap();
+    let _lost = group.member(3).settle();
+
+    let refused = group.node(3).receive_snapshot(message).unwrap_err();
+    assert!(matches!(refused, NodeError::Storage(Error::SnapshotOutOfDate { .. })), "{refused}");
+    let answers = group.member(3).settle();
+    group.deliver(answers);
+    assert_eq!(progress(&mut group).1, index);
+}
+
+#[test]
 fn unreported_snapshot_times_out() {
     let (mut group, index) = left_behind(10);
     group.node(1).tick().unwrap();

@@ -285,9 +285,26 @@ impl Node {
         let metadata = message.get_snapshot().get_metadata();
         let receiver = match is_peer_snapshot(&message) {
             true => SnapshotReceiver::begin_for_prefix(&self.storage, metadata)?,
-            false => self.storage.snapshot_receiver(metadata)?,
+            false => match self.storage.snapshot_receiver(metadata) {
+                Err(e @ crate::raft::Error::SnapshotOutOfDate { .. }) => {
+                    self.answer_with_commit_index(&message)?;
+                    return Err(e.into());
+                }
+                receiver => receiver?,
+            },
         };
         Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
+    }
+
+    /// Tells the sender of an outdated snapshot how far this node is, or it would send that
+    /// snapshot for ever. Raft gives this answer to any append below its commit index.
+    fn answer_with_commit_index(&mut self, snapshot: &Message) -> NodeResult<()> {
+        let mut append = Message::default();
+        append.set_msg_type(MessageType::MsgAppend);
+        append.from = snapshot.from;
+        append.to = snapshot.to;
+        append.term = snapshot.term;
+        self.step(append)
     }
 
     /// Like [`Node::receive_snapshot`], for a group with a durable state machine. The data goes to
