@@ -208,6 +208,16 @@ impl RunningHost {
         stored.into_iter().map(|group| (group, self.running(group))).collect()
     }
 
+    /// The replicas that have ended with their member's removal, and have not been deleted.
+    pub(crate) fn removed(&self) -> Vec<Arc<Mailbox>> {
+        let groups = self.groups.lock();
+        let ended = groups.values().map(|hosted| &hosted.mailbox).filter(|mailbox| mailbox.has_ended());
+        let mut removed: Vec<_> =
+            ended.filter(|mailbox| matches!(mailbox.end_reason(), Error::Removed { .. })).cloned().collect();
+        removed.sort_unstable_by_key(|mailbox| mailbox.group());
+        removed
+    }
+
     pub(crate) fn running(&self, group: u64) -> Result<GroupHandle, Error> {
         let ended = match self.handle(group) {
             Some(handle) if !handle.mailbox().has_ended() => return Ok(handle),

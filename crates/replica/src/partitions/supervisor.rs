@@ -326,6 +326,12 @@ impl<M: StateMachine> Supervisor<M> {
             sleep(context.settings.ticks(STRAY_ROUND_TICKS)).await;
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
+            for ended in host.removed().into_iter().filter(|ended| this.is_unsupervised(ended)) {
+                // A failed deletion is repeated in the next round.
+                drop(
+                    this.run(ended.group(), |this| this.clean_up(ended, Some(DeletionCause::Removal))).await,
+                );
+            }
             for suspect in this.suspects.due(host, round) {
                 // A running replica that is empty waits for its first snapshot, or is abandoned.
                 if suspect.has_failed() || !this.is_empty(suspect.group()) {
@@ -334,6 +340,13 @@ impl<M: StateMachine> Supervisor<M> {
                 }
             }
         }
+    }
+
+    /// Whether the application has started this replica in the range by itself.
+    fn is_unsupervised(&self, mailbox: &Arc<Mailbox>) -> bool {
+        let is_same = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), mailbox);
+        self.groups.contains(&mailbox.group())
+            && !self.replicas.borrow().get(&mailbox.group()).is_some_and(is_same)
     }
 
     async fn delete_if_stray(this: Weak<Self>, suspect: Suspect, is_stray: impl Future<Output = bool>) {

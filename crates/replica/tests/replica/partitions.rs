@@ -474,3 +474,13 @@ async fn a_host_says_why_it_declines_a_group_that_was_deleted_there() {
     service.replica(1, 1).await.add_learner(4).await.unwrap();
     crate::cluster::status_says(&other, "group 1 was deleted on this host").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_was_restarted_by_hand_is_deleted_after_its_removal() {
+    let service = Service::with(1..=1).await;
+    service.nodes[&3].host.stop_group(1).await;
+    let _replica = service.nodes[&3].host.open(1, Journal::default()).await.unwrap();
+    service.replica(1, 1).await.remove(3).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert!(service.nodes[&3].host.replicas().is_empty());
+}
