@@ -1,5 +1,6 @@
 //! One lifetime of the service on one machine.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub struct Process {
     pub pid: Pid,
     pub boot: Boot,
     pub replicas: Replicas,
+    /// By member, the address that `Host::set_address` has put in place of the configured one.
+    pub set_addresses: Mutex<BTreeMap<u64, String>>,
     #[cfg(not(feature = "earlier-release"))]
     partition_set: PartitionSet,
     runtime: OnceLock<tokio::runtime::Handle>,
@@ -77,6 +80,7 @@ impl Process {
             runtime: OnceLock::new(),
             service: Mutex::default(),
             is_up: watch::Sender::new(false),
+            set_addresses: Mutex::default(),
             tasks: Mutex::default(),
             startup_error: OnceLock::new(),
         }));

@@ -112,6 +112,11 @@ async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random)
 fn is_configured(world: &'static World, process: &Process, server: &'static Server) -> bool {
     let boot = world.boot(server);
     process.boot.addresses == boot.addresses
+        && process
+            .set_addresses
+            .lock()
+            .iter()
+            .all(|(id, address)| world.server(*id).state().address == *address)
         && process.boot.on_missing_group == boot.on_missing_group
         && !process.is_stopping()
 }

@@ -15,6 +15,7 @@ use crate::report;
 
 async fn set_address(process: &'static Process, member: u64, address: String) -> Option<()> {
     report::called("Host::set_address");
+    process.set_addresses.lock().insert(member, address.clone());
     process
         .call(async move { process.service().map(|service| service.host.set_address(member, address)) })
         .await?
