@@ -324,7 +324,9 @@ impl Member {
         self.restart_node();
         self.check_probation();
         self.check_data_loss();
-        if self.is_idle() {
+        // The turn after this tick decides whether an awake member is idle. Until then, a heartbeat
+        // that has arrived with the tick would count as work.
+        if !self.is_quiescent() || self.is_idle() {
             self.quiescence.count_idle_tick();
         } else {
             self.quiescence.set_busy(self.leadership.is_own(), &self.outbox);
