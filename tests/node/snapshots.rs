@@ -152,13 +152,14 @@ fn an_outdated_snapshot_is_answered_with_the_commit_index() {
     let mut receiving = group.node(3).receive_snapshot(message.clone()).unwrap();
     io::copy(&mut sent, &mut receiving).unwrap();
     receiving.finish().unwrap();
-    let _lost = group.member(3).settle();
+    let _open = group.propose(1, b"later");
+    group.settle();
 
     let refused = group.node(3).receive_snapshot(message).unwrap_err();
     assert!(matches!(refused, NodeError::Storage(Error::SnapshotOutOfDate { .. })), "{refused}");
     let answers = group.member(3).settle();
-    group.deliver(answers);
-    assert_eq!(progress(&mut group).1, index);
+    let answers: Vec<_> = answers.iter().map(|m| (m.get_msg_type(), m.to, m.index, m.reject)).collect();
+    assert_eq!(answers, [(MessageType::MsgAppendResponse, 1, index + 1, false)]);
 }
 
 #[test]
