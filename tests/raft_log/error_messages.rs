@@ -383,6 +383,10 @@ fn newer_snapshot_format() -> Vec<Met> {
     let (path, name) = snapshot_file(node.dir.path());
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[8..12].copy_from_slice(&3u32.to_le_bytes());
+    // Without a matching checksum, another version is corruption.
+    let conf_len = u32::from_le_bytes(bytes[12..16].try_into().unwrap()) as usize;
+    let checksum = crc32fast::hash(&[&bytes[..76], &bytes[80..80 + conf_len]].concat());
+    bytes[76..80].copy_from_slice(&checksum.to_le_bytes());
     std::fs::write(&path, &bytes).unwrap();
     node.reopen();
     let newer = node.group(7).snapshot_data().unwrap_err();
