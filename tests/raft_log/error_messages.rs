@@ -10,6 +10,7 @@ use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::{Error, RaftOptions, Result, WriteBatch};
 use seawall::{Batch, Label, Lsn, Options};
 use seawall_test_support::codec::xor;
+use seawall_test_support::encryption::with_keys;
 use seawall_test_support::errors::{Met, check, met, met_in, variants, words};
 use seawall_test_support::raft::*;
 
@@ -30,6 +31,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     missing_snapshot,
     failing_disk,
     missing_codec,
+    entry_too_large_to_reencrypt,
     malformed_records,
     incomplete_groups,
     mismatched_starts,
@@ -398,6 +400,26 @@ fn newer_snapshot_format() -> Vec<Met> {
              damaged: open it with a newer release"
         ),
     )]
+}
+
+fn entry_too_large_to_reencrypt() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftOptions::new().open(dir.path()).unwrap();
+    log.create_group(7, conf(&[1])).unwrap();
+    let mut large = entry(1, 1);
+    large.data = vec![7; 20_000].into();
+    let mut batch = log.batch();
+    batch.append(7, &[large]).unwrap();
+    log.commit(batch).unwrap();
+    log.close().unwrap();
+    let wal = Options::new().segment_size(16 << 10).encryption(with_keys(&[1]));
+    let refused = RaftOptions::new().wal(wal).open(dir.path()).unwrap().reencrypt().unwrap_err();
+    let Error::NotReencrypted { source, .. } = &refused else { panic!("{refused}") };
+    let expected = format!(
+        "group 7: entry 1 cannot be re-encrypted, and keeps its old key or its plain text. Reopen the log with \
+         a larger `segment_size`, or purge the entry, and call `reencrypt` again. The cause: {source}"
+    );
+    vec![met(refused, expected)]
 }
 
 fn missing_snapshot() -> Vec<Met> {
