@@ -453,6 +453,9 @@ async fn frames_of_a_deleted_group_do_not_reach_a_member_that_never_ran_it() {
 async fn an_image_is_accepted_by_a_peer_that_was_connected_before_the_rollback_was_noticed() {
     let mut cluster = Cluster::of_three(23).await;
     cluster.settle().await;
+    // An election after the image would commit an entry that only member 1 keeps.
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    cluster.settle().await;
     let image = cluster.servers[&3].disk.crash(CrashStyle::KeepAll);
     let of_second = cluster.kill(2, CrashStyle::KeepAll);
     cluster.restart(3).await;
