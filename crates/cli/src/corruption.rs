@@ -6,7 +6,7 @@ use seawall::error::Corruption;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::style;
 use crate::verify::{self, Problem};
 
@@ -26,8 +26,8 @@ impl Damage {
 
     /// Runs a full verification, because a command can display a log without reading its corrupt
     /// parts. If that finds nothing, returns `met`, the problems that the command itself ran into.
-    pub(crate) fn of(dir: &Path, met: Damage, as_json: bool) -> Result<Damage, Failure> {
-        let found = verify::verify_with_progress(dir, as_json)?;
+    pub(crate) fn of(dir: &Path, met: Damage, format: Format) -> Result<Damage, Failure> {
+        let found = verify::verify_with_progress(dir, format)?;
         let mut damage = Damage { places: found.log.problems, refused: Vec::new() };
         for problem in found.groups.into_iter().flat_map(|of| of.problems) {
             match problem {

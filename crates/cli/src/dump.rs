@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
@@ -28,7 +28,7 @@ pub(crate) struct Args {
     filter: Filter,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let log = open_log_view::open_damaged(&args.dir)?;
     let selection = args.filter.select(&log)?;
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         if segment.end_lsn().get() <= args.from || segment.first_lsn().get() >= args.to {
             continue;
         }
-        for line in lines(args, &selection, kind, streams.as_ref(), segment, as_json) {
+        for line in lines(args, &selection, kind, streams.as_ref(), segment, format) {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
                 }
                 Err(Error::Corruption(c)) => {
                     health = Health::Damaged;
-                    damage(&c, as_json)
+                    damage(&c, format)
                 }
                 Err(e) => return Err(e.into()),
             };
@@ -89,13 +89,13 @@ fn lines<'a>(
     kind: Kind,
     streams: Option<&'a Streams>,
     segment: &'a SegmentReader,
-    as_json: bool,
+    format: Format,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
     segment.salvage().filter_map(move |head| match head {
         Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !selection.matches(&head) => None,
         Ok(head) => {
             let entry = streams.and_then(|streams| streams.entry(&head));
-            let line = |record| args.filter.line(&record, kind, entry.as_ref(), as_json);
+            let line = |record| args.filter.line(&record, kind, entry.as_ref(), format);
             Some(DisplayRecord::read(segment, head.lsn).map(line))
         }
         Err(Error::Corruption(c)) if c.lsns.end.get() <= args.from || c.lsns.start.get() >= args.to => None,
@@ -103,6 +103,10 @@ fn lines<'a>(
     })
 }
 
-pub(crate) fn damage(c: &Corruption, as_json: bool) -> String {
-    if as_json { json!({ "damage": c }).to_string() } else { style::wrong(&format!("corrupt: {c}")) }
+pub(crate) fn damage(c: &Corruption, format: Format) -> String {
+    if format == Format::Json {
+        json!({ "damage": c }).to_string()
+    } else {
+        style::wrong(&format!("corrupt: {c}"))
+    }
 }

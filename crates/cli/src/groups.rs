@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::corruption::Damage;
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::space_usage::{self, Part, Segment};
 use crate::{open_log_view, stream_display, style};
 
@@ -153,7 +153,7 @@ pub(crate) fn rows(groups: &space_usage::Groups, segments: &[Segment]) -> Vec<Ro
     groups.ids().into_iter().filter_map(row).collect()
 }
 
-pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(dir: &Path, format: Format) -> Result<Health, Failure> {
     let look = |log: &LogView| {
         let (groups, refused) = space_usage::groups(space_usage::kind(dir, log), log)?;
         let Some(groups) = groups else {
@@ -163,8 +163,8 @@ pub(crate) fn run(dir: &Path, as_json: bool) -> Result<Health, Failure> {
         Ok((rows(&groups, &segments), Damage { places, refused }))
     };
     let (rows, met) = open_log_view::read(dir, look, |(_, damage)| !damage.is_none())?;
-    let damage = Damage::of(dir, met, as_json)?;
-    if as_json {
+    let damage = Damage::of(dir, met, format)?;
+    if format == Format::Json {
         let document = json!({
             "groups": rows.iter().map(Row::json).collect::<Vec<_>>(),
             "damage": damage.places,

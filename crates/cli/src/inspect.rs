@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::corruption::Damage;
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::space_usage::{self, Groups, Segment};
 use crate::{open_log_view, style};
 
@@ -64,16 +64,16 @@ fn segments_in(log: &LogView, dir: &Path) -> Vec<u64> {
     there.map(|segment| segment.id().get()).collect()
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let mut found =
         open_log_view::read(&args.dir, |log| look(&args.dir, log), |found| !found.damage.is_none())?;
-    found.damage = Damage::of(&args.dir, found.damage, as_json)?;
+    found.damage = Damage::of(&args.dir, found.damage, format)?;
     match (args.segment, args.group) {
-        (Some(id), _) => one_segment(args, &found.segments, id, found.groups.is_some(), as_json)?,
-        (_, Some(id)) => one_group(&found.segments, id, found.groups.as_ref(), as_json)?,
-        _ => whole(&found, as_json),
+        (Some(id), _) => one_segment(args, &found.segments, id, found.groups.is_some(), format)?,
+        (_, Some(id)) => one_group(&found.segments, id, found.groups.as_ref(), format)?,
+        _ => whole(&found, format),
     }
-    if !as_json {
+    if format == Format::Text {
         found.damage.print();
     }
     Ok(found.damage.health())
@@ -90,11 +90,11 @@ fn document(s: &Segment, raft: bool) -> Value {
     })
 }
 
-fn whole(found: &Contents, as_json: bool) {
+fn whole(found: &Contents, format: Format) {
     let log = &found.log;
     let segments = &found.segments;
     let raft = found.groups.is_some();
-    if as_json {
+    if format == Format::Json {
         let document = json!({
             "uuid": log.uuid,
             "owner": log.owner,
@@ -168,12 +168,18 @@ fn line(s: &Segment, raft: bool) -> String {
     )
 }
 
-fn one_segment(args: &Args, segments: &[Segment], id: u64, raft: bool, as_json: bool) -> Result<(), Failure> {
+fn one_segment(
+    args: &Args,
+    segments: &[Segment],
+    id: u64,
+    raft: bool,
+    format: Format,
+) -> Result<(), Failure> {
     let none = || {
         format!("the log has no segment {id}. Those that it has:\n  seawall inspect {}", quoted(&args.dir))
     };
     let segment = segments.iter().find(|s| s.id == id).ok_or_else(|| Failure::Undone(none()))?;
-    if as_json {
+    if format == Format::Json {
         let mut document = document(segment, raft);
         let streams = segment.streams.iter().map(|(stream, p)| {
             json!({
@@ -195,14 +201,14 @@ fn one_segment(args: &Args, segments: &[Segment], id: u64, raft: bool, as_json: 
     Ok(())
 }
 
-fn one_group(segments: &[Segment], id: u64, groups: Option<&Groups>, as_json: bool) -> Result<(), Failure> {
+fn one_group(segments: &[Segment], id: u64, groups: Option<&Groups>, format: Format) -> Result<(), Failure> {
     let raft = groups.is_some();
     let parts: Vec<_> = segments.iter().filter_map(|s| Some((s, s.streams.get(&id)?))).collect();
     if parts.is_empty() {
         return Err(Failure::Undone(format!("the log has nothing for group {id}")));
     }
     let state = state(groups, segments, id);
-    if as_json {
+    if format == Format::Json {
         let list = parts.iter().map(|(s, p)| {
             json!({
                 "segment": s.id, "records": p.records, "bytes": p.bytes,

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
-use crate::output::{say, warn};
+use crate::output::{Format, say, warn};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -30,24 +30,24 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(command: &Command, format: Format) -> Result<Health, Failure> {
     match command {
         Command::New { file } => {
             let advice = "Back the file up separately from the log: the data cannot be recovered without it";
-            print_new_key(file, KeyFile::new(file).create()?, advice, as_json);
+            print_new_key(file, KeyFile::new(file).create()?, advice, format);
         }
         Command::Add { file } => {
             let advice =
                 "Back the file up again. New data uses this key once the application reloads the file";
-            print_new_key(file, KeyFile::new(file).add_key()?, advice, as_json);
+            print_new_key(file, KeyFile::new(file).add_key()?, advice, format);
         }
-        Command::Needed { dir } => print_needs(&needs(dir)?, as_json),
+        Command::Needed { dir } => print_needs(&needs(dir)?, format),
     }
     Ok(Health::Good)
 }
 
-fn print_new_key(file: &Path, key: KeyId, advice: &str, as_json: bool) {
-    if as_json {
+fn print_new_key(file: &Path, key: KeyId, advice: &str, format: Format) {
+    if format == Format::Json {
         say!("{:#}", json!({ "file": file.display().to_string(), "key": key }));
     } else {
         say!("wrote key {key} to {}\n{advice}", file.display());
@@ -112,13 +112,13 @@ fn needs_of(dir: &Path, log: &LogView) -> Result<Needs, Failure> {
     Ok(Needs { usage: log.key_usage()?, requires_key: log.is_encrypted(), has_checked_snapshots: true })
 }
 
-fn print_needs(Needs { usage, requires_key, has_checked_snapshots }: &Needs, as_json: bool) {
+fn print_needs(Needs { usage, requires_key, has_checked_snapshots }: &Needs, format: Format) {
     if !has_checked_snapshots {
         warn(
             &"not checked: whether a snapshot is missing, and its key with it. That needs --key-file and the log's codecs",
         );
     }
-    if as_json {
+    if format == Format::Json {
         let document = json!({ "keys": usage.keys, "has_plain_text": usage.has_plain_text, "requires_key": requires_key });
         say!("{document:#}");
         return;

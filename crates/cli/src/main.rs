@@ -56,6 +56,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 
 use exit_status::Health;
 use failure::Failure;
+use output::Format;
 
 #[derive(Parser)]
 #[command(
@@ -216,28 +217,29 @@ fn status(result: Result<Health, Failure>) -> u8 {
 
 fn run(args: &Args) -> Result<Health, Failure> {
     keys::load(&args.key_file)?;
+    let format = if args.json { Format::Json } else { Format::Text };
     match &args.command {
-        Command::Verify { dir, standby } => verify::run(dir, standby.as_deref(), args.json),
-        Command::Inspect(inspect) => inspect::run(inspect, args.json),
-        Command::Groups { dir } => groups::run(dir, args.json),
-        Command::Dump(dump) => dump::run(dump, args.json),
-        Command::Map(map) => map::run(map, args.json),
-        Command::Report(report) => report::run(report, args.json),
-        Command::Tail(tail) => tail::run(tail, args.json),
-        Command::Purge(purge) => purge::run(purge, args.json),
+        Command::Verify { dir, standby } => verify::run(dir, standby.as_deref(), format),
+        Command::Inspect(inspect) => inspect::run(inspect, format),
+        Command::Groups { dir } => groups::run(dir, format),
+        Command::Dump(dump) => dump::run(dump, format),
+        Command::Map(map) => map::run(map, format),
+        Command::Report(report) => report::run(report, format),
+        Command::Tail(tail) => tail::run(tail, format),
+        Command::Purge(purge) => purge::run(purge, format),
         #[cfg(feature = "cluster")]
-        Command::Cluster(cluster) => cluster::run(cluster, args.json),
+        Command::Cluster(cluster) => cluster::run(cluster, format),
         #[cfg(not(feature = "cluster"))]
         Command::Cluster(_) => Err(disabled_commands::command("cluster", "cluster")),
-        Command::Repair(repair) => repair::run(repair, args.json),
-        Command::Archive(command) => archive::run(command, args.json),
-        Command::Restore(restore) => archive::restore::run_earlier(restore, args.json),
+        Command::Repair(repair) => repair::run(repair, format),
+        Command::Archive(command) => archive::run(command, format),
+        Command::Restore(restore) => archive::restore::run_earlier(restore, format),
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-        Command::Recover(recover) => recover::run(recover, args.json),
+        Command::Recover(recover) => recover::run(recover, format),
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-        Command::Upgrade(upgrade) => upgrade::run(upgrade, args.json),
+        Command::Upgrade(upgrade) => upgrade::run(upgrade, format),
         #[cfg(feature = "import-raft-engine")]
-        Command::ImportRaftEngine(import) => import::run(import, args.json),
+        Command::ImportRaftEngine(import) => import::run(import, format),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
         Command::Recover(_) => Err(disabled_commands::command("recover", "raft-protobuf")),
         #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
@@ -247,10 +249,10 @@ fn run(args: &Args) -> Result<Health, Failure> {
             Err(disabled_commands::command("import-raft-engine", "import-raft-engine"))
         }
         #[cfg(feature = "encryption")]
-        Command::Key(command) => key::run(command, args.json),
+        Command::Key(command) => key::run(command, format),
         #[cfg(not(feature = "encryption"))]
         Command::Key(_) => Err(disabled_commands::command("key", "encryption")),
-        Command::Bench(bench) => bench::run(bench, args.json),
+        Command::Bench(bench) => bench::run(bench, format),
         Command::Completions { shell } => man_and_completions::completions(Args::command(), *shell),
         Command::Man(man) => man_and_completions::man(Args::command(), man),
     }

@@ -28,6 +28,13 @@ macro_rules! say {
 }
 pub(crate) use say;
 
+/// The format of a command's standard output, which `--json` selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Text,
+    Json,
+}
+
 struct Output {
     buffer: Vec<u8>,
     /// The first write error. Nothing more is written after it.

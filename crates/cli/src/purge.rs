@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::space_usage::{self, Kind};
 
 /// The bytes of a segment file before its first block.
@@ -97,7 +97,7 @@ fn purge(args: &Args) -> Result<Purged, Failure> {
     }
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if args.dir.join("archiver").exists() && !args.allow_archive_gap {
         return Err(Failure::Undone(format!(
             "{} has an archiver, and a purge may free records that it has not saved yet. Let the application \
@@ -107,7 +107,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     }
     let Purged { segments, bytes, last } = purge(args)?;
     let pins: Vec<_> = last.pinned_by.iter().map(|pin| pin.group).collect();
-    if as_json {
+    if format == Format::Json {
         let document = json!({
             "segments_freed": segments, "bytes_freed": bytes, "disk_bytes": last.disk_bytes,
             "live_bytes": last.live_bytes, "pinned_by": pins, "full": last.no_room,

@@ -10,6 +10,7 @@ use seawall::{Error, Label, LogView, Lsn, RecordHead, SegmentReader};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::output::Format;
 use crate::space_usage::Kind;
 use crate::stream_display::{Entry, NamedStream};
 use crate::{disabled_commands, replica_display};
@@ -90,7 +91,7 @@ impl Filter {
         record: &DisplayRecord,
         kind: Kind,
         stream: Option<&Entry<'_>>,
-        as_json: bool,
+        format: Format,
     ) -> String {
         let payload = record.payload.as_slice();
         let lsn = record.lsn;
@@ -100,7 +101,7 @@ impl Filter {
             label.filter(|_| is_enveloped).and_then(|label| replica_display::decode(label, payload));
         let command = replica.as_ref().and_then(|entry| entry.command);
         let value = if self.messagepack { messagepack(command.unwrap_or(payload)) } else { None };
-        if as_json {
+        if format == Format::Json {
             let label = label.map(
                 |l| json!({ "kind": l.kind, "stream": l.stream, "sequence": l.sequence, "extra": l.extra }),
             );

@@ -8,7 +8,7 @@ use seawall::{Error, LogView, Lsn, RecordHead, SegmentReader};
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 use crate::record_display::{DisplayRecord, Filter, Selection};
 use crate::space_usage::{self, Kind};
 use crate::stream_display::Streams;
@@ -44,7 +44,7 @@ struct Progress {
     is_behind: bool,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let end = open_log_view::read(&args.dir, |log| whole(log).map(end), |_| false)?;
     let selection = open_log_view::read(&args.dir, |log| args.filter.select(log), |_| false)?;
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
     while left > 0 {
         let (lines, seen) = match open_log_view::read(
             &args.dir,
-            |log| read_new_records(args, &selection, log, &at, left, as_json),
+            |log| read_new_records(args, &selection, log, &at, left, format),
             |_| false,
         ) {
             // Retry once: a read that races with the writer may fail spuriously, and the writer may
@@ -108,7 +108,7 @@ fn read_new_records(
     log: &LogView,
     at: &Progress,
     most: u64,
-    as_json: bool,
+    format: Format,
 ) -> Result<(Vec<String>, Progress), Failure> {
     let mut records = Vec::new();
     let mut next = at.next;
@@ -140,9 +140,9 @@ fn read_new_records(
     let lines = records.into_iter().map(|(head, record)| match record {
         Ok(record) => {
             let entry = streams.as_ref().and_then(|streams| streams.entry(&head));
-            args.filter.line(&record, kind, entry.as_ref(), as_json)
+            args.filter.line(&record, kind, entry.as_ref(), format)
         }
-        Err(tombstone) => dump::damage(&tombstone, as_json),
+        Err(tombstone) => dump::damage(&tombstone, format),
     });
     Ok((lines.collect(), Progress { next, is_behind }))
 }

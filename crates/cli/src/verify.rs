@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::exit_status::Health;
 use crate::failure::{Failure, without_rust_names};
-use crate::output::{say, warn};
+use crate::output::{Format, say, warn};
 use crate::space_usage::{self, Kind};
 use crate::{keys, open_log_view, style};
 
@@ -114,10 +114,10 @@ impl Verified {
     }
 }
 
-pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(dir: &Path, standby: Option<&Path>, format: Format) -> Result<Health, Failure> {
     let disk = standby.map_or_else(|| open_log(dir), |standby| open_log_with_standby(dir, standby))?;
-    let found = verify_disk(&disk, as_json)?;
-    if as_json {
+    let found = verify_disk(&disk, format)?;
+    if format == Format::Json {
         say!("{:#}", json!(document(&found)));
     } else {
         say!("{}", found.log);
@@ -141,14 +141,14 @@ pub(crate) fn run(dir: &Path, standby: Option<&Path>, as_json: bool) -> Result<H
 
 /// Verifies the log for another command, and warns of what could not be checked. Shows a progress
 /// bar if it takes a while, except with JSON output.
-pub(crate) fn verify_with_progress(dir: &Path, as_json: bool) -> Result<Verified, Failure> {
-    let found = verify_disk(&open_log(dir)?, as_json)?;
+pub(crate) fn verify_with_progress(dir: &Path, format: Format) -> Result<Verified, Failure> {
+    let found = verify_disk(&open_log(dir)?, format)?;
     found.unchecked.iter().for_each(|what| warn(&format!("not checked and not shown: {what}")));
     Ok(found)
 }
 
-fn verify_disk(disk: &Arc<dyn Disk>, as_json: bool) -> Result<Verified, Failure> {
-    if as_json {
+fn verify_disk(disk: &Arc<dyn Disk>, format: Format) -> Result<Verified, Failure> {
+    if format == Format::Json {
         return verify(disk, |_| {});
     }
     let bar = style::late_bytes("verifying");

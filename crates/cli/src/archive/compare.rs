@@ -14,7 +14,7 @@ use super::location::Location;
 use super::restore::end_of;
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::{style, time};
 
 /// Text output shows at most this many groups, first those on which the archives differ.
@@ -50,12 +50,12 @@ struct Archive {
     last_entries: LastEntries,
 }
 
-pub(super) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let comparison = Comparison::of(args);
     if let ([], [(name, why), ..]) = (&*comparison.read, &*comparison.unread) {
         return Err(Failure::Undone(format!("{name}: {why}")));
     }
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", comparison.to_json());
     } else {
         comparison.print();

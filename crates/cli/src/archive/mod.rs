@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::time;
 use location::Location;
 
@@ -69,19 +69,19 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) fn run(command: &Command, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(command: &Command, format: Format) -> Result<Health, Failure> {
     match command {
-        Command::Status { location, max_age } => status::run(location, *max_age, as_json),
-        Command::Verify { location } => verify::run(location, as_json),
-        Command::Compare(args) => compare::run(args, as_json),
-        Command::Restore(args) => restore::run(args, as_json),
+        Command::Status { location, max_age } => status::run(location, *max_age, format),
+        Command::Verify { location } => verify::run(location, format),
+        Command::Compare(args) => compare::run(args, format),
+        Command::Restore(args) => restore::run(args, format),
         Command::Promote { location, timeline } => {
             let store = &*location.open()?;
             if seawall_archive::moments(store)?.is_empty() {
                 return Err(Failure::Undone(location.why_empty(store)));
             }
             seawall_archive::promote(store, *timeline)?;
-            if as_json {
+            if format == Format::Json {
                 say!("{:#}", json!({ "timeline": timeline }));
             } else {
                 say!("timeline {timeline} is now the current one");

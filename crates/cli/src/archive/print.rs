@@ -8,7 +8,7 @@ use seawall_archive::{Error, Gap, Progress, Role, Timeline};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::{style, time};
 
 /// Text output shows at most this many ranges: the newest ones.
@@ -112,10 +112,10 @@ pub(super) fn coverage(ranges: &[RangeInclusive<SystemTime>], timelines: &[Timel
 /// Runs `work` with a progress bar, unless the output is JSON.
 pub(super) fn with_progress<T>(
     label: &'static str,
-    as_json: bool,
+    format: Format,
     work: impl FnOnce(&mut dyn FnMut(Progress)) -> T,
 ) -> T {
-    if as_json {
+    if format == Format::Json {
         return work(&mut |_| {});
     }
     let bar = style::late_bytes(label);

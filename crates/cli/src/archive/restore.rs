@@ -15,7 +15,7 @@ use super::restored_member_check::{Replicas, prepare};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::{NewLog, Site};
-use crate::output::{say, warn};
+use crate::output::{Format, say, warn};
 use crate::time;
 
 /// The suffix of the directory in which the log is built.
@@ -72,14 +72,14 @@ struct Options {
     dry_run: bool,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    restore(&args.location, &args.dir, &args.options, as_json)
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
+    restore(&args.location, &args.dir, &args.options, format)
 }
 
-pub(crate) fn run_earlier(args: &EarlierArgs, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run_earlier(args: &EarlierArgs, format: Format) -> Result<Health, Failure> {
     match &args.dir {
-        Some(dir) => restore(&args.location, dir, &args.options, as_json),
-        None => list(&args.location, as_json),
+        Some(dir) => restore(&args.location, dir, &args.options, format),
+        None => list(&args.location, format),
     }
 }
 
@@ -88,14 +88,14 @@ pub(super) fn end_of(second: u64) -> Moment {
     Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999))
 }
 
-fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) -> Result<Health, Failure> {
+fn restore(location: &Location, dir: &Path, options: &Options, format: Format) -> Result<Health, Failure> {
     let store = &*location.open()?;
     let moment = match (options.at, options.below) {
         (Some(second), _) => end_of(second),
         (_, Some(lsn)) => Moment::Below(Lsn::new(lsn)),
         _ => Moment::Latest,
     };
-    if let Some(second) = options.at.filter(|_| !as_json) {
+    if let Some(second) = options.at.filter(|_| format == Format::Text) {
         say!("restoring to {}", time::utc(second));
     }
     let plan =
@@ -112,7 +112,7 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
         let free = HumanBytes(free);
         warn(&format!("{} has {free} free, and up to {needed} is needed", dir.display()));
     }
-    if !as_json {
+    if format == Format::Text {
         say!("the archive ends at {}", point(plan.archive_end()));
         say!("reading the restore point of timeline {} saved at {}", plan.timeline(), point(plan.saved()));
     }
@@ -122,12 +122,12 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
     });
     if options.dry_run {
         Site::check(dir, &location.permissions_template(), STAGING)?;
-        dry_run(&plan, dir, as_json.then_some(&document));
+        dry_run(&plan, dir, (format == Format::Json).then_some(&document));
         return Ok(Health::Good);
     }
     // The log is built under a temporary name, so nobody opens it before it has been checked.
     let new = NewLog::beside(dir, &location.permissions_template(), STAGING)?;
-    let restored = with_progress("restoring", as_json, |progress| plan.restore(new.at(), progress));
+    let restored = with_progress("restoring", format, |progress| plan.restore(new.at(), progress));
     let restored = restored.map_err(|e| location.failed(store, e))?;
     let replicas = prepare(new.at(), plan.is_raft(), options.whole_cluster)?;
     accept(restored, &replicas, options)?;
@@ -140,7 +140,7 @@ fn restore(location: &Location, dir: &Path, options: &Options, as_json: bool) ->
         "marked_restored": options.whole_cluster.is_none(),
     });
     match (document.as_object_mut(), result) {
-        (Some(fields), Value::Object(result)) if as_json => {
+        (Some(fields), Value::Object(result)) if format == Format::Json => {
             fields.extend(result);
             say!("{document:#}");
         }
@@ -210,10 +210,10 @@ fn free_space(dir: &Path) -> Option<u64> {
     fs2::available_space(dir.ancestors().find(|above| above.is_dir())?).ok()
 }
 
-fn list(location: &Location, as_json: bool) -> Result<Health, Failure> {
+fn list(location: &Location, format: Format) -> Result<Health, Failure> {
     let store = &*location.open()?;
     let points = moments(store)?;
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", json!({ "moments": points.into_iter().map(point_json).collect::<Vec<_>>() }));
     } else if points.is_empty() {
         say!("{}", location.why_empty(store));

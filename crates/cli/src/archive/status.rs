@@ -10,10 +10,10 @@ use super::location::Location;
 use super::print::{self, point, point_json, seconds, utc};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::style;
 
-pub(super) fn run(location: &Location, max_age: Option<u64>, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn run(location: &Location, max_age: Option<u64>, format: Format) -> Result<Health, Failure> {
     let store = &*location.open()?;
     let status = status(store).map_err(|e| location.failed(store, e))?;
     let now = seconds(SystemTime::now());
@@ -22,7 +22,7 @@ pub(super) fn run(location: &Location, max_age: Option<u64>, as_json: bool) -> R
     // run's real age is unknown.
     let is_stale = max_age.is_some_and(|max_age| now.abs_diff(until) > max_age);
     let is_ok = status.is_ok() && !is_stale;
-    if as_json {
+    if format == Format::Json {
         let document = json!({
             "ok": is_ok, "stale": is_stale, "uuid": status.log, "owner": status.owner,
             "first": point_json(status.first), "last": point_json(status.last), "until": until,

@@ -9,17 +9,17 @@ use super::location::Location;
 use super::print::{self, point, point_json, with_progress};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::style;
 
 /// Text output lists at most this many lost restore points.
 const SHOWN: usize = 10;
 
-pub(super) fn run(location: &Location, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn run(location: &Location, format: Format) -> Result<Health, Failure> {
     let store = &*location.open()?;
-    let report = with_progress("verifying", as_json, |progress| verify(store, progress));
+    let report = with_progress("verifying", format, |progress| verify(store, progress));
     let report = report.map_err(|e| location.failed(store, e))?;
-    if as_json {
+    if format == Format::Json {
         print_json(&report);
     } else {
         print_text(&report);

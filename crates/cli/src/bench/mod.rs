@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 use crate::style;
 use fsync_plausibility::FileSystemKind;
 use latency::Latencies;
@@ -72,16 +72,16 @@ struct Row {
     time: Duration,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if !args.dir.is_dir() {
         let why =
             format!("{} is not a directory; create it first, on the device to measure", args.dir.display());
         return Err(Failure::Undone(why));
     }
-    interrupt::deferred(|| measure(args, as_json))
+    interrupt::deferred(|| measure(args, format))
 }
 
-fn measure(args: &Args, as_json: bool) -> Result<Health, Failure> {
+fn measure(args: &Args, format: Format) -> Result<Health, Failure> {
     let scratch = Scratch::new(&args.dir)?;
     let medium = FileSystemKind::of(&scratch.0);
     let device = Device::new(&scratch.0)?;
@@ -107,7 +107,7 @@ fn measure(args: &Args, as_json: bool) -> Result<Health, Failure> {
     let mut table = vec![("the device: 4 KiB pwrite + fdatasync".to_owned(), all, time)];
     table.extend(rows.into_iter().map(|r| (r.load.name(), r.latencies, r.time)));
     let verdict = medium.verdict(&syncs);
-    if as_json {
+    if format == Format::Json {
         let loads: Vec<Value> = table.iter().map(|(name, l, time)| l.json(name, *time)).collect();
         say!(
             "{:#}",

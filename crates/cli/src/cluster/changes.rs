@@ -13,7 +13,7 @@ use super::refusals;
 use super::state::{Cluster, printable};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 
 /// The results by group. A group that was not tried has none.
 type Outcomes = BTreeMap<u64, Result<(), String>>;
@@ -22,7 +22,7 @@ pub(super) async fn run(
     cluster: &Cluster,
     plan: Plan,
     options: &MoveOptions,
-    as_json: bool,
+    format: Format,
 ) -> Result<Health, Failure> {
     let Plan { to, changes, .. } = &plan;
     let address = address_of_target(cluster, *to, options)?;
@@ -30,7 +30,7 @@ pub(super) async fn run(
     let mut outcomes = refused(cluster, &plan);
     let possible = changes.len() - outcomes.len();
     let print = |change: Change, note: &str| {
-        if !as_json {
+        if format == Format::Text {
             say!("group {}: host {} -> host {to}{note}", change.group, change.from);
             output::flush();
         }
@@ -47,7 +47,7 @@ pub(super) async fn run(
         outcomes = execute(cluster, &plan, outcomes, options, print).await?;
     }
     let moved = outcomes.values().flatten().count();
-    if as_json {
+    if format == Format::Json {
         let row = |change: &Change| {
             let outcome = outcomes.get(&change.group);
             let error = outcome.and_then(|outcome| outcome.as_ref().err());

@@ -13,7 +13,7 @@ use super::state::{Cluster, Group, printable};
 use super::status::{POLL_INTERVAL, list_groups};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 use crate::style;
 
 /// A host needs about this long to say why it cannot hand a group over.
@@ -49,7 +49,7 @@ pub(super) async fn drain(
     clients: &[AdminClient],
     host: u64,
     options: &ChangeOptions,
-    as_json: bool,
+    format: Format,
 ) -> Result<Health, Failure> {
     let mut cluster = Cluster::ask(clients).await?;
     let client = cluster.host(host)?.client.clone();
@@ -70,7 +70,7 @@ pub(super) async fn drain(
                 break drained;
             }
             let leads = Cluster::ask(std::slice::from_ref(&client)).await?.led_by(host).count();
-            if !as_json && shown.replace(leads) != Some(leads) {
+            if format == Format::Text && shown.replace(leads) != Some(leads) {
                 say!("host {host} still leads {leads} of {led} groups");
                 output::flush();
             }
@@ -84,7 +84,7 @@ pub(super) async fn drain(
     }
     let leads = cluster.led_by(host).count();
     let dependent = dependent_groups(&cluster, host);
-    if as_json {
+    if format == Format::Json {
         say!(
             "{:#}",
             json!({ "dry_run": options.dry_run, "host": host, "led": led, "leads": leads, "needed_by": dependent })
@@ -94,7 +94,7 @@ pub(super) async fn drain(
     } else {
         say!("host {host} is drained: it led {led} groups, and leads {leads}");
     }
-    if !as_json && !dependent.is_empty() {
+    if format == Format::Text && !dependent.is_empty() {
         say!(
             "{}",
             style::wrong(&format!("stopping it now would leave no majority in {}", list_groups(&dependent)))
@@ -111,20 +111,20 @@ pub(super) async fn resume(
     cluster: &Cluster,
     id: u64,
     options: &ChangeOptions,
-    as_json: bool,
+    format: Format,
 ) -> Result<Health, Failure> {
     let host = cluster.host(id)?;
     let was_drained = host.overview.is_drained;
     if !options.dry_run {
         host.client.call::<()>(AdminCall::Resume, options.timeout()).await.map_err(failed)?;
     }
-    match (as_json, was_drained, options.dry_run) {
-        (true, ..) => {
+    match (format, was_drained, options.dry_run) {
+        (Format::Json, ..) => {
             say!("{:#}", json!({ "dry_run": options.dry_run, "host": id, "was_drained": was_drained }))
         }
-        (false, false, _) => say!("host {id} is not drained"),
-        (false, true, true) => say!("dry run: host {id} would lead again"),
-        (false, true, false) => say!("host {id} is resumed, and gets its share of leaders"),
+        (Format::Text, false, _) => say!("host {id} is not drained"),
+        (Format::Text, true, true) => say!("dry run: host {id} would lead again"),
+        (Format::Text, true, false) => say!("host {id} is resumed, and gets its share of leaders"),
     }
     Ok(Health::Good)
 }
@@ -134,7 +134,7 @@ pub(super) async fn transfer(
     id: u64,
     to: u64,
     options: &ChangeOptions,
-    as_json: bool,
+    format: Format,
 ) -> Result<Health, Failure> {
     let group = cluster.group(id)?;
     let agent = cluster.agent(group, None);
@@ -149,12 +149,12 @@ pub(super) async fn transfer(
             .map_err(failed)?;
     }
     let before = group.leader.map_or("nobody".to_owned(), |host| format!("host {host}"));
-    match (as_json, options.dry_run) {
-        (true, _) => {
+    match (format, options.dry_run) {
+        (Format::Json, _) => {
             say!("{:#}", json!({ "dry_run": options.dry_run, "group": id, "from": group.leader, "to": to }))
         }
-        (false, true) => say!("dry run: host {to} would lead group {id}, which {before} leads"),
-        (false, false) => say!("host {to} leads group {id}, which {before} led"),
+        (Format::Text, true) => say!("dry run: host {to} would lead group {id}, which {before} leads"),
+        (Format::Text, false) => say!("host {to} leads group {id}, which {before} led"),
     }
     Ok(Health::Good)
 }

@@ -20,6 +20,7 @@ use seawall_replica::admin::AdminClient;
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
+use crate::output::Format;
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -149,30 +150,30 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let clients = args.clients()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let cluster = || state::Cluster::ask(&clients);
         match &args.command {
             Command::Status { group, wait } => {
-                status::run(&clients, *group, Duration::from_secs((*wait).into()), as_json).await
+                status::run(&clients, *group, Duration::from_secs((*wait).into()), format).await
             }
-            Command::Drain { host, options } => leadership::drain(&clients, *host, options, as_json).await,
+            Command::Drain { host, options } => leadership::drain(&clients, *host, options, format).await,
             Command::Resume { host, options } => {
-                leadership::resume(&cluster().await?, *host, options, as_json).await
+                leadership::resume(&cluster().await?, *host, options, format).await
             }
             Command::Move { groups, from, to, options } => {
                 let cluster = cluster().await?;
                 let plan = plan::of_move(&cluster, groups, *from, *to)?;
-                changes::run(&cluster, plan, options, as_json).await
+                changes::run(&cluster, plan, options, format).await
             }
             Command::Replace { old, new, options } => {
                 let cluster = cluster().await?;
-                changes::run(&cluster, plan::of_replace(&cluster, *old, *new)?, options, as_json).await
+                changes::run(&cluster, plan::of_replace(&cluster, *old, *new)?, options, format).await
             }
             Command::TransferLeader { group, host, options } => {
-                leadership::transfer(&cluster().await?, *group, *host, options, as_json).await
+                leadership::transfer(&cluster().await?, *group, *host, options, format).await
             }
         }
     })

@@ -10,7 +10,7 @@ use super::health::{Finding, Lag, Summary, Verdict, summarize};
 use super::state::{Cluster, printable};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::style;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ pub(super) async fn run(
     clients: &[AdminClient],
     group: Option<u64>,
     wait: Duration,
-    as_json: bool,
+    format: Format,
 ) -> Result<Health, Failure> {
     let deadline = Instant::now() + wait;
     let is_healthy = |cluster: &Cluster| {
@@ -40,8 +40,8 @@ pub(super) async fn run(
     let cluster = cluster?;
     let summary = summarize(&cluster, group);
     match group {
-        Some(id) => show_group(&cluster, id, &summary, as_json).await?,
-        None if as_json => say!("{:#}", json!(summary)),
+        Some(id) => show_group(&cluster, id, &summary, format).await?,
+        None if format == Format::Json => say!("{:#}", json!(summary)),
         None => print(&summary),
     }
     Ok(summary.verdict.health())
@@ -99,7 +99,7 @@ fn print(summary: &Summary) {
     print_findings("troubles", &summary.troubles);
 }
 
-async fn show_group(cluster: &Cluster, id: u64, summary: &Summary, as_json: bool) -> Result<(), Failure> {
+async fn show_group(cluster: &Cluster, id: u64, summary: &Summary, format: Format) -> Result<(), Failure> {
     let group = cluster.group(id)?;
     let mut details = Vec::new();
     for (host, answering) in cluster.hosts.iter().filter(|(host, _)| group.replicas.contains_key(host)) {
@@ -107,7 +107,7 @@ async fn show_group(cluster: &Cluster, id: u64, summary: &Summary, as_json: bool
             answering.client.call::<GroupDetail>(AdminCall::Group { group: id }, DETAIL_TIMEOUT).await;
         details.push((*host, detail.map_err(|e| e.to_string())));
     }
-    if as_json {
+    if format == Format::Json {
         let replica = |(host, detail): &(u64, Result<GroupDetail, String>)| json!({ "host": host, "status": detail.as_ref().ok().map(|it| &it.status), "error": detail.as_ref().err() });
         let document = json!({
             "verdict": summary.verdict, "group": id, "leader": group.leader,

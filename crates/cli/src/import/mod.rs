@@ -29,14 +29,14 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::migrate_once::{Migration, warn_if_converted};
 use crate::new_log::write_and_verify_groups;
-use crate::output::say;
+use crate::output::{Format, say};
 use plan::Plan;
 use source::Source;
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     match &args.into {
-        Some(into) if !args.dry_run => import(args, into, as_json),
-        _ => look(args, as_json),
+        Some(into) if !args.dry_run => import(args, into, format),
+        _ => look(args, format),
     }
 }
 
@@ -44,7 +44,7 @@ fn open(args: &Args) -> Result<Source, Failure> {
     Source::open(&args.dir, args.spill_dir.as_deref(), args.accept_recovery)
 }
 
-fn look(args: &Args, as_json: bool) -> Result<Health, Failure> {
+fn look(args: &Args, format: Format) -> Result<Health, Failure> {
     let source = open(args)?;
     warn_if_converted(&args.dir)?;
     let rows = print::rows(&source)?;
@@ -52,7 +52,7 @@ fn look(args: &Args, as_json: bool) -> Result<Health, Failure> {
         Some(_) => Some(Plan::of(&source, args)?),
         None => None,
     };
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", print::document(&rows, plan.as_ref(), &source, None, false));
     } else {
         print::lost(&source);
@@ -67,7 +67,7 @@ fn look(args: &Args, as_json: bool) -> Result<Health, Failure> {
     Ok(Health::Good)
 }
 
-fn import(args: &Args, into: &Path, as_json: bool) -> Result<Health, Failure> {
+fn import(args: &Args, into: &Path, format: Format) -> Result<Health, Failure> {
     let source = open(args)?;
     let target = Migration::begin(into, &args.dir, ".importing", args.again)?;
     let plan = Plan::of(&source, args)?;
@@ -76,7 +76,7 @@ fn import(args: &Args, into: &Path, as_json: bool) -> Result<Health, Failure> {
     write_and_verify_groups::write(target.at(), &options, &source, &plan.groups)?;
     write_and_verify_groups::compare(target.at(), &options, &source, &plan.groups)?;
     let recorded = target.finish(&plan.groups)?;
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(into), recorded));
     } else {
         print::lost(&source);

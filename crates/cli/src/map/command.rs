@@ -9,7 +9,7 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::map::Picture;
 use crate::open_log_view::Seen;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -20,14 +20,14 @@ pub(crate) struct Args {
     svg: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let Seen { found: picture, is_certain } = Picture::look(&args.dir)?;
-    let damage = Damage::of(&args.dir, Damage::default(), as_json)?;
+    let damage = Damage::of(&args.dir, Damage::default(), format)?;
     let is_damaged = (is_certain && picture.is_damaged()) || !damage.is_none();
     if let Some(file) = &args.svg {
         output::file(file, &picture.svg())?;
     }
-    if as_json {
+    if format == Format::Json {
         let file = args.svg.as_ref().map(|file| file.display().to_string());
         let document = json!({
             "file": file, "damaged": is_damaged, "uncertain": !is_certain, "segments": picture.json(),

@@ -16,11 +16,11 @@ use self::choose_replica::Decision;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::repair::log_and_undo_dirs::open;
 use crate::space_usage::{self, Kind};
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let of_one = [("--undo-dir", args.undo_dir.is_some()), ("--node-id", args.node_id.is_some())];
     if let Some((flag, _)) = of_one.iter().find(|(_, given)| *given && args.dirs.len() > 1) {
         return Err(Failure::Undone(format!("{flag} is for a single DIR; leave it out")));
@@ -31,7 +31,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", print::document(args, &decisions, &done));
     } else {
         print::text(args, &decisions, &done);

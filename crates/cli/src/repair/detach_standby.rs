@@ -10,7 +10,7 @@ use super::args::Args;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::open_log_view;
-use crate::output::say;
+use crate::output::{Format, say};
 
 /// The log's standby directory, and whether it is present.
 fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
@@ -39,7 +39,7 @@ fn open_detached(dir: &Path) -> seawall::Result<Wal> {
     }
 }
 
-pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
     let found = standby(args)?;
     // An application whose log needs its own codec can detach the standby itself, with
     // `Options::give_up_standby`.
@@ -64,7 +64,7 @@ pub(super) fn detach(args: &Args, as_json: bool) -> Result<Health, Failure> {
         None => (None, None),
     };
     let health = if damage.is_some() { Health::Damaged } else { Health::Good };
-    if as_json {
+    if format == Format::Json {
         let (dir, is_there) = found.map(|(dir, is_there)| (dir.display().to_string(), is_there)).unzip();
         say!(
             "{:#}",

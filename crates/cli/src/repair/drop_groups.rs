@@ -15,7 +15,7 @@ use super::log_and_undo_dirs::{open, undo_dir};
 use super::print::{print_done, print_problems};
 use super::undo::with_undo_hint;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
 
@@ -46,7 +46,7 @@ struct Dropped {
 pub(super) fn run(
     args: &Args,
     disk: &Arc<dyn Disk>,
-    as_json: bool,
+    format: Format,
 ) -> Result<(Vec<Corruption>, Option<Repaired>), Failure> {
     // An error from opening the log is ignored here: planning the repair below reports it.
     let look = |log: LogView| {
@@ -59,7 +59,7 @@ pub(super) fn run(
         Kind::Raft => of_raft(args, disk)?,
         Kind::Records => return Err(Failure::Undone(format!("{} holds no groups", args.dir.display()))),
     };
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", plan.document(done.as_ref()));
     } else {
         print_problems(&plan.problems);

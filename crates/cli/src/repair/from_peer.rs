@@ -14,14 +14,19 @@ use super::print::print_done;
 use super::undo::with_undo_hint;
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
 
 /// The unreadable entries and snapshots and, with --yes, the result of the repair.
 type Outcome = Result<(Vec<Wanted>, Vec<Wanted>, Option<Repaired>), Failure>;
 
-pub(super) fn run(args: &Args, disk: &Arc<dyn Disk>, other: &Path, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn run(
+    args: &Args,
+    disk: &Arc<dyn Disk>,
+    other: &Path,
+    format: Format,
+) -> Result<Health, Failure> {
     let source = open(other)?;
     // An error from opening the log is ignored here: planning the repair below reports it.
     let kind =
@@ -34,7 +39,7 @@ pub(super) fn run(args: &Args, disk: &Arc<dyn Disk>, other: &Path, as_json: bool
     let done = done.filter(|done| done.undo_dir.is_some());
     let all = entries.len() + snapshots.len();
     let left = entries.iter().chain(&snapshots).filter(|wanted| wanted.problem.is_some()).count();
-    if as_json {
+    if format == Format::Json {
         let undo_dir = done.as_ref().and_then(|done| Some(done.undo_dir.as_ref()?.display().to_string()));
         let entries = to_json(&entries);
         let snapshots = to_json(&snapshots);

@@ -21,16 +21,16 @@ use self::remaining_groups::RemainingGroups;
 use self::undo::{undo, with_undo_hint};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 use crate::{open_log_view, space_usage};
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if args.give_up_standby {
-        return detach_standby::detach(args, as_json);
+        return detach_standby::detach(args, format);
     }
     let disk = open_both(args)?;
     if args.undo {
-        return undo(args, &disk, as_json);
+        return undo(args, &disk, format);
     }
     // Without the keys, no plan could show what it costs, or that a cheaper repair exists. A log
     // that cannot be viewed at all is left to the plan.
@@ -38,10 +38,10 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         open_log_view::decoding(log).check_keys()?;
     }
     if let Some(other) = &args.from {
-        return from_peer::run(args, &disk, other, as_json);
+        return from_peer::run(args, &disk, other, format);
     }
     if args.drop_groups {
-        let (problems, done) = drop_groups::run(args, &disk, as_json)?;
+        let (problems, done) = drop_groups::run(args, &disk, format)?;
         return Ok(health(done.as_ref(), &problems));
     }
     let mut plan = Plan::of(&disk, choice(args))?;
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         }
         false => None,
     };
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", document(&plan, &problems, groups.as_ref(), done.as_ref()));
     } else {
         print_problems(&problems);

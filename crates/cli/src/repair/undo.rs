@@ -12,7 +12,7 @@ use super::args::Args;
 use super::log_and_undo_dirs::{complete_copies, last_undo_dir, open};
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{Format, say};
 
 /// The command line that undoes a repair by restoring the copies in `undo_dir`.
 pub(crate) fn command(dir: &Path, undo_dir: &Path) -> String {
@@ -40,7 +40,7 @@ fn interrupted(e: Failure, args: &Args, copies: Option<PathBuf>) -> Failure {
     }
 }
 
-pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, as_json: bool) -> Result<Health, Failure> {
+pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<Health, Failure> {
     let Some(path) = args.undo_dir.clone().or_else(|| last_undo_dir(&args.dir)) else {
         let why = format!(
             "{}: there is no {UNDO_DIR_PREFIX}<n> with copies to restore; use --undo-dir for another directory",
@@ -53,7 +53,7 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, as_json: bool) -> Result<H
         true => seawall::repair::undo(disk, &undo_dir)?,
         false => Undone::default(),
     };
-    if as_json {
+    if format == Format::Json {
         say!(
             "{:#}",
             json!({ "done": args.yes, "undo_dir": path.display().to_string(), "restored": done.restored, "removed": done.removed })

@@ -8,6 +8,7 @@ use seawall::{LogView, Verdict};
 use crate::failure::Failure;
 use crate::groups::{self, Row};
 use crate::map::Picture;
+use crate::output::Format;
 use crate::repair::{self, Cost};
 use crate::space_usage::{self, Segment};
 use crate::{open_log_view, verify};
@@ -62,8 +63,8 @@ pub(super) struct Files {
 }
 
 impl Facts {
-    pub(super) fn of(dir: &Path, as_json: bool) -> Result<Facts, Failure> {
-        let found = verify::verify_with_progress(dir, as_json)?;
+    pub(super) fn of(dir: &Path, format: Format) -> Result<Facts, Failure> {
+        let found = verify::verify_with_progress(dir, format)?;
         let contents =
             match open_log_view::read_best_effort(dir, |log| Contents::of(dir, log), Contents::is_wrong) {
                 Ok(seen) => Ok(Contents { is_certain: seen.is_certain, ..seen.found }),

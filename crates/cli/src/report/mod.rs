@@ -17,7 +17,7 @@ use serde_json::json;
 use self::facts::Facts;
 use crate::exit_status::Health;
 use crate::failure::Failure;
-use crate::output::{self, say};
+use crate::output::{self, Format, say};
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -28,10 +28,10 @@ pub(crate) struct Args {
     html: PathBuf,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
-    let facts = Facts::of(&args.dir, as_json)?;
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
+    let facts = Facts::of(&args.dir, format)?;
     output::file(&args.html, &page::html(&facts))?;
-    if as_json {
+    if format == Format::Json {
         let damaged = facts.found.verdict == Verdict::Damaged;
         let file = args.html.display().to_string();
         say!("{:#}", json!({ "file": file, "damaged": damaged, "uncertain": facts.are_uncertain() }));

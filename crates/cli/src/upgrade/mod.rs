@@ -27,6 +27,7 @@ use crate::failure::Failure;
 use crate::new_log::migrate_once::{Migration, warn_if_converted};
 use crate::new_log::write_and_verify_groups::{compare, write};
 use crate::open_log_view::decoding;
+use crate::output::Format;
 use crate::style;
 use legacy_disk::LegacyDisk;
 use replay_legacy_groups::{Groups, Plan};
@@ -46,7 +47,7 @@ pub(crate) struct Args {
     dry_run: bool,
 }
 
-pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
+pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let old = LegacyDisk::open(&args.old)?;
     let disk: Arc<dyn Disk> = old.clone();
     LogView::open_damaged_on(&disk)?;
@@ -76,7 +77,7 @@ pub(crate) fn run(args: &Args, as_json: bool) -> Result<Health, Failure> {
         warn_if_converted(&args.old)?;
         false
     };
-    print::print(&log, planned, into, recorded, as_json)?;
+    print::print(&log, planned, into, recorded, format)?;
     Ok(Health::Good)
 }
 

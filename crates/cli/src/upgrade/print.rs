@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::failure::Failure;
 use crate::new_log::print::{self as new_log, outline};
 use crate::new_log::write_and_verify_groups::NewGroup;
-use crate::output::say;
+use crate::output::{Format, say};
 
 /// Prints the contents of the old log, and the location of the new one.
 pub(super) fn print(
@@ -16,14 +16,14 @@ pub(super) fn print(
     groups: Option<&[NewGroup]>,
     new: Option<&Path>,
     recorded: bool,
-    as_json: bool,
+    format: Format,
 ) -> Result<(), Failure> {
     let mut records = 0;
     for segment in log.segments() {
         let (_, of_segment) = segment.count()?;
         records += of_segment;
     }
-    if as_json {
+    if format == Format::Json {
         say!("{:#}", document(log, records, groups, new, recorded));
         return Ok(());
     }
