@@ -47,7 +47,8 @@ const WHEN_DRAINED: ReserveUse = ReserveUse::Leaving { quarters: 1, pages: 0 };
 /// ```
 /// # let dir = tempfile::tempdir().unwrap();
 /// # let streams = seawall::streams::Streams::open(dir.path())?;
-/// let (inbox, outbox) = (streams.stream("inbox")?, streams.stream("outbox")?);
+/// let inbox = streams.stream("inbox")?;
+/// let outbox = streams.stream("outbox")?;
 /// inbox.append("question")?;
 ///
 /// let mut batch = streams.batch();

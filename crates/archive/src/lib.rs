@@ -11,7 +11,9 @@
 //! use seawall_archive::{Archiver, Directory, Moment, restore, status};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let (log, archive, copy) = (tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?);
+//! # let log = tempfile::tempdir()?;
+//! # let archive = tempfile::tempdir()?;
+//! # let copy = tempfile::tempdir()?;
 //! let wal = Wal::open(log.path())?;
 //! let store = Arc::new(Directory::open(archive.path())?);
 //! let archiver = Archiver::new(&wal, store.clone()).every(Duration::from_secs(60));

@@ -118,7 +118,8 @@ impl Node {
     /// # let soon = Duration::from_secs(5);
     ///
     /// let mut sum = 0;                                              // the state machine
-    /// let (mut writers, mut readers) = (HashMap::new(), HashMap::new());
+    /// let mut writers = HashMap::new();
+    /// let mut readers = HashMap::new();
     /// writers.insert(node.propose(b"20".to_vec(), soon)?.id(), "Ada");
     /// readers.insert(node.read_index(soon)?, "Grace");              // at any member, not only the leader
     /// let mut reads = Vec::new();
