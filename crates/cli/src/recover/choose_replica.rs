@@ -12,11 +12,18 @@ use crate::failure::Failure;
 /// The decision for one group, across all directories that have it.
 pub(super) struct Decision<'a> {
     pub(super) group: u64,
-    /// The group's replicas, each with the position of its directory in `Args::dirs`.
-    pub(super) replicas: Vec<(usize, &'a Replica)>,
+    pub(super) replicas: Vec<Found<'a>>,
     /// The position of the most advanced one in `replicas`.
     pub(super) best: usize,
     pub(super) outcome: Outcome,
+}
+
+/// A replica of a group, and where it was found.
+#[derive(Clone, Copy)]
+pub(super) struct Found<'a> {
+    /// The position of its directory in `Args::dirs`.
+    pub(super) dir: usize,
+    pub(super) replica: &'a Replica,
 }
 
 /// The action to take for a group.
@@ -35,8 +42,11 @@ pub(super) enum Outcome {
 
 impl<'a> Decision<'a> {
     pub(super) fn of(group: u64, args: &Args, surveys: &'a [Survey]) -> Result<Decision<'a>, Failure> {
-        let replicas: Vec<(usize, &Replica)> =
-            surveys.iter().enumerate().filter_map(|(n, survey)| Some((n, survey.replica(group)?))).collect();
+        let replicas: Vec<Found<'_>> = surveys
+            .iter()
+            .enumerate()
+            .filter_map(|(dir, survey)| Some(Found { dir, replica: survey.replica(group)? }))
+            .collect();
         let Some(best) = most_advanced(&replicas, |_| true) else {
             let lists: Vec<String> = args
                 .dirs
@@ -53,18 +63,22 @@ impl<'a> Decision<'a> {
 }
 
 /// Raft's up-to-date rule: last term, then last index. Ties go to the higher commit index.
-fn most_advanced(replicas: &[(usize, &Replica)], counts: impl Fn(&Replica) -> bool) -> Option<usize> {
-    let candidates = replicas.iter().enumerate().filter(|(_, (_, replica))| counts(replica));
-    candidates.max_by_key(|(_, (_, replica))| (replica.progress(), replica.state.commit)).map(|(at, _)| at)
+fn most_advanced(replicas: &[Found<'_>], counts: impl Fn(&Replica) -> bool) -> Option<usize> {
+    let candidates = replicas.iter().enumerate().filter(|(_, found)| counts(found.replica));
+    candidates
+        .max_by_key(|(_, Found { replica, .. })| (replica.progress(), replica.state.commit))
+        .map(|(at, _)| at)
 }
 
-fn outcome(args: &Args, replicas: &[(usize, &Replica)], best: usize) -> Result<Outcome, Failure> {
+fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, Failure> {
     if args.voters.is_empty() {
         return Ok(Outcome::Compared);
     }
     let is_voter = |replica: &Replica| replica.node.is_none_or(|node| args.voters.contains(&node));
     let at = most_advanced(replicas, is_voter).unwrap_or(best);
-    let Some((in_dir, replica)) = replicas.get(at).copied() else { return Ok(Outcome::Compared) };
+    let Some(Found { dir: in_dir, replica }) = replicas.get(at).copied() else {
+        return Ok(Outcome::Compared);
+    };
     let members = new_members(args, replica);
     match replica.recovery(&members) {
         Ok(recovery) if args.all_groups && removes_own_node(&recovery) => Ok(Outcome::Left(format!(
@@ -119,12 +133,7 @@ fn new_members(args: &Args, replica: &Replica) -> NewMembers {
     NewMembers::voters(voters).drop_learners(learners)
 }
 
-fn warnings(
-    args: &Args,
-    replicas: &[(usize, &Replica)],
-    written: &Replica,
-    recovery: &Recovery,
-) -> Vec<String> {
+fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &Recovery) -> Vec<String> {
     let mut warnings = Vec::new();
     if removes_own_node(recovery) {
         warnings.push(format!(
@@ -134,16 +143,16 @@ fn warnings(
         ));
     }
     let dir = |number: usize| args.dirs.get(number).map(|dir| dir.as_path()).unwrap_or(Path::new(""));
-    for (number, other) in replicas {
-        if other.progress() > written.progress() {
+    for other in replicas {
+        if other.replica.progress() > written.progress() {
             warnings.push(format!(
                 "{} is more advanced, and its node is not among the new voters: what only it has is lost. Name it in --voters",
-                dir(*number).display()
+                dir(other.dir).display()
             ));
         }
     }
     let voters = &recovery.after().voters;
-    let seen = |id: &u64| replicas.iter().any(|(_, replica)| replica.node == Some(*id));
+    let seen = |id: &u64| replicas.iter().any(|found| found.replica.node == Some(*id));
     let mut unseen: Vec<u64> = voters.iter().copied().filter(|id| !seen(id)).collect();
     unseen.sort_unstable();
     if !unseen.is_empty() {
@@ -161,7 +170,8 @@ fn warnings(
         ));
     }
     let equal = |replica: &Replica| replica.progress() == written.progress();
-    if voters.len() > 2 && !(unseen.is_empty() && replicas.iter().all(|(_, replica)| equal(replica))) {
+    if voters.len() > 2 && !(unseen.is_empty() && replicas.iter().all(|Found { replica, .. }| equal(replica)))
+    {
         warnings.push(
             "a majority of the new voters can elect a leader without this replica, and lose what only it has: name it alone in \
              --voters, and add the others as members afterwards"

@@ -13,11 +13,9 @@ use crate::style;
 pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
     for decision in decisions {
         say!("{}", style::heading(&format!("group {}", decision.group)));
-        decision.replicas.iter().for_each(|(dir, replica)| say!("{}", line(args, *dir, replica)));
-        if let Some((dir, replica)) =
-            decision.replicas.get(decision.best).filter(|_| decision.replicas.len() > 1)
-        {
-            say!("  most advanced: {}, {}", node(replica), path(args, *dir));
+        decision.replicas.iter().for_each(|found| say!("{}", line(args, found.dir, found.replica)));
+        if let Some(best) = decision.replicas.get(decision.best).filter(|_| decision.replicas.len() > 1) {
+            say!("  most advanced: {}, {}", node(best.replica), path(args, best.dir));
         }
         match &decision.outcome {
             Outcome::Compared => {}
@@ -152,8 +150,8 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
     };
     json!({
         "group": decision.group,
-        "replicas": decision.replicas.iter().map(|(dir, r)| replica(args, *dir, r)).collect::<Vec<_>>(),
-        "most_advanced": best.map(|(dir, _)| path(args, *dir)),
+        "replicas": decision.replicas.iter().map(|found| replica(args, found.dir, found.replica)).collect::<Vec<_>>(),
+        "most_advanced": best.map(|best| path(args, best.dir)),
         "left": left,
         "recovery": recovery,
     })

@@ -12,8 +12,13 @@ use crate::failure::Failure;
 use crate::open_log_view;
 use crate::output::{Format, say};
 
-/// The log's standby directory, and whether it is present.
-fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
+/// The standby directory that a log records.
+struct Standby {
+    dir: PathBuf,
+    is_there: bool,
+}
+
+fn standby(args: &Args) -> Result<Option<Standby>, Failure> {
     let is_there = match LogView::open_damaged(&args.dir) {
         Ok(log) => {
             // The open copies the standby's segments before it checks the keys.
@@ -27,7 +32,7 @@ fn standby(args: &Args) -> Result<Option<(PathBuf, bool)>, Failure> {
         Err(e) => return Err(e.into()),
     };
     let named = seawall::standby_of(&seawall::open_log(&args.dir)?);
-    Ok(named.map(|(dir, _)| (dir, is_there)))
+    Ok(named.map(|(dir, _)| Standby { dir, is_there }))
 }
 
 /// A log that lacks its standby cannot be viewed, so only the open shows whether it is encrypted.
@@ -56,7 +61,7 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
         }
         // Detach despite the corruption only if the standby is absent: a present but unreadable one
         // may hold the newest writes.
-        Some(Err(Error::Corruption(damage))) if found.as_ref().is_some_and(|(_, is_there)| !is_there) => {
+        Some(Err(Error::Corruption(damage))) if found.as_ref().is_some_and(|standby| !standby.is_there) => {
             seawall::forget_standby(&args.dir)?;
             (None, Some(damage))
         }
@@ -65,7 +70,8 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
     };
     let health = if damage.is_some() { Health::Damaged } else { Health::Good };
     if format == Format::Json {
-        let (dir, is_there) = found.map(|(dir, is_there)| (dir.display().to_string(), is_there)).unzip();
+        let dir = found.as_ref().map(|standby| standby.dir.display().to_string());
+        let is_there = found.map(|standby| standby.is_there);
         say!(
             "{:#}",
             json!({ "standby": dir, "is_there": is_there, "done": args.yes, "end_lsn": end.map(Lsn::get), "damage": damage.map(|d| d.to_string()) })
@@ -74,13 +80,13 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
     }
     match &found {
         None => say!("{}: this log has no standby", args.dir.display()),
-        Some((standby, true)) => {
-            say!("the segments in the standby {} move into {}", standby.display(), args.dir.display())
+        Some(Standby { dir, is_there: true }) => {
+            say!("the segments in the standby {} move into {}", dir.display(), args.dir.display())
         }
-        Some((standby, false)) => {
+        Some(Standby { dir, is_there: false }) => {
             say!(
                 "the standby {} is missing: the data acknowledged while the log wrote there is lost",
-                standby.display()
+                dir.display()
             );
             if !args.yes {
                 say!("if it can be mounted again, nothing is lost");

@@ -27,9 +27,15 @@ struct Plan {
     are_replicas: bool,
     problems: Vec<Corruption>,
     dropped: Vec<Dropped>,
-    /// The groups that stay, each with the index of its last entry, if it ever had one.
-    stay: Vec<(u64, Option<u64>)>,
+    stay: Vec<Survivor>,
     end_lsn: u64,
+}
+
+/// A group that stays.
+struct Survivor {
+    group: u64,
+    /// The index of its last entry, if it ever had one.
+    last: Option<u64>,
 }
 
 /// A dropped group, as text and as JSON.
@@ -54,7 +60,7 @@ pub(super) fn run(
         (kind, space_usage::are_replicas(kind, &log))
     };
     let (kind, are_replicas) = open_log_view::open_damaged(&args.dir).map_or((Kind::Raft, true), look);
-    let (plan, done) = match kind {
+    let Outcome { plan, done } = match kind {
         Kind::Groups => of_groups(args, disk, are_replicas)?,
         Kind::Raft => of_raft(args, disk)?,
         Kind::Records => return Err(Failure::Undone(format!("{} holds no groups", args.dir.display()))),
@@ -107,9 +113,12 @@ fn cost_of_raft(_: &Arc<dyn Disk>) -> Option<Cost> {
 }
 
 /// The plan and, with --yes, the result of the repair.
-type Outcome = Result<(Plan, Option<Repaired>), Failure>;
+struct Outcome {
+    plan: Plan,
+    done: Option<Repaired>,
+}
 
-fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
+fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Result<Outcome, Failure> {
     let plan = DropPlan::of(disk, &open_log_view::options())?;
     let dropped = plan.dropped().iter().map(|(group, lost)| {
         let indexes = plan.indexes(*group).unwrap_or_default();
@@ -125,12 +134,13 @@ fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
             }),
         }
     });
-    let last = |group| (group, plan.indexes(group).and_then(|indexes| indexes.end.checked_sub(1)));
+    let survivor =
+        |group| Survivor { group, last: plan.indexes(group).and_then(|indexes| indexes.end.checked_sub(1)) };
     let seen = Plan {
         are_replicas,
         problems: plan.problems().to_vec(),
         dropped: dropped.collect(),
-        stay: plan.survivors().map(last).collect(),
+        stay: plan.survivors().map(survivor).collect(),
         end_lsn: plan.end_lsn().get(),
     };
     let done = match args.yes {
@@ -140,11 +150,11 @@ fn of_groups(args: &Args, disk: &Arc<dyn Disk>, are_replicas: bool) -> Outcome {
         }
         false => None,
     };
-    Ok((seen, done))
+    Ok(Outcome { plan: seen, done })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Outcome {
+fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Result<Outcome, Failure> {
     use seawall::raft::RaftOptions;
     use seawall::raft::repair::DropPlan;
     let plan = DropPlan::of(disk, &RaftOptions::new().wal(open_log_view::options()))?;
@@ -152,7 +162,11 @@ fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Outcome {
         are_replicas: true,
         problems: plan.problems().to_vec(),
         dropped: plan.dropped().iter().map(raft_group).collect(),
-        stay: plan.survivors().iter().map(|(group, state)| (*group, Some(state.last_index))).collect(),
+        stay: plan
+            .survivors()
+            .iter()
+            .map(|(group, state)| Survivor { group: *group, last: Some(state.last_index) })
+            .collect(),
         end_lsn: plan.end_lsn().get(),
     };
     let done = match args.yes {
@@ -162,11 +176,11 @@ fn of_raft(args: &Args, disk: &Arc<dyn Disk>) -> Outcome {
         }
         false => None,
     };
-    Ok((seen, done))
+    Ok(Outcome { plan: seen, done })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn of_raft(_: &Args, _: &Arc<dyn Disk>) -> Outcome {
+fn of_raft(_: &Args, _: &Arc<dyn Disk>) -> Result<Outcome, Failure> {
     Err(Failure::Undone("this build has no Raft layer".to_owned()))
 }
 
@@ -263,7 +277,7 @@ impl Plan {
                 "must_not_rejoin": self.are_replicas && !self.dropped.is_empty(),
                 "incomplete": [],
                 "unread": null,
-                "stay": stay.map(|(group, last)| json!({ "group": group, "last": last })).collect::<Vec<_>>(),
+                "stay": stay.map(|Survivor { group, last }| json!({ "group": group, "last": last })).collect::<Vec<_>>(),
             },
             "dropped": self.dropped.iter().map(|dropped| &dropped.json).collect::<Vec<_>>(),
             "undo_dir": done.and_then(|d| d.undo_dir.as_ref()).map(|undo_dir| undo_dir.display().to_string()),

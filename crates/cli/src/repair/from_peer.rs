@@ -19,7 +19,11 @@ use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
 
 /// The unreadable entries and snapshots and, with --yes, the result of the repair.
-type Outcome = Result<(Vec<Wanted>, Vec<Wanted>, Option<Repaired>), Failure>;
+struct Outcome {
+    entries: Vec<Wanted>,
+    snapshots: Vec<Wanted>,
+    done: Option<Repaired>,
+}
 
 pub(super) fn run(
     args: &Args,
@@ -31,7 +35,7 @@ pub(super) fn run(
     // An error from opening the log is ignored here: planning the repair below reports it.
     let kind =
         open_log_view::open_damaged(&args.dir).map_or(Kind::Groups, |log| space_usage::kind(&args.dir, &log));
-    let (entries, snapshots, done) = match kind {
+    let Outcome { entries, snapshots, done } = match kind {
         Kind::Groups => of_groups(args, disk, &source)?,
         Kind::Raft => of_raft(args, disk, &source)?,
         Kind::Records => return Err(Failure::Undone(format!("{} holds no groups", args.dir.display()))),
@@ -76,22 +80,27 @@ fn apply<E: Into<Failure>>(
     args.yes.then(run).transpose()
 }
 
-fn of_groups(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Outcome {
+fn of_groups(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Result<Outcome, Failure> {
     let plan = CopyPlan::of(disk, source, &open_log_view::options())?;
     let plan = if is_archived(args) { plan.keep_segments() } else { plan };
-    Ok((plan.entries().to_vec(), Vec::new(), apply(args, |undo_dir| plan.apply(undo_dir))?))
+    let entries = plan.entries().to_vec();
+    let done = apply(args, |undo_dir| plan.apply(undo_dir))?;
+    Ok(Outcome { entries, snapshots: Vec::new(), done })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn of_raft(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Outcome {
+fn of_raft(args: &Args, disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>) -> Result<Outcome, Failure> {
     use seawall::raft::{RaftOptions, repair};
     let plan = repair::CopyPlan::of(disk, source, &RaftOptions::new().wal(open_log_view::options()))?;
     let plan = if is_archived(args) { plan.keep_segments() } else { plan };
-    Ok((plan.entries().to_vec(), plan.snapshots().to_vec(), apply(args, |undo_dir| plan.apply(undo_dir))?))
+    let entries = plan.entries().to_vec();
+    let snapshots = plan.snapshots().to_vec();
+    let done = apply(args, |undo_dir| plan.apply(undo_dir))?;
+    Ok(Outcome { entries, snapshots, done })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn of_raft(_: &Args, _: &Arc<dyn Disk>, _: &Arc<dyn Disk>) -> Outcome {
+fn of_raft(_: &Args, _: &Arc<dyn Disk>, _: &Arc<dyn Disk>) -> Result<Outcome, Failure> {
     Err(Failure::Undone("this build has no Raft layer".to_owned()))
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         print_problems(&problems);
         print_plan(&plan, args);
         if let Some(groups) = &groups {
-            groups.print(plan.loss().is_some());
+            groups.print();
         }
         print_end(args, &plan, &problems, done.as_ref());
     }

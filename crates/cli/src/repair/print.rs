@@ -144,7 +144,7 @@ pub(super) fn document(
             "unreadable": l.damage,
             "unreadable_files": l.unreadable,
         })),
-        "groups": groups.map(|groups| groups.json(plan.loss().is_some())),
+        "groups": groups.map(|groups| groups.json()),
         "dropped": [],
         "undo_dir": done.and_then(|d| d.undo_dir.as_ref()).map(|undo_dir| undo_dir.display().to_string()),
         "copied": done.map(|d| d.copied.clone()),

@@ -17,15 +17,27 @@ const REJOIN: &str = "THIS RAFT REPLICA LOSES ENTRIES AND VOTES THAT IT HAD ACKN
 /// The groups of a log after the repair.
 pub(super) struct RemainingGroups {
     is_raft: bool,
-    /// The incomplete groups, for which an open would fail.
-    incomplete: Vec<String>,
-    /// The id and last index of each complete group.
-    last: Vec<(u64, u64)>,
+    /// Whether the plan discards data.
+    loses_data: bool,
+    groups: Groups,
     /// The error, if the groups could not be reconstructed from the remaining records.
     unread: Option<String>,
     /// The entries that were unreadable when a purge freed their segment, and that it replaced by
     /// tombstone records.
     tombstones: Vec<Corruption>,
+}
+
+#[derive(Default)]
+struct Groups {
+    complete: Vec<Complete>,
+    /// The problems of the incomplete groups, for which an open would fail.
+    incomplete: Vec<String>,
+}
+
+/// A complete group, and the index of its last entry.
+struct Complete {
+    group: u64,
+    last: u64,
 }
 
 impl RemainingGroups {
@@ -39,20 +51,23 @@ impl RemainingGroups {
             Kind::Records => return None,
         };
         let is_raft = space_usage::are_replicas(kind, &log);
-        let ((last, incomplete), unread) = match read {
-            Ok(read) => (read, None),
-            Err(why) => (Default::default(), Some(why)),
-        };
-        Some(RemainingGroups { is_raft, incomplete, last, unread, tombstones: tombstones(&log) })
+        let unread = read.as_ref().err().cloned();
+        Some(RemainingGroups {
+            is_raft,
+            loses_data: plan.loss().is_some(),
+            groups: read.unwrap_or_default(),
+            unread,
+            tombstones: tombstones(&log),
+        })
     }
 
     pub(super) fn tombstones(&self) -> &[Corruption] {
         &self.tombstones
     }
 
-    pub(super) fn print(&self, loses: bool) {
-        if loses {
-            for (group, last) in &self.last {
+    pub(super) fn print(&self) {
+        if self.loses_data {
+            for Complete { group, last } in &self.groups.complete {
                 say!("group {group} ends at index {last}");
             }
             if self.is_raft {
@@ -60,7 +75,7 @@ impl RemainingGroups {
             }
         }
         let what = if self.is_raft { "the Raft log" } else { "the groups" };
-        for group in &self.incomplete {
+        for group in &self.groups.incomplete {
             say!("{}", style::wrong(&format!("still incomplete in {what}: {group}")));
         }
         if let Some(why) = &self.unread {
@@ -68,19 +83,15 @@ impl RemainingGroups {
         }
     }
 
-    pub(super) fn json(&self, loses: bool) -> Value {
+    pub(super) fn json(&self) -> Value {
         json!({
-            "must_not_rejoin": self.is_raft && loses,
-            "incomplete": self.incomplete,
+            "must_not_rejoin": self.is_raft && self.loses_data,
+            "incomplete": self.groups.incomplete,
             "unread": self.unread,
-            "stay": self.last.iter().map(|(group, last)| json!({ "group": group, "last": last })).collect::<Vec<_>>(),
+            "stay": self.groups.complete.iter().map(|Complete { group, last }| json!({ "group": group, "last": last })).collect::<Vec<_>>(),
         })
     }
 }
-
-/// The last index of each complete group, and the problems of the others; or why there are no
-/// groups.
-type Read = Result<(Vec<(u64, u64)>, Vec<String>), String>;
 
 fn tombstones(log: &seawall::LogView) -> Vec<Corruption> {
     let problems = GroupView::salvage(log).into_iter().flat_map(|(_, problems)| problems);
@@ -91,15 +102,17 @@ fn tombstones(log: &seawall::LogView) -> Vec<Corruption> {
     problems.filter_map(tombstone).collect()
 }
 
-fn of_groups(log: &seawall::LogView) -> Read {
+fn of_groups(log: &seawall::LogView) -> Result<Groups, String> {
     let (view, incomplete) = GroupView::with_incomplete(log).map_err(|e| e.to_string())?;
-    let last = |id: &u64| view.last(*id).map(|last| (*id, last.index));
-    let last = view.groups().iter().filter_map(last).collect();
-    Ok((last, incomplete.iter().map(ToString::to_string).collect()))
+    let complete = |id: &u64| view.last(*id).map(|last| Complete { group: *id, last: last.index });
+    Ok(Groups {
+        complete: view.groups().iter().filter_map(complete).collect(),
+        incomplete: incomplete.iter().map(ToString::to_string).collect(),
+    })
 }
 
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
-fn of_raft(dir: &Path, log: &seawall::LogView) -> Read {
+fn of_raft(dir: &Path, log: &seawall::LogView) -> Result<Groups, String> {
     use seawall::raft::RaftView;
     let failed = |e: seawall::raft::Error| e.to_string();
     let (view, incomplete) = RaftView::with_incomplete(log).map_err(failed)?;
@@ -111,11 +124,14 @@ fn of_raft(dir: &Path, log: &seawall::LogView) -> Read {
     // deleted file again.
     incomplete.extend(lost.iter().map(|(group, e)| format!("group {group} needs its snapshot: {e}")));
     let stays = |group: &u64| !lost.iter().any(|(id, _)| id == group);
-    let last = |group: u64| view.recovered(group).map(|state| (group, state.last_index));
-    Ok((view.groups().into_iter().filter(stays).filter_map(last).collect(), incomplete))
+    let complete = |group: u64| view.recovered(group).map(|state| Complete { group, last: state.last_index });
+    Ok(Groups {
+        complete: view.groups().into_iter().filter(stays).filter_map(complete).collect(),
+        incomplete,
+    })
 }
 
 #[cfg(not(any(feature = "raft-protobuf", feature = "raft-prost")))]
-fn of_raft(_: &Path, _: &seawall::LogView) -> Read {
+fn of_raft(_: &Path, _: &seawall::LogView) -> Result<Groups, String> {
     Err("this build has no Raft layer".to_owned())
 }
