@@ -28,6 +28,7 @@ pub(crate) use args::Args;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::migrate_once::{Migration, warn_if_converted};
+use crate::new_log::print::Converted;
 use crate::new_log::write_and_verify_groups;
 use crate::output::{Format, say};
 use plan::Plan;
@@ -53,7 +54,7 @@ fn look(args: &Args, format: Format) -> Result<Health, Failure> {
         None => None,
     };
     if format == Format::Json {
-        say!("{:#}", print::document(&rows, plan.as_ref(), &source, None, false));
+        say!("{:#}", print::document(&rows, plan.as_ref(), &source, None));
     } else {
         print::lost(&source);
         print::listing(&rows, plan.as_ref());
@@ -75,9 +76,9 @@ fn import(args: &Args, into: &Path, format: Format) -> Result<Health, Failure> {
     let options = write_and_verify_groups::options(args.node_id, plan.largest);
     write_and_verify_groups::write(target.at(), &options, &source, &plan.groups)?;
     write_and_verify_groups::compare(target.at(), &options, &source, &plan.groups)?;
-    let recorded = target.finish(&plan.groups)?;
+    let converted = Converted { dir: into, is_recorded: target.finish(&plan.groups)? };
     if format == Format::Json {
-        say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(into), recorded));
+        say!("{:#}", print::document(&print::rows(&source)?, Some(&plan), &source, Some(converted)));
     } else {
         print::lost(&source);
         print::done(&plan, into);

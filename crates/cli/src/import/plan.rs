@@ -145,7 +145,7 @@ fn plan_from(id: u64, args: &Args, found: &InSource) -> Result<NewGroup, Reason>
 /// The entry after which the imported log begins. Entries up to it that raft-engine still has are
 /// no longer needed.
 fn begins(stored: Option<Boundary>, log: &Log) -> Result<Boundary, Reason> {
-    let Some((first, _)) = log.span() else { return Ok(stored.unwrap_or_default()) };
+    let Some(first) = log.span().map(|span| span.first) else { return Ok(stored.unwrap_or_default()) };
     let Some(Boundary { index, term }) = stored else {
         return if first == 1 { Ok(Boundary::default()) } else { Err(Reason::NoBoundary { first }) };
     };
@@ -167,7 +167,7 @@ fn end(begins: Boundary, log: &Log) -> Result<Boundary, Reason> {
     if term < begins.term {
         return Err(Reason::TermFalls { index, term, before: begins.term });
     }
-    let last = log.span().map_or(begins.index, |(_, last)| last);
+    let last = log.span().map_or(begins.index, |span| span.last);
     Ok(Boundary { index: last, term: log.term(last).unwrap_or(term) })
 }
 

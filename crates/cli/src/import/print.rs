@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 
 use super::plan::Plan;
 use super::rejection_reasons::Reason;
-use super::source::{Key, Lost, Source};
+use super::source::{Key, Lost, Source, Span};
 use crate::failure::Failure;
-use crate::new_log::print::{self as new_log, outline};
-use crate::new_log::write_and_verify_groups::{LARGEST, NewGroup, sizes};
+use crate::new_log::print::{self as new_log, Converted, outline};
+use crate::new_log::write_and_verify_groups::{LARGEST, NewGroup, Sizes};
 use crate::output::say;
 use crate::style;
 
 /// A group in the source.
 pub(super) struct Row {
     id: u64,
-    span: Option<(u64, u64)>,
+    span: Option<Span>,
     keys: Vec<Key>,
 }
 
@@ -28,8 +28,9 @@ pub(super) fn rows(source: &Source) -> Result<Vec<Row>, Failure> {
 /// Prints all groups and, given a plan, whether each one can be imported.
 pub(super) fn listing(rows: &[Row], plan: Option<&Plan>) {
     for row in rows {
-        let span =
-            row.span.map_or("no entries".to_owned(), |(first, last)| format!("entries {first} to {last}"));
+        let span = row
+            .span
+            .map_or("no entries".to_owned(), |Span { first, last }| format!("entries {first} to {last}"));
         say!("{}: {span}", style::heading(&format!("group {}", row.id)));
         for key in &row.keys {
             say!("  key 0x{} {:?}: {} bytes", hex(&key.key), text(&key.key), key.value_len);
@@ -51,7 +52,7 @@ pub(super) fn listing(rows: &[Row], plan: Option<&Plan>) {
 /// otherwise find out only when it next appends an entry that large.
 fn needed_options(plan: &Plan) {
     if plan.largest > LARGEST {
-        let (record, segment) = sizes(plan.largest);
+        let Sizes { record, segment } = Sizes::for_entries(plan.largest);
         say!(
             "the largest entry has {} bytes, more than a log takes by default: to append others as large, open it \
              with `Options::max_record_size({record})` and `Options::segment_size({segment})`",
@@ -96,14 +97,13 @@ pub(super) fn document(
     rows: &[Row],
     plan: Option<&Plan>,
     source: &Source,
-    into: Option<&Path>,
-    recorded: bool,
+    converted: Option<Converted<'_>>,
 ) -> Value {
     let groups: Vec<Value> = rows.iter().map(|row| group(row, plan)).collect();
     json!({
-        "done": into.is_some(),
-        "into": into.map(|into| into.display().to_string()),
-        "recorded": recorded,
+        "done": converted.is_some(),
+        "into": converted.map(|new| new.dir.display().to_string()),
+        "recorded": converted.is_some_and(|new| new.is_recorded),
         "largest_entry_bytes": plan.map(|plan| plan.largest),
         "left_out": source.lost().iter().map(Lost::to_string).collect::<Vec<_>>(),
         "groups": groups,
@@ -115,8 +115,8 @@ fn group(row: &Row, plan: Option<&Plan>) -> Value {
     let reason = plan.and_then(|plan| plan.left.iter().find(|(id, _)| *id == row.id));
     json!({
         "group": row.id,
-        "first": row.span.map(|(first, _)| first),
-        "last": row.span.map(|(_, last)| last),
+        "first": row.span.map(|span| span.first),
+        "last": row.span.map(|span| span.last),
         "keys": row.keys.iter().map(|key| json!({
             "hex": hex(&key.key), "text": text(&key.key), "value_bytes": key.value_len,
         })).collect::<Vec<_>>(),

@@ -4,8 +4,9 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::decode_raft_state::known;
 use super::rejection_reasons::Reason;
-use super::source::{Source, Unread};
+use super::source::{Source, Span, Unread};
 use crate::failure::Failure;
+use crate::new_log::write_and_verify_groups::Boundary;
 
 /// Why a group was not read to its end.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(super) struct Log {
     first: u64,
     next: u64,
     /// The index and term of the first entry of each term.
-    terms: Vec<(u64, u64)>,
+    terms: Vec<Boundary>,
     /// The indexes of the configuration changes, ascending.
     changes: Vec<u64>,
     /// Length of the largest entry.
@@ -47,7 +48,7 @@ pub(super) struct Log {
 impl Log {
     pub(super) fn read(source: &Source, group: u64) -> Result<Log, Stop> {
         let mut log = Log::default();
-        let Some((first, last)) = source.span(group) else { return Ok(log) };
+        let Some(Span { first, last }) = source.span(group) else { return Ok(log) };
         for some in source.entries(group, first..=last) {
             for entry in some? {
                 log.push(&entry)?;
@@ -61,13 +62,13 @@ impl Log {
         let index = entry.index;
         let term = entry.term;
         known(entry).map_err(|why| Reason::NotEntry { index, why })?;
-        let before = self.terms.last().map_or(0, |(_, term)| *term);
+        let before = self.terms.last().map_or(0, |start| start.term);
         // Terms start at 1.
         if term < before.max(1) {
             return Err(Reason::TermFalls { index, term, before: before.max(1) });
         }
         if term > before {
-            self.terms.push((index, term));
+            self.terms.push(Boundary { index, term });
         }
         if entry.get_entry_type() != EntryType::EntryNormal {
             self.changes.push(index);
@@ -84,15 +85,14 @@ impl Log {
         self.next == 0
     }
 
-    /// First and last index.
-    pub(super) fn span(&self) -> Option<(u64, u64)> {
-        self.next.checked_sub(1).map(|last| (self.first, last))
+    pub(super) fn span(&self) -> Option<Span> {
+        self.next.checked_sub(1).map(|last| Span { first: self.first, last })
     }
 
     pub(super) fn term(&self, index: u64) -> Option<u64> {
-        let (first, last) = self.span()?;
-        let run = self.terms.iter().rev().find(|(from, _)| *from <= index);
-        run.filter(|_| (first..=last).contains(&index)).map(|(_, term)| *term)
+        let Span { first, last } = self.span()?;
+        let run = self.terms.iter().rev().find(|start| start.index <= index);
+        run.filter(|_| (first..=last).contains(&index)).map(|start| start.term)
     }
 
     /// The first entry above `index` that changes members.
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn terms_are_known_from_first_to_last() {
         let log = log(&[(5, 2), (6, 2), (7, 4)]).unwrap();
-        assert_eq!(log.span(), Some((5, 7)));
+        assert_eq!(log.span(), Some(Span { first: 5, last: 7 }));
         let terms: Vec<_> = (4..=8).map(|index| log.term(index)).collect();
         assert_eq!(terms, [None, Some(2), Some(2), Some(4), None]);
         assert_eq!(Log::default().span(), None);

@@ -34,6 +34,13 @@ impl MessageExt for Entries {
     }
 }
 
+/// The indexes of a group's first and last entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
 /// Data that raft-engine drops when it opens the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lost {
@@ -124,9 +131,9 @@ impl Source {
         ids
     }
 
-    /// First and last index; `None` if the group has no entries.
-    pub(crate) fn span(&self, group: u64) -> Option<(u64, u64)> {
-        Some((self.engine.first_index(group)?, self.engine.last_index(group)?))
+    /// `None` if the group has no entries.
+    pub(crate) fn span(&self, group: u64) -> Option<Span> {
+        Some(Span { first: self.engine.first_index(group)?, last: self.engine.last_index(group)? })
     }
 
     /// The group's keys, ascending.

@@ -1,9 +1,19 @@
 //! Formats a group of a new log as text and as JSON.
 
+use std::path::Path;
+
 use raft::eraftpb::ConfState;
 use serde_json::{Value, json};
 
 use super::write_and_verify_groups::NewGroup;
+
+/// The new log of a finished conversion.
+#[derive(Clone, Copy)]
+pub(crate) struct Converted<'a> {
+    pub(crate) dir: &'a Path,
+    /// Whether the old directory accepted the migration record.
+    pub(crate) is_recorded: bool,
+}
 
 pub(crate) fn outline(group: &NewGroup) -> String {
     let hard = &group.hard;

@@ -55,17 +55,26 @@ const OVERHEAD: usize = 1 << 20;
 /// The default maximum record size of a log.
 pub(crate) const LARGEST: usize = 16 << 20;
 
-/// The record size and segment size that a log needs for entries of up to `largest` bytes.
-pub(crate) fn sizes(largest: usize) -> (usize, usize) {
-    // An entry may grow slightly when re-encoded, and a batch can exceed a chunk by one entry.
-    let record = largest.max(LARGEST) + OVERHEAD;
-    (record, (record + PIECE + OVERHEAD).next_multiple_of(4096).max(64 << 20))
+/// The values for `Options::max_record_size` and `Options::segment_size`.
+pub(crate) struct Sizes {
+    pub(crate) record: usize,
+    pub(crate) segment: usize,
+}
+
+impl Sizes {
+    /// The sizes that a log needs for entries of up to `largest` bytes.
+    pub(crate) fn for_entries(largest: usize) -> Sizes {
+        // An entry may grow slightly when re-encoded, and a batch can exceed a chunk by one entry.
+        let record = largest.max(LARGEST) + OVERHEAD;
+        let segment = (record + PIECE + OVERHEAD).next_multiple_of(4096).max(64 << 20);
+        Sizes { record, segment }
+    }
 }
 
 /// Options for this node's log that allow entries of up to `largest` bytes. With
 /// `--key-file`, the log is encrypted.
 pub(crate) fn options(node: Option<u64>, largest: usize) -> RaftOptions {
-    let (record, segment) = sizes(largest);
+    let Sizes { record, segment } = Sizes::for_entries(largest);
     let wal = keys::options()
         .segment_size(segment as u64)
         .max_record_size(u32::try_from(record).unwrap_or(u32::MAX));

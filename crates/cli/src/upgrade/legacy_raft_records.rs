@@ -59,8 +59,10 @@ pub(super) enum Change {
     Compacted(Boundary),
     Members(u64, ConfState),
     Snapshot(SavedSnapshot),
-    /// The whole state, and whether the group keeps its earlier entries.
-    State(State, bool),
+    /// The whole state. The group keeps its earlier entries.
+    State(State),
+    /// The whole state. The group loses its earlier entries.
+    Reset(State),
     Removed,
 }
 
@@ -85,8 +87,8 @@ pub(super) fn change(label: Label, payload: &[u8]) -> Option<Change> {
         0x12 => Change::Compacted(at),
         0x13 => Change::Members(at.index, fields.conf()?),
         0x14 => Change::Snapshot(SavedSnapshot { at, serial: fields.number()? }),
-        0x20 => Change::State(fields.state()?, true),
-        0x21 | 0x22 => Change::State(fields.state()?, false),
+        0x20 => Change::State(fields.state()?),
+        0x21 | 0x22 => Change::Reset(fields.state()?),
         0x23 => Change::Removed,
         _ => return None,
     };

@@ -25,6 +25,7 @@ use seawall::io::Disk;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::new_log::migrate_once::{Migration, warn_if_converted};
+use crate::new_log::print::Converted;
 use crate::new_log::write_and_verify_groups::{compare, write};
 use crate::open_log_view::decoding;
 use crate::output::Format;
@@ -67,17 +68,17 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     }
     let plan = groups.as_ref().map(Groups::plan).transpose()?;
     let planned = plan.as_ref().map(|plan| &plan.groups[..]);
-    let recorded = if let Some(new) = new {
+    let converted = if let Some((new, dir)) = new.zip(into) {
         match (&groups, &plan) {
             (Some(groups), Some(plan)) => rewrite_groups(new.at(), log.owner(), groups, plan)?,
             _ => copy_segments::segments(&log, &disk, new.at())?,
         }
-        new.finish(planned.unwrap_or_default())?
+        Some(Converted { dir, is_recorded: new.finish(planned.unwrap_or_default())? })
     } else {
         warn_if_converted(&args.old)?;
-        false
+        None
     };
-    print::print(&log, planned, into, recorded, format)?;
+    print::print(&log, planned, converted, format)?;
     Ok(Health::Good)
 }
 

@@ -1,12 +1,10 @@
 //! The output of `upgrade`.
 
-use std::path::Path;
-
 use seawall::LogView;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::new_log::print::{self as new_log, outline};
+use crate::new_log::print::{self as new_log, Converted, outline};
 use crate::new_log::write_and_verify_groups::NewGroup;
 use crate::output::{Format, say};
 
@@ -14,8 +12,7 @@ use crate::output::{Format, say};
 pub(super) fn print(
     log: &LogView,
     groups: Option<&[NewGroup]>,
-    new: Option<&Path>,
-    recorded: bool,
+    new: Option<Converted<'_>>,
     format: Format,
 ) -> Result<(), Failure> {
     let mut records = 0;
@@ -24,7 +21,7 @@ pub(super) fn print(
         records += of_segment;
     }
     if format == Format::Json {
-        say!("{:#}", document(log, records, groups, new, recorded));
+        say!("{:#}", document(log, records, groups, new));
         return Ok(());
     }
     let owner = log.owner().map_or(String::new(), |owner| format!(", of owner {owner}"));
@@ -37,7 +34,7 @@ pub(super) fn print(
     match new {
         None => say!("all of it can be converted; nothing was written"),
         Some(new) => {
-            say!("all of it is in {}: durable, read back and verified", new.display());
+            say!("all of it is in {}: durable, read back and verified", new.dir.display());
             say!(
                 "the old log's files were not changed; once the application runs on the new one, the old one must not be used again"
             );
@@ -46,17 +43,11 @@ pub(super) fn print(
     Ok(())
 }
 
-fn document(
-    log: &LogView,
-    records: u64,
-    groups: Option<&[NewGroup]>,
-    new: Option<&Path>,
-    recorded: bool,
-) -> Value {
+fn document(log: &LogView, records: u64, groups: Option<&[NewGroup]>, new: Option<Converted<'_>>) -> Value {
     json!({
         "done": new.is_some(),
-        "into": new.map(|new| new.display().to_string()),
-        "recorded": recorded,
+        "into": new.map(|new| new.dir.display().to_string()),
+        "recorded": new.is_some_and(|new| new.is_recorded),
         "owner": log.owner(),
         "segments": log.segments().len(),
         "records": records,

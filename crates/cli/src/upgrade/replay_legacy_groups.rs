@@ -31,8 +31,8 @@ struct Group {
     /// `None` until a full State record is found. The group's records before that State record
     /// depend on a State record in a segment that was already freed.
     state: Option<State>,
-    /// Term and LSN, by index.
-    entries: BTreeMap<u64, (u64, Lsn)>,
+    /// The LSN of each entry, by index.
+    entries: BTreeMap<u64, Lsn>,
 }
 
 /// The planned contents of the new log.
@@ -72,7 +72,7 @@ impl<'a> Groups<'a> {
                     unknown.get_or_insert_with(|| invalid_group_record(label, head.lsn));
                     continue;
                 };
-                has_state |= matches!(change, Change::State(..));
+                has_state |= matches!(change, Change::State(_) | Change::Reset(_));
                 has_removal |= change == Change::Removed;
                 found.apply(label, head.lsn, change);
             }
@@ -97,18 +97,17 @@ impl<'a> Groups<'a> {
                 while group.entries.last_key_value().is_some_and(|(index, _)| *index >= label.sequence) {
                     group.entries.pop_last();
                 }
-                group.entries.insert(label.sequence, (label.extra, lsn));
+                group.entries.insert(label.sequence, lsn);
             }
-            Change::Relocated => drop(group.entries.insert(label.sequence, (label.extra, lsn))),
+            Change::Relocated => drop(group.entries.insert(label.sequence, lsn)),
             Change::Hard(hard) => state.hard = hard,
             Change::Applied(at) => state.applied = at,
             Change::Compacted(to) => state.compacted = to,
             Change::Members(index, members) => (state.members_index, state.members) = (index, members),
             Change::Snapshot(saved) => state.snapshot = Some(saved),
-            Change::State(all, entries_stay) => {
-                if !entries_stay {
-                    group.entries.clear();
-                }
+            Change::State(all) => group.state = Some(all),
+            Change::Reset(all) => {
+                group.entries.clear();
                 group.state = Some(all);
             }
             Change::Removed => {}
@@ -238,7 +237,7 @@ impl GroupSource for Groups<'_> {
     ) -> impl Iterator<Item = Result<Vec<Entry>, Failure>> {
         let places =
             self.groups.get(&group).into_iter().flat_map(move |group| group.entries.range(indexes.clone()));
-        let mut places = places.map(|(_, (_, lsn))| *lsn);
+        let mut places = places.map(|(_, lsn)| *lsn);
         std::iter::from_fn(move || {
             let mut some = Vec::new();
             let mut bytes = 0;
