@@ -64,14 +64,23 @@ pub(crate) struct Row {
     /// omit such groups.
     pub(crate) is_auxiliary: bool,
     pub(crate) total: Part,
-    /// Live bytes by segment, oldest first.
-    pub(crate) pins: Vec<(u64, u64)>,
+    /// Oldest first.
+    pub(crate) pins: Vec<Pin>,
+}
+
+/// A segment that a group keeps from being freed.
+pub(crate) struct Pin {
+    pub(crate) segment: u64,
+    live_bytes: u64,
 }
 
 impl Row {
     pub(crate) fn json(&self) -> Value {
-        let pins: Vec<Value> =
-            self.pins.iter().map(|(id, bytes)| json!({ "segment": id, "live_bytes": bytes })).collect();
+        let pins: Vec<Value> = self
+            .pins
+            .iter()
+            .map(|pin| json!({ "segment": pin.segment, "live_bytes": pin.live_bytes }))
+            .collect();
         let of_state = match &self.state {
             #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
             State::Raft(s) => json!({
@@ -133,7 +142,7 @@ pub(crate) fn rows(groups: &space_usage::Groups, segments: &[Segment]) -> Vec<Ro
             let Some(part) = segment.streams.get(&id) else { continue };
             total.add(*part);
             if part.live > 0 {
-                pins.push((segment.id, part.live));
+                pins.push(Pin { segment: segment.id, live_bytes: part.live });
             }
         }
         let state = match groups {
@@ -263,9 +272,12 @@ pub(crate) fn heading(row: &Row) -> String {
 pub(crate) fn line(row: &Row) -> String {
     let pins = match row.pins.as_slice() {
         [] => "nothing".to_owned(),
-        [(one, _)] => format!("segment {one}"),
-        [(oldest, bytes), .., (newest, _)] => {
-            format!("segments {oldest} to {newest}, {bytes} bytes in the oldest")
+        [one] => format!("segment {}", one.segment),
+        [oldest, .., newest] => {
+            format!(
+                "segments {} to {}, {} bytes in the oldest",
+                oldest.segment, newest.segment, oldest.live_bytes
+            )
         }
     };
     if let Some(stream) = &row.stream {

@@ -38,11 +38,29 @@ struct Contents {
 struct LogFacts {
     uuid: String,
     owner: Option<u64>,
-    /// The standby directory, and the segments in it.
-    standby: Option<(PathBuf, Vec<u64>)>,
+    standby: Option<Standby>,
     closed: bool,
     end: u64,
     cuts: Vec<Cut>,
+}
+
+/// The standby directory, and the ids of the segments in it.
+struct Standby {
+    dir: PathBuf,
+    segments: Vec<u64>,
+}
+
+impl Contents {
+    /// `bytes`, which count live or dead data, if that is known. It is derived from the groups'
+    /// state: in a log without groups, only the application knows which records are live.
+    fn known(&self, bytes: u64) -> Option<u64> {
+        self.groups.is_some().then_some(bytes)
+    }
+
+    /// [`Self::known`] as a cell of a table.
+    fn cell(&self, bytes: u64) -> String {
+        self.known(bytes).map_or("-".to_owned(), |bytes| bytes.to_string())
+    }
 }
 
 fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
@@ -51,7 +69,7 @@ fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
     let facts = LogFacts {
         uuid: log.uuid().to_string(),
         owner: log.owner(),
-        standby: log.standby().map(|standby| (standby.to_owned(), segments_in(log, standby))),
+        standby: log.standby().map(|dir| Standby { dir: dir.to_owned(), segments: segments_in(log, dir) }),
         closed: log.was_closed(),
         end: log.end_lsn().get(),
         cuts: log.would_cut().to_vec(),
@@ -69,8 +87,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         open_log_view::read(&args.dir, |log| look(&args.dir, log), |found| !found.damage.is_none())?;
     found.damage = Damage::of(&args.dir, found.damage, format)?;
     match (args.segment, args.group) {
-        (Some(id), _) => one_segment(args, &found.segments, id, found.groups.is_some(), format)?,
-        (_, Some(id)) => one_group(&found.segments, id, found.groups.as_ref(), format)?,
+        (Some(id), _) => one_segment(args, &found, id, format)?,
+        (_, Some(id)) => one_group(&found, id, format)?,
         _ => whole(&found, format),
     }
     if format == Format::Text {
@@ -79,10 +97,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     Ok(found.damage.health())
 }
 
-fn document(s: &Segment, raft: bool) -> Value {
-    // Which records are live is derived from the groups' state. In a log without groups, only the
-    // application knows that.
-    let known = |bytes: u64| raft.then_some(bytes);
+fn document(s: &Segment, found: &Contents) -> Value {
+    let known = |bytes| found.known(bytes);
     json!({
         "file": s.file, "id": s.id, "first_lsn": s.first, "end_lsn": s.end,
         "blocks": s.blocks, "records": s.records, "bytes": s.bytes,
@@ -93,15 +109,14 @@ fn document(s: &Segment, raft: bool) -> Value {
 fn whole(found: &Contents, format: Format) {
     let log = &found.log;
     let segments = &found.segments;
-    let raft = found.groups.is_some();
     if format == Format::Json {
         let document = json!({
             "uuid": log.uuid,
             "owner": log.owner,
-            "standby": log.standby.as_ref().map(|(dir, segments)| json!({ "dir": dir.display().to_string(), "segments": segments })),
+            "standby": log.standby.as_ref().map(|Standby { dir, segments }| json!({ "dir": dir.display().to_string(), "segments": segments })),
             "closed": log.closed,
             "end_lsn": log.end,
-            "segments": segments.iter().map(|s| document(s, raft)).collect::<Vec<_>>(),
+            "segments": segments.iter().map(|s| document(s, found)).collect::<Vec<_>>(),
             "torn": log.cuts,
             "damage": found.damage.places,
             "wrong": found.damage.refused,
@@ -111,7 +126,7 @@ fn whole(found: &Contents, format: Format) {
     }
     say!("log       {}", log.uuid);
     say!("owner     {}", log.owner.map_or("none".to_owned(), |o| o.to_string()));
-    if let Some((dir, segments)) = &log.standby {
+    if let Some(Standby { dir, segments }) = &log.standby {
         let there = match segments.as_slice() {
             [] => "no segment".to_owned(),
             some => format!("segments {}", some.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")),
@@ -123,10 +138,10 @@ fn whole(found: &Contents, format: Format) {
     say!("");
     say!("{}", heading());
     for s in segments {
-        say!("{}", line(s, raft));
+        say!("{}", line(s, found));
     }
     let sum = |f: fn(&Segment) -> u64| segments.iter().map(f).sum::<u64>();
-    let of_groups = |f: fn(&Segment) -> u64| known(raft, sum(f));
+    let of_groups = |f: fn(&Segment) -> u64| found.cell(sum(f));
     say!(
         "{:>8} {:>16} {:>16} {:>9} {:>10} {:>12} {:>12} {:>12}",
         "all",
@@ -143,10 +158,6 @@ fn whole(found: &Contents, format: Format) {
     }
 }
 
-fn known(raft: bool, bytes: u64) -> String {
-    if raft { bytes.to_string() } else { "-".to_owned() }
-}
-
 fn heading() -> String {
     style::heading(&format!(
         "{:>8} {:>16} {:>16} {:>9} {:>10} {:>12} {:>12} {:>12}",
@@ -154,7 +165,7 @@ fn heading() -> String {
     ))
 }
 
-fn line(s: &Segment, raft: bool) -> String {
+fn line(s: &Segment, found: &Contents) -> String {
     format!(
         "{:>8} {:>16} {:>16} {:>9} {:>10} {:>12} {:>12} {:>12}",
         s.id,
@@ -163,28 +174,22 @@ fn line(s: &Segment, raft: bool) -> String {
         s.blocks,
         s.records,
         s.bytes,
-        known(raft, s.live()),
-        known(raft, s.dead())
+        found.cell(s.live()),
+        found.cell(s.dead())
     )
 }
 
-fn one_segment(
-    args: &Args,
-    segments: &[Segment],
-    id: u64,
-    raft: bool,
-    format: Format,
-) -> Result<(), Failure> {
+fn one_segment(args: &Args, found: &Contents, id: u64, format: Format) -> Result<(), Failure> {
     let none = || {
         format!("the log has no segment {id}. Those that it has:\n  seawall inspect {}", quoted(&args.dir))
     };
-    let segment = segments.iter().find(|s| s.id == id).ok_or_else(|| Failure::Undone(none()))?;
+    let segment = found.segments.iter().find(|s| s.id == id).ok_or_else(|| Failure::Undone(none()))?;
     if format == Format::Json {
-        let mut document = document(segment, raft);
+        let mut document = document(segment, found);
         let streams = segment.streams.iter().map(|(stream, p)| {
             json!({
                 "stream": stream, "records": p.records, "bytes": p.bytes,
-                "live_bytes": raft.then_some(p.live), "relocated_bytes": raft.then_some(p.relocated),
+                "live_bytes": found.known(p.live), "relocated_bytes": found.known(p.relocated),
             })
         });
         if let Value::Object(fields) = &mut document {
@@ -193,26 +198,25 @@ fn one_segment(
         say!("{document:#}");
         return Ok(());
     }
-    say!("{}\n{}\n", heading(), line(segment, raft));
+    say!("{}\n{}\n", heading(), line(segment, found));
     say!("{}", style::heading(&format!("{:>20} {:>10} {:>12} {:>12}", "stream", "records", "bytes", "live")));
     for (stream, p) in &segment.streams {
-        say!("{stream:>20} {:>10} {:>12} {:>12}", p.records, p.bytes, known(raft, p.live));
+        say!("{stream:>20} {:>10} {:>12} {:>12}", p.records, p.bytes, found.cell(p.live));
     }
     Ok(())
 }
 
-fn one_group(segments: &[Segment], id: u64, groups: Option<&Groups>, format: Format) -> Result<(), Failure> {
-    let raft = groups.is_some();
-    let parts: Vec<_> = segments.iter().filter_map(|s| Some((s, s.streams.get(&id)?))).collect();
+fn one_group(found: &Contents, id: u64, format: Format) -> Result<(), Failure> {
+    let parts: Vec<_> = found.segments.iter().filter_map(|s| Some((s, s.streams.get(&id)?))).collect();
     if parts.is_empty() {
         return Err(Failure::Undone(format!("the log has nothing for group {id}")));
     }
-    let state = state(groups, segments, id);
+    let state = state(found.groups.as_ref(), &found.segments, id);
     if format == Format::Json {
         let list = parts.iter().map(|(s, p)| {
             json!({
                 "segment": s.id, "records": p.records, "bytes": p.bytes,
-                "live_bytes": raft.then_some(p.live), "relocated_bytes": raft.then_some(p.relocated),
+                "live_bytes": found.known(p.live), "relocated_bytes": found.known(p.relocated),
             })
         });
         let state = state.map(|(_, json)| json);
@@ -225,7 +229,7 @@ fn one_group(segments: &[Segment], id: u64, groups: Option<&Groups>, format: For
     }
     say!("{}", style::heading(&format!("{:>8} {:>10} {:>12} {:>12}", "segment", "records", "bytes", "live")));
     for (s, p) in &parts {
-        say!("{:>8} {:>10} {:>12} {:>12}", s.id, p.records, p.bytes, known(raft, p.live));
+        say!("{:>8} {:>10} {:>12} {:>12}", s.id, p.records, p.bytes, found.cell(p.live));
     }
     Ok(())
 }

@@ -18,6 +18,12 @@ pub(super) struct Latencies {
     longest: u64,
 }
 
+/// The number of latencies that are at least `from` nanoseconds, and less than twice that.
+struct Bar {
+    from: u64,
+    count: u64,
+}
+
 /// The bucket of a latency: its highest bit, and the five bits below it.
 fn bucket(nanos: u64) -> u64 {
     let nanos = nanos.max(STEPS);
@@ -71,8 +77,8 @@ impl Latencies {
         format!("{:>11.0} {p50:>9} {p99:>9} {p999:>9} {:>9}", self.per_second(time), shown(self.longest))
     }
 
-    /// The histogram with one bucket per power of two, as (lowest latency, count), ascending.
-    fn powers(&self) -> Vec<(u64, u64)> {
+    /// The histogram with one bar per power of two, ascending.
+    fn powers(&self) -> Vec<Bar> {
         let mut powers = std::collections::BTreeMap::<u64, u64>::new();
         for (at, n) in &self.buckets {
             *powers.entry(at / STEPS).or_default() += n;
@@ -80,19 +86,19 @@ impl Latencies {
         let (Some(first), Some(last)) = (powers.keys().next(), powers.keys().last()) else {
             return Vec::new();
         };
-        (*first..=*last).map(|p| (1 << p, powers.get(&p).copied().unwrap_or(0))).collect()
+        (*first..=*last).map(|p| Bar { from: 1 << p, count: powers.get(&p).copied().unwrap_or(0) }).collect()
     }
 
     /// Draws the histogram as text, with one bar per power of two.
     pub(super) fn plot(&self) -> String {
         const WIDTH: u64 = 50;
         let powers = self.powers();
-        let most = powers.iter().map(|(_, n)| *n).max().unwrap_or(1).max(1);
+        let most = powers.iter().map(|bar| bar.count).max().unwrap_or(1).max(1);
         let mut plot = String::new();
-        for (from, n) in powers {
+        for Bar { from, count } in powers {
             // Round up, so that every non-empty bucket is visible.
-            let cells = usize::try_from((n * WIDTH).div_ceil(most)).unwrap_or(0);
-            let share = 100.0 * n as f64 / self.count.max(1) as f64;
+            let cells = usize::try_from((count * WIDTH).div_ceil(most)).unwrap_or(0);
+            let share = 100.0 * count as f64 / self.count.max(1) as f64;
             writeln!(
                 plot,
                 "{:>9} to {:<9} {:<50} {share:.3} %",
@@ -110,7 +116,7 @@ impl Latencies {
             "name": name, "operations": self.count, "seconds": time.as_secs_f64(), "per_second": self.per_second(time),
             "p50_ns": self.quantile(0.5), "p99_ns": self.quantile(0.99), "p999_ns": self.quantile(0.999),
             "max_ns": self.longest,
-            "histogram": self.powers().iter().map(|(from, n)| json!({ "from_ns": from, "to_ns": 2 * from, "count": n })).collect::<Vec<_>>(),
+            "histogram": self.powers().iter().map(|bar| json!({ "from_ns": bar.from, "to_ns": 2 * bar.from, "count": bar.count })).collect::<Vec<_>>(),
         })
     }
 }
@@ -148,7 +154,7 @@ mod tests {
             );
         }
         assert_eq!(latencies.quantile(1.0), 10_000_000);
-        assert_eq!(latencies.powers().iter().map(|(_, n)| n).sum::<u64>(), 100_000);
+        assert_eq!(latencies.powers().iter().map(|bar| bar.count).sum::<u64>(), 100_000);
     }
 
     #[test]

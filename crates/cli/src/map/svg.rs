@@ -21,24 +21,41 @@ const TOP: usize = 62;
 const ROW: usize = 58;
 const LINE: usize = 20;
 
-/// For each kind of byte in the map: its CSS class, its colour on white, and on black.
-const fn look(kind: Kind) -> (&'static str, &'static str, &'static str) {
+/// A fill colour for each colour scheme.
+#[derive(Clone, Copy)]
+struct Fill {
+    on_white: &'static str,
+    on_black: &'static str,
+}
+
+/// The CSS class of a kind of byte.
+const fn class_of(kind: Kind) -> &'static str {
     match kind {
-        Kind::Live => ("live", "#1f6fb2", "#3b8fd6"),
-        Kind::Relocated => ("relocated", "#7cc4f0", "#9ad4ff"),
-        Kind::Dead => ("dead", "#d9dce1", "#3a3f47"),
-        Kind::Torn => ("torn", "#ffb000", "#ffb000"),
-        Kind::Damaged => ("damaged", "#c3290b", "#ff5a36"),
+        Kind::Live => "live",
+        Kind::Relocated => "relocated",
+        Kind::Dead => "dead",
+        Kind::Torn => "torn",
+        Kind::Damaged => "damaged",
     }
 }
 
-/// Colours of the groups with the most bytes, on white and on black; the rest is grey.
-const GROUPS: [(&str, &str); 5] = [
-    ("#09aa59", "#40bf55"),
-    ("#a655f6", "#d400ff"),
-    ("#8a2872", "#ee99ff"),
-    ("#aef994", "#ffff00"),
-    ("#0909aa", "#ccffff"),
+const fn fill_of(kind: Kind) -> Fill {
+    match kind {
+        Kind::Live => Fill { on_white: "#1f6fb2", on_black: "#3b8fd6" },
+        Kind::Relocated => Fill { on_white: "#7cc4f0", on_black: "#9ad4ff" },
+        Kind::Dead => Fill { on_white: "#d9dce1", on_black: "#3a3f47" },
+        Kind::Torn => Fill { on_white: "#ffb000", on_black: "#ffb000" },
+        Kind::Damaged => Fill { on_white: "#c3290b", on_black: "#ff5a36" },
+    }
+}
+
+/// Colours of the groups with the most bytes; the rest is grey.
+const GROUPS: [Fill; 5] = [
+    Fill { on_white: "#09aa59", on_black: "#40bf55" },
+    Fill { on_white: "#a655f6", on_black: "#d400ff" },
+    Fill { on_white: "#8a2872", on_black: "#ee99ff" },
+    Fill { on_white: "#aef994", on_black: "#ffff00" },
+    Fill { on_white: "#0909aa", on_black: "#ccffff" },
 ];
 const OTHERS: &str = "#8a9099";
 
@@ -62,7 +79,7 @@ pub(super) fn draw(picture: &Picture) -> String {
         row(&mut svg, strip, TOP + n * ROW, largest, picture.knows_dead);
     }
     for (n, kind) in Kind::ALL.into_iter().enumerate() {
-        legend(&mut svg, "2%", below + n * LINE, look(kind).0, kind.name());
+        legend(&mut svg, "2%", below + n * LINE, class_of(kind), kind.name());
     }
     for (n, group) in largest.iter().enumerate() {
         legend(&mut svg, "55%", below + n * LINE, &format!("group{n}"), &format!("group {group}"));
@@ -89,15 +106,15 @@ fn style() -> String {
          .seawall-map .paper{fill:#fff}.seawall-map text{fill:#1d2127}.seawall-map .faint{fill:#5d646e}\n\
          .seawall-map .bad{fill:#b3230a;font-weight:bold}.seawall-map .damaged{fill:url(#seawall-damage)}\n",
     );
-    let class = |kind: Kind| if kind == Kind::Damaged { "damage" } else { look(kind).0 };
+    let class = |kind: Kind| if kind == Kind::Damaged { "damage" } else { class_of(kind) };
     let mut light = String::new();
     let mut dark = String::new();
     for kind in Kind::ALL {
-        let (_, on_white, on_black) = look(kind);
+        let Fill { on_white, on_black } = fill_of(kind);
         write!(light, ".seawall-map .{}{{fill:{on_white}}}", class(kind)).unwrap_or_default();
         write!(dark, ".seawall-map .{}{{fill:{on_black}}}", class(kind)).unwrap_or_default();
     }
-    for (n, (on_white, on_black)) in GROUPS.into_iter().enumerate() {
+    for (n, Fill { on_white, on_black }) in GROUPS.into_iter().enumerate() {
         write!(light, ".seawall-map .group{n}{{fill:{on_white}}}").unwrap_or_default();
         write!(dark, ".seawall-map .group{n}{{fill:{on_black}}}").unwrap_or_default();
     }
@@ -135,7 +152,7 @@ fn row(svg: &mut String, strip: &Strip, y: usize, largest: &[u64], knows_dead: b
     .unwrap_or_default();
     runs(svg, strip, strip.cells.iter().map(Cell::kind), |kind| {
         let (y, height) = if kind == Kind::Damaged { (0, 24) } else { (3, 18) };
-        (y, height, look(kind).0.to_owned(), kind.name().to_owned())
+        (y, height, class_of(kind).to_owned(), kind.name().to_owned())
     });
     runs(svg, strip, strip.cells.iter().map(Cell::stream), |stream| {
         let class = largest.iter().position(|s| *s == stream);
@@ -222,12 +239,12 @@ mod tests {
 
     #[test]
     fn colours_are_told_apart_by_colour_blind_people_too() {
-        let on_white = Kind::ALL.map(|kind| look(kind).1);
-        let on_black = Kind::ALL.map(|kind| look(kind).2);
-        let groups = |of: fn((&'static str, &'static str)) -> &'static str| -> Vec<&str> {
+        let on_white = Kind::ALL.map(|kind| fill_of(kind).on_white);
+        let on_black = Kind::ALL.map(|kind| fill_of(kind).on_black);
+        let groups = |of: fn(Fill) -> &'static str| -> Vec<&str> {
             GROUPS.into_iter().map(of).chain([OTHERS]).collect()
         };
-        let of_groups = [groups(|(on_white, _)| on_white), groups(|(_, on_black)| on_black)];
+        let of_groups = [groups(|fill| fill.on_white), groups(|fill| fill.on_black)];
         for colours in [&on_white[..], &on_black[..], &of_groups[0], &of_groups[1]] {
             for (n, a) in colours.iter().enumerate() {
                 for b in &colours[n + 1..] {

@@ -8,7 +8,7 @@ use indicatif::HumanBytes;
 use seawall::Verdict;
 use seawall::error::{Corruption, CorruptionReason, quoted};
 
-use super::facts::{Contents, Facts};
+use super::facts::{Facts, Standby};
 use crate::keys;
 use crate::verify::Problem;
 
@@ -126,7 +126,7 @@ fn is_it_full(facts: &Facts) -> Answer {
         None => format!("{log}."),
     };
     let log = match &facts.standby {
-        Some((dir, Some(disk))) if disk.free < facts.files.largest => {
+        Some(Standby { dir, disk: Some(disk) }) if disk.free < facts.files.largest => {
             format!("{log} Its standby {} has no space for another segment.", dir.display())
         }
         _ => log,
@@ -145,36 +145,32 @@ fn is_it_full(facts: &Facts) -> Answer {
 }
 
 fn who_pins_it(facts: &Facts) -> Answer {
-    let (short, more) = match &facts.contents {
-        Ok(contents) => pins(contents),
-        Err(_) => ("Unknown".to_owned(), "Nothing can be read.".to_owned()),
+    let answer = |short: &str, more: &str| Answer {
+        question: "Who pins it?",
+        grade: Grade::Good,
+        short: short.to_owned(),
+        more: more.to_owned(),
     };
-    Answer { question: "Who pins it?", grade: Grade::Good, short, more }
-}
-
-fn pins(contents: &Contents) -> (String, String) {
+    let Ok(contents) = &facts.contents else { return answer("Unknown", "Nothing can be read.") };
     let Some(groups) = &contents.groups else {
-        return (
-            "The application".to_owned(),
-            "It has no groups: the application releases records.".to_owned(),
-        );
+        return answer("The application", "It has no groups: the application releases records.");
     };
     let mut by_size: Vec<_> = groups.iter().filter(|row| row.total.live > 0).collect();
     by_size.sort_by_key(|row| std::cmp::Reverse(row.total.live));
     let Some(largest) = by_size.first() else {
-        return ("Nobody".to_owned(), "No group needs anything in it.".to_owned());
+        return answer("Nobody", "No group needs anything in it.");
     };
     let short = format!("Group {} holds most: {}", largest.id, HumanBytes(largest.total.live));
-    let oldest = groups.iter().filter_map(|row| row.pins.first()).map(|(segment, _)| *segment).min();
+    let oldest = groups.iter().filter_map(|row| row.pins.first()).map(|pin| pin.segment).min();
     let of_oldest: Vec<u64> = groups
         .iter()
-        .filter(|row| row.pins.first().map(|(segment, _)| *segment) == oldest)
+        .filter(|row| row.pins.first().map(|pin| pin.segment) == oldest)
         .map(|row| row.id)
         .collect();
     let more = oldest.map_or_else(String::new, |oldest| {
         format!("Segment {oldest}, the oldest in use, is held by {}.", list("group", &of_oldest))
     });
-    (short, more)
+    answer(&short, &more)
 }
 
 pub(super) fn steps(facts: &Facts) -> Vec<Step> {
@@ -218,7 +214,7 @@ fn after_damage(facts: &Facts, dir: &str) -> Vec<Step> {
         "Restore the directory from a backup."
     };
     let copy = |dir: &Path| format!("cp -a {} {}", quoted(dir), quoted(&beside(dir)));
-    let standby = facts.standby.iter().map(|(dir, _)| copy(dir));
+    let standby = facts.standby.iter().map(|standby| copy(&standby.dir));
     let copies: Vec<_> = std::iter::once(copy(&facts.dir)).chain(standby).collect();
     let mut steps =
         vec![Step::run("Stop the application, and keep a copy of its files:", copies.join(" && "))];

@@ -23,14 +23,20 @@ pub(super) struct Facts {
     pub(super) cost: Option<Cost>,
     /// The size and free space of the log's file system. `None` if the OS does not report them.
     pub(super) disk: Option<Disk>,
-    /// The standby directory and its disk, if the log has one.
-    pub(super) standby: Option<(PathBuf, Option<Disk>)>,
+    pub(super) standby: Option<Standby>,
     /// The files of the log.
     pub(super) files: Files,
     /// The snapshot files of the log's Raft groups.
     pub(super) snapshots: Files,
     /// When the facts were collected, in Unix seconds.
     pub(super) now: u64,
+}
+
+/// A log's standby directory.
+pub(super) struct Standby {
+    pub(super) dir: PathBuf,
+    /// `None` if the OS does not report the size and free space of its file system.
+    pub(super) disk: Option<Disk>,
 }
 
 /// The readable contents of the log.
@@ -91,10 +97,9 @@ impl Facts {
                 .flatten()
                 .fold(Files::default(), |files, dir| files.and(Files::ending_with(dir, ".seg"))),
             snapshots,
-            standby: standby.map(|dir| path_of(&dir).unwrap_or(dir)).map(|dir| {
-                let disk = Disk::of(&dir);
-                (dir, disk)
-            }),
+            standby: standby
+                .map(|dir| path_of(&dir).unwrap_or(dir))
+                .map(|dir| Standby { disk: Disk::of(&dir), dir }),
             now: seconds(SystemTime::now()),
         })
     }

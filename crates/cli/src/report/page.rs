@@ -10,7 +10,7 @@ use seawall::Verdict;
 use seawall::error::{Corruption, quoted};
 
 use super::advice::{self, Answer, Grade, Step, list};
-use super::facts::{Contents, Facts, Files};
+use super::facts::{Contents, Facts, Files, Standby};
 use crate::groups::{Row, State};
 use crate::open_log_view::CHANGED;
 use crate::space_usage::Segment;
@@ -173,7 +173,7 @@ fn groups(dir: &Path, rows: &[Row]) -> Markup {
             @for row in largest.iter().take(GROUPS) {
                 tr {
                     td { (row.id) } td { (HumanBytes(row.total.live)) }
-                    td { @if let Some((segment, _)) = row.pins.first() { (segment) } @else { "-" } }
+                    td { @if let Some(pin) = row.pins.first() { (pin.segment) } @else { "-" } }
                     (state(&row.state))
                     @if let Some(stream) = &row.stream {
                         td.text { (crate::stream_display::quoted(&stream.name)) } td { (format!("{:?}", stream.offsets)) }
@@ -228,7 +228,7 @@ fn about(facts: &Facts) -> Markup {
                 dt { "last written" } dd { (time(facts.files.written)) }
                 dt { "log" } dd { (report.uuid.map_or("unknown".to_owned(), |uuid| uuid.to_string())) }
                 dt { "owner" } dd { (report.owner.map_or("none".to_owned(), |owner| owner.to_string())) }
-                @if let Some((dir, disk)) = &facts.standby {
+                @if let Some(Standby { dir, disk }) = &facts.standby {
                     dt { "standby" }
                     dd { (dir.display()) @if let Some(disk) = disk { ", " (HumanBytes(disk.free)) " free of " (HumanBytes(disk.size)) } }
                 }
