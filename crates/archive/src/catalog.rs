@@ -52,14 +52,20 @@ pub(crate) struct Catalog<'a> {
     has_sentinels: bool,
 }
 
-/// Lists a prefix. Also returns whether `sentinel` exists: the object that sorts last in the
-/// prefix, and so shows that a listing is complete.
-fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<(Vec<String>, bool)> {
+/// The complete listing of a prefix.
+struct Listing {
+    names: Vec<String>,
+    has_sentinel: bool,
+}
+
+/// Lists a prefix. `sentinel` is the object that sorts last in the prefix, and so shows that a
+/// listing is complete.
+fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<Listing> {
     for _ in 0..ATTEMPTS {
         let names = client.list(prefix)?;
-        let is_listed = names.iter().any(|name| name == sentinel);
-        if mutant!(is_listed, TrustListing => true) || client.get(sentinel)?.is_none() {
-            return Ok((names, is_listed));
+        let has_sentinel = names.iter().any(|name| name == sentinel);
+        if mutant!(has_sentinel, TrustListing => true) || client.get(sentinel)?.is_none() {
+            return Ok(Listing { names, has_sentinel });
         }
     }
     let why = format!("the listing is incomplete: it lacks {sentinel}, which exists");
@@ -91,8 +97,9 @@ impl<'a> Catalog<'a> {
 
     fn list(client: Client<'a>) -> Result<Catalog<'a>> {
         let identity = tolerate_damage(Identity::read(client))?.ok();
-        let (names, has_identity) = list_checked(client, CATALOG, IDENTITY)?;
-        let (old_names, has_guard) = list_checked(client, legacy::PREFIX, legacy::GUARD)?;
+        let Listing { names, has_sentinel: has_identity } = list_checked(client, CATALOG, IDENTITY)?;
+        let Listing { names: old_names, has_sentinel: has_guard } =
+            list_checked(client, legacy::PREFIX, legacy::GUARD)?;
         let mut listed = Vec::new();
         let mut claims = Vec::new();
         let mut promotion = None;

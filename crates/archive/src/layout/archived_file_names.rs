@@ -58,19 +58,25 @@ impl FileRef {
         FileRef { key: format!("{SIDE_FILES}{directory}/{name}.{checksum:08x}"), len }
     }
 
-    /// Parses `key length`, for a segment or for a side file.
-    pub(crate) fn parse(line: &str, is_segment: bool) -> Option<FileRef> {
+    /// Parses `key length`, without checking the key.
+    fn parse(line: &str) -> Option<FileRef> {
         let (key, len) = line.split_once(' ')?;
-        let file = FileRef { key: key.to_owned(), len: len.parse().ok().filter(|len| *len < 1 << 48)? };
-        let is_valid = if is_segment {
-            let (id, first) = parse_file_name(file.name())?;
-            let in_range = id.get() < MAX_NUMBER && first.get() < MAX_NUMBER && file.len >= DATA_START;
-            key.strip_prefix(SEGMENTS).is_some_and(is_plain) && in_range
-        } else {
-            let (directory, name) = key.strip_prefix(SIDE_FILES)?.split_once('/')?;
-            is_plain(directory) && is_plain(name)
-        };
-        is_valid.then_some(file)
+        Some(FileRef { key: key.to_owned(), len: len.parse().ok().filter(|len| *len < 1 << 48)? })
+    }
+
+    /// Parses the `key length` of a segment.
+    pub(crate) fn parse_segment(line: &str) -> Option<FileRef> {
+        let file = FileRef::parse(line)?;
+        let (id, first) = parse_file_name(file.name())?;
+        let in_range = id.get() < MAX_NUMBER && first.get() < MAX_NUMBER && file.len >= DATA_START;
+        (file.key.strip_prefix(SEGMENTS).is_some_and(is_plain) && in_range).then_some(file)
+    }
+
+    /// Parses the `key length` of a side file.
+    pub(crate) fn parse_side_file(line: &str) -> Option<FileRef> {
+        let file = FileRef::parse(line)?;
+        let (directory, name) = file.key.strip_prefix(SIDE_FILES)?.split_once('/')?;
+        (is_plain(directory) && is_plain(name)).then_some(file)
     }
 
     pub(crate) fn name(&self) -> &str {

@@ -166,15 +166,15 @@ impl Contents {
         for (byte, digits) in page.iter_mut().zip(lines.take("superblock")?.as_bytes().chunks(2)) {
             *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
         }
-        let mut files = |word: &str, is_segment: bool| -> Option<Vec<FileRef>> {
-            std::iter::from_fn(|| lines.take(word)).map(|line| FileRef::parse(line, is_segment)).collect()
+        let mut files = |word: &str, parse: fn(&str) -> Option<FileRef>| -> Option<Vec<FileRef>> {
+            std::iter::from_fn(|| lines.take(word)).map(parse).collect()
         };
         Some(Contents {
             superblock: Superblock::decode(&page).ok()?,
-            segments: files("segment", true)?,
-            side_files: files("beside", false)?,
-            replaced: files("earlier", false)?,
-            released: files("released", true)?,
+            segments: files("segment", FileRef::parse_segment)?,
+            side_files: files("beside", FileRef::parse_side_file)?,
+            replaced: files("earlier", FileRef::parse_side_file)?,
+            released: files("released", FileRef::parse_segment)?,
         })
     }
 }
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn a_file_cannot_leave_the_restored_directory() {
         for key in ["files/../b.snap.1", "files/snapshots/...1", "files/snapshots/a\\b.1", "files/a/b/c.1"] {
-            assert_eq!(FileRef::parse(&format!("{key} 1"), false), None, "{key}");
+            assert_eq!(FileRef::parse_side_file(&format!("{key} 1")), None, "{key}");
         }
     }
 }

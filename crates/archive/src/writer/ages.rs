@@ -29,9 +29,14 @@ pub(super) struct Ages<'a> {
     timelines: BTreeMap<u32, Measured<'a>>,
 }
 
+/// A restore point, with the time from it to its timeline's last run.
+struct MeasuredPoint<'a> {
+    point: &'a Point,
+    to_last_run: Seconds,
+}
+
 struct Measured<'a> {
-    /// The timeline's restore points, each with the time from it to the timeline's last run.
-    points: Vec<(&'a Point, Seconds)>,
+    points: Vec<MeasuredPoint<'a>>,
     since_last_run: Seconds,
     ending: Ending,
 }
@@ -47,10 +52,10 @@ struct Ending {
 }
 
 impl Ending {
-    fn of(catalog: &Catalog<'_>, last: &Point, points: &[(&Point, Seconds)]) -> Ending {
+    fn of(catalog: &Catalog<'_>, last: &Point, points: &[MeasuredPoint<'_>]) -> Ending {
         let epoch = last.id.epoch;
-        let length = match points.iter().find(|(point, _)| point.id.epoch == epoch) {
-            Some((first, length)) if first.id.run == 1 => MAX_SESSION.min(*length),
+        let length = match points.iter().find(|known| known.point.id.epoch == epoch) {
+            Some(first) if first.point.id.run == 1 => MAX_SESSION.min(first.to_last_run),
             _ => MAX_SESSION,
         };
         let head = catalog.head(last.id.timeline).filter(|head| head.point.id == last.id);
@@ -99,9 +104,9 @@ impl<'a> Ages<'a> {
     /// The time since the last run of a timeline, from the timelines that are measured already.
     fn since_last_run_of(&self, timeline: u32, ending: Ending) -> Seconds {
         let by_one = |(other, measured): (&u32, &Measured<'_>)| {
-            let (_, to_last_run) = measured.points.iter().find(|(point, _)| point.id.epoch > ending.epoch)?;
+            let later = measured.points.iter().find(|known| known.point.id.epoch > ending.epoch)?;
             Some(
-                (*to_last_run + measured.since_last_run)
+                (later.to_last_run + measured.since_last_run)
                     .saturating_sub(ending.overlap_with(timeline, *other)),
             )
         };
@@ -131,16 +136,16 @@ impl<'a> Ages<'a> {
     /// The newest restore point of a timeline that is older than `age`, as all before it are.
     pub(super) fn newest_older_than(&self, timeline: u32, age: Seconds) -> Option<&'a Point> {
         let Measured { points, since_last_run, .. } = self.timelines.get(&timeline)?;
-        let old = points
-            .iter()
-            .take_while(|(point, to_last_run)| self.exceeds(age, *to_last_run + *since_last_run, point.time));
-        old.last().map(|(point, _)| *point)
+        let old = points.iter().take_while(|MeasuredPoint { point, to_last_run }| {
+            self.exceeds(age, *to_last_run + *since_last_run, point.time)
+        });
+        old.last().map(|newest| newest.point)
     }
 
     /// Whether the timeline's last run is older than `age`.
     pub(super) fn is_silent_for(&self, timeline: u32, age: Seconds) -> bool {
         self.timelines.get(&timeline).is_some_and(|Measured { points, since_last_run, .. }| {
-            points.last().is_some_and(|(last, _)| self.exceeds(age, *since_last_run, last.until()))
+            points.last().is_some_and(|last| self.exceeds(age, *since_last_run, last.point.until()))
         })
     }
 }
@@ -185,7 +190,7 @@ impl Stopwatch {
     }
 
     /// Pairs each restore point with the time from it to the last run.
-    fn measure<'a>(&mut self, points: &[&'a Point]) -> Vec<(&'a Point, Seconds)> {
+    fn measure<'a>(&mut self, points: &[&'a Point]) -> Vec<MeasuredPoint<'a>> {
         let mut elapsed = Seconds::ZERO;
         let mut clock = None;
         let mut saved_at = Vec::with_capacity(points.len());
@@ -195,7 +200,10 @@ impl Stopwatch {
             elapsed += point.until().saturating_sub(point.time);
             clock = Some(point.until());
         }
-        saved_at.into_iter().map(|(point, at)| (point, elapsed.saturating_sub(at))).collect()
+        saved_at
+            .into_iter()
+            .map(|(point, at)| MeasuredPoint { point, to_last_run: elapsed.saturating_sub(at) })
+            .collect()
     }
 
     /// Brings `outage` up to date, and returns the time since the last run.
