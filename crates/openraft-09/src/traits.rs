@@ -57,9 +57,7 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogStorage<C> for GroupStore<C, K> {
     type LogReader = GroupReader<C, K>;
 
     async fn get_log_state(&mut self) -> Stored<C, LogState<C>> {
-        let (last_purged_log_id, last_log_id) =
-            self.ends().await.or_failed::<C>(ErrorSubject::Logs, ErrorVerb::Read)?;
-        Ok(LogState { last_purged_log_id, last_log_id })
+        self.log_state().await.or_failed::<C>(ErrorSubject::Logs, ErrorVerb::Read)
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {

@@ -6,7 +6,7 @@ use openraft::{LogId, RaftLogId as _, StorageError, Vote};
 use seawall::Ticket;
 use seawall::groups::Position;
 
-pub(crate) use openraft::storage::RaftLogStorage;
+pub(crate) use openraft::storage::{LogState, RaftLogStorage};
 pub(crate) use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
 
 pub(crate) type EntryOf<C> = <C as RaftTypeConfig>::Entry;

@@ -70,8 +70,7 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogStorage<C> for GroupStore<C, K> {
     type LogReader = GroupReader<C, K>;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
-        let (last_purged_log_id, last_log_id) = self.ends().await?;
-        Ok(LogState { last_purged_log_id, last_log_id })
+        Ok(self.log_state().await?)
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {

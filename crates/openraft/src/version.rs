@@ -10,7 +10,7 @@ use openraft::vote::{RaftLeaderId as _, RaftTerm as _, RaftVote, leader_id_std};
 use seawall::Ticket;
 use seawall::groups::Position;
 
-pub(crate) use openraft::storage::RaftLogStorage;
+pub(crate) use openraft::storage::{LogState, RaftLogStorage};
 pub(crate) use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 pub(crate) use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
 

@@ -76,7 +76,8 @@ impl Log {
                 return Err(Error::Differs { group: id, what: "entries" });
             }
         }
-        if store.ends().await? != (purged, last) {
+        let stored = store.log_state().await?;
+        if stored.last_purged_log_id != purged || stored.last_log_id != last {
             return Err(Error::Differs { group: id, what: "last log ids" });
         }
         store.finish_copy(vote, committed).await?;

@@ -116,7 +116,7 @@ impl Log {
     {
         let store = self.group_with_codec::<C, K>(id).await?;
         let vote = store.reader().vote()?;
-        let end = next_index::<C>(store.ends().await?.1.as_ref());
+        let end = next_index::<C>(store.log_state().await?.last_log_id.as_ref());
         if vote.is_none() && end == 0 {
             drop(store);
             self.remove_group(id).await?;

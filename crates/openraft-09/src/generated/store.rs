@@ -22,7 +22,7 @@ use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
 use crate::snapshots::Snapshots;
 use crate::version::{
-    EntryOf, LogIdOf, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, on_durable, position,
+    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, on_durable, position,
     position_of_entry, term_of_vote,
 };
 
@@ -209,13 +209,13 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     }
 
     /// The last purged log id and the last log id.
-    pub(crate) async fn ends(&self) -> Result<(Option<LogIdOf<C>>, Option<LogIdOf<C>>)> {
+    pub(crate) async fn log_state(&self) -> Result<LogState<C>> {
         let reader = &self.reader;
         let purged: Option<LogIdOf<C>> =
             reader.raw.saved(PURGED)?.map(|id| reader.decode("log id", &id.bytes)).transpose()?;
         let last = reader.entries(reader.raw.last().await?.as_slice())?;
         let last = last.first().map(log_id::<C>).or_else(|| purged.clone());
-        Ok((purged, last))
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
     /// Saves a vote durably, unless it is lower than the stored one.
