@@ -78,8 +78,7 @@ pub(crate) fn data_of_payload(kind: EntryKind, payload: &[u8]) -> Result<&[u8], 
     if !Shape::of_kind(kind)?.has_context {
         return Ok(payload);
     }
-    let (_, data) = split(payload)?;
-    payload.get(data).ok_or(ContentProblem::Short)
+    payload.get(split(payload)?.data).ok_or(ContentProblem::Short)
 }
 
 /// Whether an entry of this kind is a configuration change.
@@ -98,7 +97,7 @@ pub(crate) fn decode(shape: Shape, index: u64, term: u64, payload: Bytes) -> Res
     entry.index = index;
     entry.term = term;
     if shape.has_context {
-        let (context, data) = split(&payload)?;
+        let Spans { context, data } = split(&payload)?;
         entry.context = payload.slice(context).into();
         entry.data = payload.slice(data).into();
     } else {
@@ -107,14 +106,18 @@ pub(crate) fn decode(shape: Shape, index: u64, term: u64, payload: Bytes) -> Res
     Ok(entry)
 }
 
-type Span = std::ops::Range<usize>;
+/// The locations of an entry's context and data in its payload.
+struct Spans {
+    context: std::ops::Range<usize>,
+    data: std::ops::Range<usize>,
+}
 
-fn split(payload: &[u8]) -> Result<(Span, Span), ContentProblem> {
+fn split(payload: &[u8]) -> Result<Spans, ContentProblem> {
     let mut cursor = Cursor::new(payload);
     let len = cursor.u32()? as usize;
     cursor.bytes(len)?;
     let data = 4 + len;
-    Ok((4..data, data..payload.len()))
+    Ok(Spans { context: 4..data, data: data..payload.len() })
 }
 
 /// The size of an entry in protobuf's encoding, by which raft limits requests (`util.rs`,

@@ -16,6 +16,7 @@ use ::raft::eraftpb::{ConfState, Entry, EntryType};
 use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::snapshot::incoming::IncomingSnapshot;
+use crate::raft::SnapshotPolicy;
 
 /// Work for the state machine. Apply it in order, then call
 /// [`Node::report_applied`](super::Node::report_applied).
@@ -68,20 +69,26 @@ pub(super) struct Applying {
     pub(super) handed_out: u64,
     /// The last index reported as durably applied. `None` under `SnapshotPolicy::Kept`.
     pub(super) durable: Option<u64>,
-    /// The last index and the size in bytes of each outstanding [`Apply`].
-    sizes: VecDeque<(u64, u64)>,
+    outstanding: VecDeque<Outstanding>,
     unapplied_bytes: u64,
     /// The configuration changes among the outstanding entries.
     changes: VecDeque<Entry>,
 }
 
+/// The last index and the size of an [`Apply`] that was handed out and is not applied yet.
+#[derive(Debug)]
+struct Outstanding {
+    last: u64,
+    bytes: u64,
+}
+
 impl Applying {
-    pub(super) fn new(applied: u64, is_durable: bool) -> Self {
+    pub(super) fn new(applied: u64, policy: SnapshotPolicy) -> Self {
         Applying {
             applied,
             handed_out: applied,
-            durable: is_durable.then_some(applied),
-            sizes: VecDeque::new(),
+            durable: (policy == SnapshotPolicy::OnDemand).then_some(applied),
+            outstanding: VecDeque::new(),
             unapplied_bytes: 0,
             changes: VecDeque::new(),
         }
@@ -99,7 +106,7 @@ impl Applying {
         };
         self.handed_out = self.handed_out.max(last);
         self.unapplied_bytes += bytes;
-        self.sizes.push_back((last, bytes));
+        self.outstanding.push_back(Outstanding { last, bytes });
     }
 
     /// Counts the entries up to `index` as applied, because the state machine had them at startup.
@@ -120,9 +127,9 @@ impl Applying {
 
     pub(super) fn report(&mut self, index: u64) {
         self.applied = index;
-        while let Some((_, bytes)) = self.sizes.front().filter(|(last, _)| *last <= index) {
-            self.unapplied_bytes = self.unapplied_bytes.saturating_sub(*bytes);
-            self.sizes.pop_front();
+        while let Some(done) = self.outstanding.front().filter(|oldest| oldest.last <= index) {
+            self.unapplied_bytes = self.unapplied_bytes.saturating_sub(done.bytes);
+            self.outstanding.pop_front();
         }
     }
 }

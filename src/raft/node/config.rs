@@ -7,6 +7,7 @@ use ::raft::{Config, ReadOnlyOption};
 
 use super::error::{NodeError, NodeResult};
 use crate::Wal;
+use crate::groups::Position;
 
 /// Bytes that a batch needs in addition to one entry: the entry's record header, and the records
 /// for a HardState, an applied index and a ConfState with a hundred members.
@@ -36,7 +37,7 @@ const MAX_INFLIGHT: usize = 1 << 24;
 #[must_use]
 pub struct NodeConfig {
     pub(super) id: u64,
-    pub(super) applied: Option<(u64, u64)>,
+    pub(super) applied: Option<Position>,
     /// The configuration stored in the state machine, if it stores one.
     pub(super) conf_state: Option<ConfState>,
     pub(super) snapshots: SnapshotLimits,
@@ -137,7 +138,7 @@ impl NodeConfig {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn applied(mut self, index: u64, term: u64) -> Self {
-        self.applied = Some((index, term));
+        self.applied = Some(Position { index, term });
         self
     }
 
@@ -150,7 +151,7 @@ impl NodeConfig {
     /// state machine had installed it and before the log had. The node then completes the
     /// installation.
     pub fn state_machine(mut self, index: u64, term: u64, conf_state: ConfState) -> Self {
-        self.applied = Some((index, term));
+        self.applied = Some(Position { index, term });
         self.conf_state = Some(conf_state);
         self
     }

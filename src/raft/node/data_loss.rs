@@ -76,14 +76,21 @@ use crate::util::mutant::mutant;
 pub(super) struct DataLoss {
     known: Option<Forgotten>,
     stored: Option<Forgotten>,
-    /// The term and previous index of the highest append seen.
-    began: (u64, u64),
+    /// The highest append seen.
+    began: AppendStart,
+}
+
+/// An append's term and previous index. The order of the fields makes the term compare first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct AppendStart {
+    term: u64,
+    previous_index: u64,
 }
 
 impl DataLoss {
     pub(super) fn of(storage: &GroupStorage) -> Self {
         let known = storage.recovered().forgotten;
-        DataLoss { known, stored: known, began: (0, 0) }
+        DataLoss { known, stored: known, began: AppendStart::default() }
     }
 
     pub(super) fn known(&self) -> Option<Forgotten> {
@@ -121,12 +128,12 @@ impl DataLoss {
     /// Uses a leader's append to finalize the index that this node, after a data loss, must reach
     /// before it votes again.
     fn learn_from(&mut self, append: &Message) {
-        self.began = self.began.max((append.term, append.index));
+        self.began = self.began.max(AppendStart { term: append.term, previous_index: append.index });
         let Some(known) = &mut self.known else { return };
         if known.is_final || append.term < known.term {
             return;
         }
-        known.index = known.index.max(append.commit).max(self.began.1);
+        known.index = known.index.max(append.commit).max(self.began.previous_index);
         known.term = append.term;
         known.is_final = true;
     }

@@ -98,9 +98,10 @@ use self::reads::Reads;
 use self::snapshot::incoming::Incoming;
 use self::snapshot::install::Install;
 use self::snapshot::outgoing::Outgoing;
+use super::GroupStorage;
 use super::raft_shared::Drive;
-use super::{GroupStorage, SnapshotPolicy};
 use crate::Wal;
+use crate::groups::Position;
 
 pub use self::apply::Apply;
 pub use self::config::NodeConfig;
@@ -208,7 +209,8 @@ impl Node {
         startup_checks::wait_until_durable(&storage)?;
         startup_checks::finish_snapshot(&config, &storage)?;
         let recovered = storage.recovered();
-        let (index, term) = config.applied.unwrap_or((recovered.applied, recovered.applied_term));
+        let stored = Position { index: recovered.applied, term: recovered.applied_term };
+        let Position { index, term } = config.applied.unwrap_or(stored);
         let start = match config.repairs {
             true => healing::start_with_corruption::start_from(&storage, config.id, index, term)?,
             false => storage.start_from(index, term)?,
@@ -224,7 +226,7 @@ impl Node {
             group,
             raft: Raw::start(&config.to_raft(start.applied), &storage, reads)?,
             persists: Persists::default(),
-            applying: Applying::new(start.applied, storage.snapshot_policy() == SnapshotPolicy::OnDemand),
+            applying: Applying::new(start.applied, storage.snapshot_policy()),
             configurations: Configurations::new(start.conf_state_index, recovered.conf_state),
             install: None,
             proposals: Proposals::new(group, config.id),

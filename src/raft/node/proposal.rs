@@ -35,6 +35,7 @@ use parking_lot::{Condvar, Mutex};
 use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::raw_node::Raw;
+use crate::groups::Position;
 use crate::io::Process;
 use crate::util::random::random_u64;
 
@@ -290,7 +291,8 @@ impl EntryContext {
 #[derive(Debug)]
 pub(super) struct Proposals {
     group: u64,
-    open: BTreeMap<(u64, u64), Pending>,
+    /// Ordered by index, then by term.
+    open: BTreeMap<Position, Pending>,
     /// The node id, the random number chosen at start, and the last counter value used.
     context: [u64; 3],
 }
@@ -316,14 +318,20 @@ impl Proposals {
     }
 
     /// Registers a proposal whose entry is at `at`.
-    pub(super) fn open(&mut self, at: (u64, u64), context: EntryContext, timeout: Duration) -> Proposal {
+    pub(super) fn open(&mut self, at: Position, context: EntryContext, timeout: Duration) -> Proposal {
         let shared = Arc::new(SharedOutcome::default());
         let now = Instant::now();
         let deadline = now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365));
         let completer =
             Completer { shared: Arc::clone(&shared), group: self.group, process: Process::current() };
         self.open.insert(at, Pending { context, deadline, completer });
-        Proposal { shared, group: self.group, deadline, at: Applied { index: at.0, term: at.1 }, context }
+        Proposal {
+            shared,
+            group: self.group,
+            deadline,
+            at: Applied { index: at.index, term: at.term },
+            context,
+        }
     }
 
     /// Handles a committed entry: fails any different proposal that was pending at its index.
@@ -331,8 +339,8 @@ impl Proposals {
         let index = entry.index;
         let lost: Vec<_> = self
             .open
-            .range((index, 0)..=(index, u64::MAX))
-            .filter(|((_, term), p)| *term != entry.term || p.context.as_bytes() != &entry.context[..])
+            .range(Position { index, term: 0 }..=Position { index, term: u64::MAX })
+            .filter(|(at, p)| at.term != entry.term || p.context.as_bytes() != &entry.context[..])
             .map(|(at, _)| *at)
             .collect();
         for at in lost {
@@ -342,15 +350,15 @@ impl Proposals {
 
     /// Everything up to `index` is applied; the remaining proposals up to there complete.
     pub(super) fn applied(&mut self, index: u64) {
-        while let Some((&(at, term), _)) = self.open.first_key_value().filter(|((at, _), _)| *at <= index) {
-            self.complete((at, term), Ok(Applied { index: at, term }));
+        while let Some((&at, _)) = self.open.first_key_value().filter(|(at, _)| at.index <= index) {
+            self.complete(at, Ok(Applied { index: at.index, term: at.term }));
         }
     }
 
     /// Fails a configuration change that was committed but is invalid for the current
     /// configuration.
-    pub(super) fn rejected(&mut self, at: (u64, u64), why: &str) {
-        let outcome = ProposalError::Rejected { group: self.group, index: at.0, why: why.to_owned() };
+    pub(super) fn rejected(&mut self, at: Position, why: &str) {
+        let outcome = ProposalError::Rejected { group: self.group, index: at.index, why: why.to_owned() };
         self.complete(at, Err(outcome));
     }
 
@@ -360,13 +368,11 @@ impl Proposals {
         if index <= handed_out {
             return;
         }
-        let passed: Vec<_> = self
-            .open
-            .range((handed_out.saturating_add(1), 0)..=(index, u64::MAX))
-            .map(|(at, _)| *at)
-            .collect();
+        let first = Position { index: handed_out.saturating_add(1), term: 0 };
+        let last = Position { index, term: u64::MAX };
+        let passed: Vec<_> = self.open.range(first..=last).map(|(at, _)| *at).collect();
         for at in passed {
-            self.complete(at, Err(ProposalError::Unknown { group: self.group, index: at.0 }));
+            self.complete(at, Err(ProposalError::Unknown { group: self.group, index: at.index }));
         }
     }
 
@@ -393,7 +399,7 @@ impl Proposals {
         }
     }
 
-    fn complete(&mut self, at: (u64, u64), outcome: Outcome) {
+    fn complete(&mut self, at: Position, outcome: Outcome) {
         if let Some(pending) = self.open.remove(&at) {
             pending.completer.complete(outcome);
         }
@@ -435,7 +441,7 @@ impl Node {
         let context = self.proposals.next_context();
         let bytes = context.as_bytes().to_vec();
         let index = self.append_proposal(size + bytes.len(), |raft| propose(raft, bytes))?;
-        Ok(self.proposals.open((index, self.raft.term), context, timeout))
+        Ok(self.proposals.open(Position { index, term: self.raft.term }, context, timeout))
     }
 
     /// Appends an entry with `size` bytes of data and context, and returns its index.

@@ -78,27 +78,42 @@ pub(super) struct Raw {
     node: RawNode<NodeLog>,
     /// The state as of the last Ready.
     last: ReadyState,
-    /// Role and leader as last traced.
-    role: (StateRole, u64),
+    /// The leadership as last traced.
+    traced: Leadership,
     /// Whether entries were proposed since the last Ready.
     has_proposals: bool,
+}
+
+/// A node's role, and the leader that it knows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Leadership {
+    role: StateRole,
+    leader: u64,
+}
+
+impl Leadership {
+    fn of(raft: &Raft<NodeLog>) -> Self {
+        Leadership { role: raft.state, leader: raft.leader_id }
+    }
 }
 
 /// The soft and hard state that a Ready reports.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct ReadyState {
-    /// Role and leader.
-    role: (StateRole, u64),
-    /// Term and vote.
-    vote: (u64, u64),
+    leadership: Leadership,
+    term: u64,
+    vote: u64,
     commit: u64,
 }
 
 impl ReadyState {
     fn of(raft: &Raft<NodeLog>) -> Self {
-        let role = (raft.state, raft.leader_id);
-        let vote = (raft.term, raft.vote);
-        ReadyState { role, vote, commit: raft.raft_log.committed }
+        ReadyState {
+            leadership: Leadership::of(raft),
+            term: raft.term,
+            vote: raft.vote,
+            commit: raft.raft_log.committed,
+        }
     }
 }
 
@@ -151,7 +166,7 @@ impl Raw {
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
         node.mut_store().start = RaftState::default();
         let last = ReadyState::of(&node.raft);
-        Ok(Raw { node, last, role: last.role, has_proposals: false })
+        Ok(Raw { node, last, traced: last.leadership, has_proposals: false })
     }
 
     /// Coalesces queued heartbeat responses, so that they do not pile up while no Ready is taken.
@@ -197,8 +212,8 @@ impl Raw {
         if let Some(e) = self.node.store().group.error() {
             return Err(e.clone().into());
         }
-        let role = (self.state, self.leader_id);
-        if std::mem::replace(&mut self.role, role) != role {
+        let leadership = Leadership::of(&self.node.raft);
+        if std::mem::replace(&mut self.traced, leadership) != leadership {
             trace::event!(
                 info,
                 group = self.node.store().group.group().id(),
@@ -224,7 +239,7 @@ impl Raw {
         let now = ReadyState::of(self);
         !log.unstable_entries().is_empty()
             || log.unstable_snapshot().is_some()
-            || (now.vote, now.commit) != (self.last.vote, self.last.commit)
+            || (now.term, now.vote, now.commit) != (self.last.term, self.last.vote, self.last.commit)
     }
 
     /// Whether there is a Ready.
@@ -257,7 +272,7 @@ impl Raw {
             log.written.release(handed_out.index);
         }
         let before = std::mem::replace(&mut self.last, ReadyState::of(&self.node.raft));
-        ready.hs().is_some_and(|hs| (hs.term, hs.vote) != before.vote)
+        ready.hs().is_some_and(|hs| hs.term != before.term || hs.vote != before.vote)
     }
 
     /// Becomes a follower in `term`, with no known leader.
@@ -353,7 +368,7 @@ impl Raw {
     /// Takes heartbeat responses from the outbox without a Ready. Responses in a new term stay
     /// there, because the term must be durable first.
     pub(super) fn take_heartbeat_responses(&mut self) -> NodeResult<Vec<Message>> {
-        let may_go = self.term == self.last.vote.0;
+        let may_go = self.term == self.last.term;
         let is_answer = |m: &mut Message| may_go && m.get_msg_type() == MessageType::MsgHeartbeatResponse;
         self.enter(|node| node.raft.msgs.extract_if(.., is_answer).collect())
     }

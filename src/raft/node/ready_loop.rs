@@ -295,8 +295,8 @@ impl Node {
         if let Some((index, state)) = self.configurations.unstored() {
             batch.set_conf_state(self.group, index, state)?;
         }
-        if let Some((index, term)) = self.unstored_durable() {
-            batch.set_durably_applied(self.group, index, term)?;
+        if let Some(applied) = self.unstored_durable() {
+            batch.set_durably_applied(self.group, applied.index, applied.term)?;
         }
         Ok(())
     }

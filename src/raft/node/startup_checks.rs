@@ -5,6 +5,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 use super::config::NodeConfig;
 use super::error::{NodeError, NodeResult};
 use crate::Batch;
+use crate::groups::Position;
 use crate::raft::{Error, GroupStorage, SnapshotPolicy};
 
 /// Waits until the group is durable, because raft assumes that its initial state is. An earlier
@@ -39,7 +40,7 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
     if storage.snapshot_policy() == SnapshotPolicy::Kept {
         return Ok(());
     }
-    let Some((index, term)) = config.applied else {
+    let Some(Position { index, term }) = config.applied else {
         let what = "the group has a durable state machine (snapshots on demand): pass its position with \
                     `NodeConfig::state_machine`"
             .to_owned();

@@ -38,7 +38,7 @@ impl SnapshotDir {
         let there: Option<HashSet<String>> = self.disk().list().ok().map(HashSet::from_iter);
         let may_exist = |name: &&String| there.as_ref().is_none_or(|there| there.contains(*name));
         let obsolete = self.obsolete.lock();
-        let earlier = obsolete.iter().map(|(name, _)| name).filter(may_exist).cloned();
+        let earlier = obsolete.iter().map(|file| &file.name).filter(may_exist).cloned();
         let earlier = earlier.collect();
         self.holders.fetch_add(1, Ordering::Acquire);
         drop(obsolete);

@@ -31,6 +31,13 @@ pub(crate) struct Meta<'a> {
     pub(crate) conf: &'a ConfState,
 }
 
+/// A file to remove once the log is durable up to `after`.
+#[derive(Clone, Debug)]
+pub(super) struct ObsoleteFile {
+    pub(super) name: String,
+    after: Lsn,
+}
+
 /// The snapshot files of one log.
 #[derive(Debug)]
 pub(crate) struct SnapshotDir {
@@ -44,8 +51,7 @@ pub(crate) struct SnapshotDir {
     /// Bytes of data per checksum; not 0.
     pub(super) chunk: usize,
     pub(super) next_serial: AtomicU64,
-    /// Files to remove, each once the log is durable up to the given LSN.
-    pub(super) obsolete: Mutex<Vec<(String, Lsn)>>,
+    pub(super) obsolete: Mutex<Vec<ObsoleteFile>>,
     /// Number of users, such as backups, that currently prevent the removal of obsolete files.
     pub(super) holders: AtomicUsize,
 }
@@ -156,7 +162,7 @@ impl SnapshotDir {
         if !self.opener.is_here() {
             return;
         }
-        self.obsolete.lock().push((self.identity(group, file).name(), after));
+        self.obsolete.lock().push(ObsoleteFile { name: self.identity(group, file).name(), after });
     }
 
     /// Removes files that nothing refers to, if they exist.
@@ -164,7 +170,7 @@ impl SnapshotDir {
         if !self.opener.is_here() {
             return;
         }
-        self.obsolete.lock().extend(names.into_iter().map(|name| (name, Lsn::ZERO)));
+        self.obsolete.lock().extend(names.into_iter().map(|name| ObsoleteFile { name, after: Lsn::ZERO }));
         self.sweep(Lsn::ZERO);
     }
 
@@ -180,7 +186,7 @@ impl SnapshotDir {
         if self.holders.load(Ordering::Acquire) > 0 {
             return obsolete.len();
         }
-        let gone = obsolete.extract_if(.., |(_, after)| *after <= durable).collect();
+        let gone = obsolete.extract_if(.., |file| file.after <= durable).collect();
         drop(obsolete);
         self.remove_all(gone)
     }
@@ -191,7 +197,7 @@ impl SnapshotDir {
         let mut obsolete = self.obsolete.lock();
         if self.opener.is_here() && self.holders.load(Ordering::Acquire) == 1 {
             let names: HashSet<&String> = names.iter().collect();
-            let is_gone = |(name, after): &mut (String, Lsn)| names.contains(name) && *after <= durable;
+            let is_gone = |file: &mut ObsoleteFile| names.contains(&file.name) && file.after <= durable;
             let gone = obsolete.extract_if(.., is_gone).collect();
             drop(obsolete);
             self.remove_all(gone);
@@ -200,10 +206,10 @@ impl SnapshotDir {
 
     /// Removes files that were already taken off the obsolete list. Runs outside the lock, so that
     /// a stalled disk blocks no other thread. Returns the number of files still to be removed.
-    fn remove_all(&self, mut files: Vec<(String, Lsn)>) -> usize {
+    fn remove_all(&self, mut files: Vec<ObsoleteFile>) -> usize {
         let is_there =
             |name: &str| self.disk().remove(name).is_err_and(|e| e.kind() != io::ErrorKind::NotFound);
-        files.retain(|(name, _)| is_there(name));
+        files.retain(|file| is_there(&file.name));
         let mut obsolete = self.obsolete.lock();
         obsolete.extend(files);
         obsolete.len()
@@ -214,7 +220,7 @@ impl SnapshotDir {
         let obsolete = self.obsolete.lock().clone();
         let len =
             |name: &String| self.disk().open(name, Access::Read).and_then(|file| file.len()).unwrap_or(0);
-        obsolete.iter().map(|(name, _)| len(name)).sum()
+        obsolete.iter().map(|file| len(&file.name)).sum()
     }
 
     /// Removes unreferenced snapshot files, and advances the serial counter so that no serial is

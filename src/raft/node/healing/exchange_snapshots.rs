@@ -31,10 +31,21 @@ pub(super) struct SnapshotRequests {
     sent: u64,
     /// The earliest tick of the next request.
     next_at: u64,
-    /// The last seen value of `Incoming::progress`, and the tick at which it changed.
-    progress: (u64, u64),
-    /// The unanswered requests by peer: the lowest acceptable index, and the tick of expiry.
-    open: BTreeMap<u64, (u64, u64)>,
+    /// The last seen value of `Incoming::progress`.
+    progress: u64,
+    /// The tick at which `progress` changed.
+    progressed_at: u64,
+    /// The unanswered requests by peer.
+    open: BTreeMap<u64, OpenRequest>,
+}
+
+/// A peer's request for a snapshot.
+#[derive(Debug)]
+struct OpenRequest {
+    /// The lowest acceptable index.
+    at_least: u64,
+    /// The tick of expiry.
+    expires_at: u64,
 }
 
 impl SnapshotRequests {
@@ -88,10 +99,11 @@ impl Node {
         }
         let requests = &mut self.healing.snapshots;
         if let Some(progress) = self.incoming.progress() {
-            if progress != requests.progress.0 {
-                requests.progress = (progress, now);
+            if progress != requests.progress {
+                requests.progress = progress;
+                requests.progressed_at = now;
             }
-            if now - requests.progress.1 <= self.config.snapshots.deadline {
+            if now - requests.progressed_at <= self.config.snapshots.deadline {
                 requests.next_at = now + period;
             }
         }
@@ -117,19 +129,19 @@ impl Node {
             self.learn_commit(at, committed_in)?;
         }
         let expires_at = self.healing.ticks + self.config.election_ticks();
-        self.healing.snapshots.open.insert(from, (at.index, expires_at));
+        self.healing.snapshots.open.insert(from, OpenRequest { at_least: at.index, expires_at });
         self.serve_snapshot_requests();
         Ok(())
     }
 
     /// Sends the snapshots that are ready, and asks the application for the others.
     pub(super) fn serve_snapshot_requests(&mut self) {
-        for (to, (at_least, expires_at)) in std::mem::take(&mut self.healing.snapshots.open) {
+        for (to, OpenRequest { at_least, expires_at }) in std::mem::take(&mut self.healing.snapshots.open) {
             if self.healing.ticks > expires_at || self.raft.lacks_state() || self.send_snapshot(to, at_least)
             {
                 continue;
             }
-            self.healing.snapshots.open.insert(to, (at_least, expires_at));
+            self.healing.snapshots.open.insert(to, OpenRequest { at_least, expires_at });
             if at_least <= self.applying.applied {
                 match self.storage.snapshot_policy() {
                     SnapshotPolicy::Kept => {

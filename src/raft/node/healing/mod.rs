@@ -79,8 +79,10 @@ pub(super) struct Healing {
     /// The corrupt entries by index.
     wanted: BTreeMap<u64, Wanted>,
     ticks: u64,
-    /// The tick of the next request for copies, and the first entry index to ask for.
-    next_request: (u64, u64),
+    /// The tick of the next request for copies.
+    next_request_at: u64,
+    /// The first entry index to ask for in that request.
+    next_request_from: u64,
     /// The state machine's applied index when the node started. Raft may start below it (see
     /// [`start`]); entries up to it are not given to the state machine again.
     pub(super) already_applied: u64,
@@ -192,7 +194,7 @@ impl Node {
         if done != Rewrite::NeedsCopy {
             self.healing.wanted.remove(&at.index);
             self.healing.repaired += u64::from(done == Rewrite::Submitted);
-            self.healing.next_request.0 = 0;
+            self.healing.next_request_at = 0;
         }
         Ok(())
     }
@@ -227,7 +229,7 @@ impl Node {
             mark_snapshot(self.storage.as_group(), file);
         }
         self.update_wanted();
-        if self.healing.ticks >= self.healing.next_request.0 && !self.healing.wanted.is_empty() {
+        if self.healing.ticks >= self.healing.next_request_at && !self.healing.wanted.is_empty() {
             self.request_copies();
         }
         self.cover_with_own_snapshot();
@@ -260,11 +262,12 @@ impl Node {
     /// has do not starve the others.
     fn request_copies(&mut self) {
         let now = self.healing.ticks;
-        let (_, from) = self.healing.next_request;
+        let from = self.healing.next_request_from;
         let all = self.healing.wanted.range(from..).chain(self.healing.wanted.range(..from));
         let mut asked: Vec<_> =
             all.take(MAX_ITEMS).map(|(index, w)| Position { index: *index, term: w.term }).collect();
-        self.healing.next_request = (now + RETRY_TICKS, asked.last().map_or(0, |at| at.index + 1));
+        self.healing.next_request_at = now + RETRY_TICKS;
+        self.healing.next_request_from = asked.last().map_or(0, |at| at.index + 1);
         for at in &asked {
             if let Some(wanted) =
                 self.healing.wanted.get_mut(&at.index).filter(|wanted| wanted.reread_at <= now)

@@ -12,6 +12,7 @@ use super::error::{NodeError, NodeResult};
 use super::proposal::Proposal;
 use super::status::Membership;
 use super::{Node, trace};
+use crate::groups::Position;
 use crate::raft::codec::conf_change::{decode_change, encode_change};
 
 impl Node {
@@ -133,7 +134,7 @@ impl Node {
             }
             // Whether a change fits depends only on the configuration, so every member reaches the
             // same verdict.
-            Err(why) => self.proposals.rejected((entry.index, entry.term), &why),
+            Err(why) => self.proposals.rejected(Position { index: entry.index, term: entry.term }, &why),
         }
         self.step_down_if_removed()?;
         self.note_removal(was_member);

@@ -19,6 +19,7 @@ use std::task::Waker;
 use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
+use crate::groups::Position;
 use crate::raft::node::error::{NodeError, NodeResult};
 use crate::raft::node::healing::exchange_snapshots::is_peer_snapshot;
 use crate::raft::node::{Node, trace};
@@ -137,7 +138,7 @@ pub(in crate::raft::node) struct Incoming {
 
 /// The data of a snapshot whose message raft has accepted.
 struct Restoring {
-    at: (u64, u64),
+    at: Position,
     received: Option<ReceivedSnapshot>,
     content: Content,
 }
@@ -185,9 +186,9 @@ impl Restoring {
 }
 
 /// Index and term of the last entry in a snapshot.
-fn position(snapshot: &Snapshot) -> (u64, u64) {
+fn position(snapshot: &Snapshot) -> Position {
     let meta = snapshot.get_metadata();
-    (meta.index, meta.term)
+    Position { index: meta.index, term: meta.term }
 }
 
 /// Receives the data of a snapshot on any thread, buffering at most one chunk.
@@ -353,7 +354,7 @@ impl Node {
                     trace::event!(
                         warn,
                         group = self.group,
-                        index = at.0,
+                        index = at.index,
                         error = e.to_string(),
                         "repair failed"
                     );
@@ -370,7 +371,7 @@ impl Node {
                 info,
                 group = self.group,
                 from = from,
-                index = at.0,
+                index = at.index,
                 accepted = accepted && stepped.is_ok(),
                 "snapshot received"
             );

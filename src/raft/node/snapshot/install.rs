@@ -27,6 +27,7 @@ use ::raft::eraftpb::SnapshotMetadata;
 use ::raft::{Ready, Storage as _};
 
 use super::incoming::IncomingSnapshot;
+use crate::groups::Position;
 use crate::raft::node::Node;
 use crate::raft::node::apply::Apply;
 use crate::raft::node::error::NodeResult;
@@ -142,7 +143,7 @@ impl Node {
     }
 
     /// The durably applied index and its term, if the log has not recorded them yet.
-    pub(in crate::raft::node) fn unstored_durable(&self) -> Option<(u64, u64)> {
+    pub(in crate::raft::node) fn unstored_durable(&self) -> Option<Position> {
         let index = self.applying.durable?.min(self.applying.applied);
         let (stored, _) = self.storage.durably_applied()?;
         // While a snapshot is pending, configuration changes below its index are skipped, so the
@@ -150,6 +151,6 @@ impl Node {
         if self.is_installing() || self.pending_snapshot_index().is_some() || index <= stored {
             return None;
         }
-        self.storage.term(index).ok().map(|term| (index, term))
+        self.storage.term(index).ok().map(|term| Position { index, term })
     }
 }

@@ -167,8 +167,10 @@ struct Transfer {
     /// The snapshot's index, and after its installation the receiver's match index.
     index: u64,
     progress: Arc<Progress>,
-    /// The value of `progress.bytes` that was last seen, and the tick at which it changed.
-    seen: (u64, u64),
+    /// The value of `progress.bytes` that was last seen.
+    seen_bytes: u64,
+    /// The tick at which the transfer, or the member's catching up, last made progress.
+    progressed_at: u64,
     /// The value of `Outgoing::bytes` when the snapshot was sent.
     bytes_before: u64,
 }
@@ -188,7 +190,8 @@ impl Outgoing {
             Transfer {
                 index: snapshot.index(),
                 progress: Arc::clone(&snapshot.progress),
-                seen: (0, self.ticks),
+                seen_bytes: 0,
+                progressed_at: self.ticks,
                 bytes_before: self.bytes,
             },
         );
@@ -221,7 +224,7 @@ impl Outgoing {
     /// entries after that index.
     pub(in crate::raft::node) fn keeps_from(&self, limits: &SnapshotLimits) -> Option<u64> {
         let within = self.transfers.values().filter(|sent| {
-            let ticks = self.ticks - sent.seen.1;
+            let ticks = self.ticks - sent.progressed_at;
             let bytes = self.bytes - sent.bytes_before;
             ticks <= limits.hold_ticks && bytes <= limits.hold_bytes
         });
@@ -268,7 +271,7 @@ impl Outgoing {
             };
             if member.state != ProgressState::Snapshot {
                 return sent.is_catching_up(member.matched, wanted, now)
-                    && now - sent.seen.1 <= limits.hold_ticks;
+                    && now - sent.progressed_at <= limits.hold_ticks;
             }
             let is_lost = sent.is_lost(now, limits.deadline);
             if is_lost {
@@ -291,7 +294,7 @@ impl Transfer {
             "its data could not be read"
         } else if !self.progress.aborted.load(Ordering::Relaxed) {
             "the transfer made no progress for `snapshot_deadline` ticks"
-        } else if self.seen.0 == 0 {
+        } else if self.seen_bytes == 0 {
             "the transport dropped it without reading it"
         } else {
             "the transport dropped it before its end"
@@ -302,17 +305,18 @@ impl Transfer {
     /// too long.
     fn is_lost(&mut self, now: u64, deadline: u64) -> bool {
         let bytes = self.progress.bytes.load(Ordering::Relaxed);
-        if self.seen.0 != bytes {
-            self.seen = (bytes, now);
+        if self.seen_bytes != bytes {
+            self.seen_bytes = bytes;
+            self.progressed_at = now;
         }
-        self.progress.aborted.load(Ordering::Relaxed) || now - self.seen.1 > deadline
+        self.progress.aborted.load(Ordering::Relaxed) || now - self.progressed_at > deadline
     }
 
     /// Whether the receiver awaits a retry, or lacks entries up to `wanted`.
     fn is_catching_up(&mut self, matched: u64, wanted: u64, now: u64) -> bool {
         if matched > self.index {
             self.index = matched;
-            self.seen.1 = now;
+            self.progressed_at = now;
         }
         matched < self.index.max(wanted)
     }
