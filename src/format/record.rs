@@ -132,22 +132,28 @@ pub(super) const fn is_labelled(form: u8) -> bool {
     form != PLAIN
 }
 
-/// Splits a record off the beginning of `records`, which are known to be whole: its header, its
-/// payload, and what follows it.
-pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+/// The first of some records, and the records after it.
+pub(super) struct SplitRecord<'a> {
+    pub(super) header: &'a [u8],
+    pub(super) payload: &'a [u8],
+    pub(super) after: &'a [u8],
+}
+
+/// Splits a record off the beginning of `records`, which are known to be whole.
+pub(super) fn split_record(records: &[u8]) -> Option<SplitRecord<'_>> {
     let plain = records.first_chunk::<PLAIN_HEADER>()?;
     let payload = LE::read_u32(&plain[4..8]);
     let labelled = is_labelled(plain[12]);
-    let (record, rest) = records
+    let (record, after) = records
         .split_at_checked(crate::util::size_conversions::in_memory(record_len(payload.into(), labelled)))?;
-    let (header, after) = record.split_at_checked(header_len(labelled))?;
-    Some((header, after.split_at_checked(payload as usize)?.0, rest))
+    let (header, padded) = record.split_at_checked(header_len(labelled))?;
+    Some(SplitRecord { header, payload: padded.get(..payload as usize)?, after })
 }
 
 /// The number of records in `records`, which are known to be whole.
 #[must_use]
 pub fn count_records(records: &[u8]) -> u64 {
-    let rests = std::iter::successors(Some(records), |rest| Some(split_record(rest)?.2));
+    let rests = std::iter::successors(Some(records), |rest| Some(split_record(rest)?.after));
     rests.skip(1).count() as u64
 }
 

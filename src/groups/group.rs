@@ -417,7 +417,7 @@ mod tests {
     }
 
     fn in_memory(log: &GroupLog) -> usize {
-        log.all_groups().find(|_, contents| Some(contents.positions.in_memory().1)).iter().sum()
+        log.all_groups().find(|_, contents| Some(contents.positions.in_memory().sum::<usize>())).iter().sum()
     }
 
     fn all_footers(log: &GroupLog) -> bool {

@@ -177,7 +177,7 @@ impl State {
         let mut cursor = Cursor::new(bytes);
         let mut last = None;
         while !cursor.is_empty() {
-            let field = take(&mut cursor)?.0;
+            let field = take(&mut cursor)?.field;
             if last.is_some_and(|last| last >= field) {
                 return Err(ContentProblem::Field("field"));
             }
@@ -199,7 +199,7 @@ impl State {
             }
             let taken = take(&mut cursor);
             debug_assert!(taken.is_ok(), "a state is packed by `set` or checked by `decode`");
-            let (field, at, bytes) = taken.ok()?;
+            let DecodedField { field, at, bytes } = taken.ok()?;
             Some(FoundField { field, at, bytes, range: start..len - cursor.left() })
         })
     }
@@ -243,12 +243,18 @@ impl Put for Head {
     }
 }
 
+struct DecodedField<'a> {
+    field: Field,
+    at: Position,
+    bytes: &'a [u8],
+}
+
 #[inline]
-fn take<'a>(cursor: &mut Cursor<'a>) -> Result<(Field, Position, &'a [u8]), ContentProblem> {
+fn take<'a>(cursor: &mut Cursor<'a>) -> Result<DecodedField<'a>, ContentProblem> {
     let field = Field::new(cursor.u8()?).ok_or(ContentProblem::Field("field"))?;
     let at = Position { index: cursor.varint()?, term: cursor.varint()? };
     let len = usize::try_from(cursor.varint()?).map_err(|_| ContentProblem::Short)?;
-    Ok((field, at, cursor.bytes(len)?))
+    Ok(DecodedField { field, at, bytes: cursor.bytes(len)? })
 }
 
 /// The start of a group's log.

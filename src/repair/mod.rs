@@ -245,7 +245,7 @@ impl Plan {
         let lock = take_lock(&self.dirs)?;
         let again =
             Plan { directories: self.directories.clone(), ..Plan::of(self.dirs.disk(), self.choice)? };
-        if again.key() != self.key() {
+        if !again.does_the_same_as(self) {
             let path = self.dirs.disk().path().to_owned();
             return Err(Error::Repair { path, problem: RepairProblem::Changed });
         }
@@ -268,9 +268,12 @@ impl Plan {
         Ok(done)
     }
 
-    /// Everything that determines what a repair does.
-    fn key(&self) -> (Superblock, Option<Lsn>, Vec<String>, Vec<String>) {
-        (self.superblock, self.prefix.end(), self.files_to_remove(), self.footers_to_rebuild())
+    /// Compares everything that determines what a repair does.
+    fn does_the_same_as(&self, other: &Plan) -> bool {
+        self.superblock == other.superblock
+            && self.prefix.end() == other.prefix.end()
+            && self.files_to_remove() == other.files_to_remove()
+            && self.footers_to_rebuild() == other.footers_to_rebuild()
     }
 
     /// The retained segments that have a corrupt footer and are not rewritten.

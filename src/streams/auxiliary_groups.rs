@@ -9,20 +9,27 @@ fn exists(log: &GroupLog, owner: Owner) -> bool {
     log.group(owner.group).is_some_and(|group| group.read().is_ok_and(|contents| is_it(contents.state())))
 }
 
-/// Splits the key of an auxiliary group into its kind, owner and name.
-pub(super) fn parse(state: &State) -> Option<(u8, Owner, &str)> {
+/// The parts of an auxiliary group's key.
+pub(super) struct Key<'a> {
+    kind: u8,
+    pub(super) owner: Owner,
+    name: &'a str,
+}
+
+/// `None` if `state` is not that of an auxiliary group.
+pub(super) fn parse(state: &State) -> Option<Key<'_>> {
     let (kind, rest) = state.tag()?.key.split_first().filter(|(kind, _)| **kind >= METADATA)?;
     let (group, rest) = rest.split_first_chunk()?;
     let (id, name) = rest.split_first_chunk()?;
     let owner = Owner { group: u64::from_le_bytes(*group), id: u64::from_le_bytes(*id) };
-    Some((*kind, owner, std::str::from_utf8(name).ok()?))
+    Some(Key { kind: *kind, owner, name: std::str::from_utf8(name).ok()? })
 }
 
 /// The name and position of a consumer, if `state` is that of an auxiliary group which stores a
 /// consumer position.
-pub(super) fn position(state: &State) -> Option<(Owner, &str, u64)> {
-    let (_, owner, name) = parse(state).filter(|(kind, ..)| *kind == POSITION)?;
-    Some((owner, name, number_in(state)?))
+pub(super) fn position(state: &State) -> Option<(String, u64)> {
+    let key = parse(state).filter(|key| key.kind == POSITION)?;
+    Some((key.name.to_owned(), number_in(state)?))
 }
 
 /// The number that the auxiliary group with this key stores.
@@ -59,7 +66,7 @@ pub(super) fn all_of(log: &GroupLog, owner: Owner) -> impl Iterator<Item = Group
 
 /// The auxiliary groups whose stream is gone.
 pub(super) fn orphans(log: &GroupLog) -> Vec<Group> {
-    let owner = |group: &Group| Some(parse(group.read().ok()?.state())?.1);
+    let owner = |group: &Group| Some(parse(group.read().ok()?.state())?.owner);
     let all = [POSITION, METADATA].into_iter().flat_map(|kind| log.named_with_prefix(&[kind]));
     all.filter(|group| owner(group).is_some_and(|owner| !exists(log, owner))).collect()
 }

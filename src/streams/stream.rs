@@ -239,10 +239,7 @@ impl Stream {
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
     pub fn positions(&self) -> Result<BTreeMap<String, u64>> {
-        let position = |group: &Group| {
-            auxiliary_groups::position(group.read().ok()?.state())
-                .map(|(_, name, offset)| (name.to_owned(), offset))
-        };
+        let position = |group: &Group| auxiliary_groups::position(group.read().ok()?.state());
         let groups = self.group.log().named_with_prefix(&self.owner().key(POSITION, ""));
         let positions = groups.iter().filter_map(position).collect();
         drop(self.group.read()?);

@@ -40,7 +40,7 @@ impl StreamInfo {
             streams.insert(group, StreamInfo { name, id, offsets, positions, auxiliary_groups });
         }
         for (auxiliary, contents) in view.contents() {
-            let Some((_, owner, _)) = auxiliary_groups::parse(contents.state()) else {
+            let Some(owner) = auxiliary_groups::parse(contents.state()).map(|key| key.owner) else {
                 continue;
             };
             let Some(stream) = streams.get_mut(&owner.group).filter(|stream| stream.id == owner.id) else {
@@ -50,8 +50,7 @@ impl StreamInfo {
                 rewinds.extend(number_in(contents.state()).map(|number| (owner.group, number)));
             }
             stream.auxiliary_groups.push(auxiliary);
-            let position = auxiliary_groups::position(contents.state());
-            stream.positions.extend(position.map(|(_, name, offset)| (name.to_owned(), offset)));
+            stream.positions.extend(auxiliary_groups::position(contents.state()));
         }
         for (group, stream) in &mut streams {
             let rewind = rewinds.get(group).copied().unwrap_or(0);

@@ -140,6 +140,14 @@ struct SideFiles {
     is_of_copy: fn(&str) -> bool,
 }
 
+/// One of a backup's directories.
+#[derive(Debug)]
+struct Directory {
+    disk: Arc<dyn Disk>,
+    /// The files that existed before the backup began.
+    existing: Vec<String>,
+}
+
 /// A backup that has no superblock yet, so it cannot be opened as a log. Dropping it without
 /// calling `finish` removes its files.
 #[derive(Debug)]
@@ -150,8 +158,7 @@ pub struct UnfinishedBackup {
     disk: Arc<dyn Disk>,
     superblock: Superblock,
     report: BackupReport,
-    /// The backup's directories, each with the files that existed before the backup began.
-    directories: Vec<(Arc<dyn Disk>, Vec<String>)>,
+    directories: Vec<Directory>,
     lock: Box<dyn Lock>,
 }
 
@@ -321,7 +328,7 @@ impl Capture {
                 end_lsn: self.end,
                 ..BackupReport::default()
             },
-            directories: vec![(Arc::clone(&disk), Vec::new())],
+            directories: vec![Directory { disk: Arc::clone(&disk), existing: Vec::new() }],
             disk,
             lock,
         };
@@ -579,7 +586,7 @@ impl UnfinishedBackup {
     /// As [`Wal::backup`].
     pub fn begin(disk: Arc<dyn Disk>, superblock: Superblock) -> Result<Self> {
         let lock = claim(&disk, None)?;
-        let directories = vec![(Arc::clone(&disk), Vec::new())];
+        let directories = vec![Directory { disk: Arc::clone(&disk), existing: Vec::new() }];
         create_in_place(&*disk, UNFINISHED).map_err(Error::at("create", disk.path().join(UNFINISHED)))?;
         sync_names(&*disk)?;
         let opener = Opener::of(disk.path());
@@ -616,7 +623,7 @@ impl UnfinishedBackup {
     pub fn subdir(&mut self, name: &str) -> Result<Arc<dyn Disk>> {
         let path = self.disk.path().join(name);
         let side_files = self.disk.subdir(name).map_err(Error::at("open", path))?;
-        self.directories.push((Arc::clone(&side_files), names(&*side_files)?));
+        self.directories.push(Directory { disk: Arc::clone(&side_files), existing: names(&*side_files)? });
         Ok(side_files)
     }
 
@@ -646,9 +653,9 @@ impl Drop for UnfinishedBackup {
             return;
         }
         // Clean up subdirectories first, and the backup's own directory last.
-        for (disk, before) in self.directories.iter().rev() {
+        for Directory { disk, existing } in self.directories.iter().rev() {
             let made = disk.list().unwrap_or_default().into_iter();
-            let made = made.filter(|name| !before.contains(name) && name != LOCK);
+            let made = made.filter(|name| !existing.contains(name) && name != LOCK);
             // Remove the file that marks an unfinished backup last. The next backup removes any
             // leftovers.
             let (last, first): (Vec<_>, Vec<_>) = made.partition(|name| name == UNFINISHED);

@@ -5,15 +5,17 @@ use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_outpu
 
 use super::{ENTRY, Head, LZ4, MAGIC, PLAIN, TABLE, after_header, end_of_table};
 use crate::format::block::BLOCK_HEADER;
-use crate::format::record::{PLAIN_HEADER, RecordHeader, split_record};
+use crate::format::record::{PLAIN_HEADER, RecordHeader, SplitRecord, split_record};
 use crate::format::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::{in_header, in_memory};
 
-/// The soft and hard size limits of a piece, the unit that is compressed independently. Above the
-/// soft limit, a piece ends where the records' stream id changes, because streams are often read
-/// separately. Larger pieces compress better, but make reading a single record slower.
-const PIECE: (usize, usize) = (6 << 10, 12 << 10);
+/// The soft size limit of a piece, the unit that is compressed independently. Above it, a piece
+/// ends where the records' stream id changes, because streams are often read separately.
+const PIECE_SOFT_LIMIT: usize = 6 << 10;
+
+/// The hard size limit. Larger pieces compress better, but make reading a single record slower.
+const PIECE_HARD_LIMIT: usize = 12 << 10;
 
 /// Compresses records into pieces, reusing its buffers.
 #[derive(Default)]
@@ -47,7 +49,7 @@ impl Compressor {
         // Leave such a block uncompressed, so that the corruption is detected.
         let mut rest = records;
         let mut here = lsn;
-        while let Some((_, _, next)) = split_record(rest) {
+        while let Some(SplitRecord { after: next, .. }) = split_record(rest) {
             RecordHeader::decode(rest, identity, here).ok()?;
             here = here.plus((rest.len() - next.len()) as u64);
             rest = next;
@@ -149,16 +151,16 @@ pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
     records.split_at(records.len() - rest.len())
 }
 
-/// Splits off the first piece, within the limits of [`PIECE`]. An oversized record is a piece by
+/// Splits off the first piece, within the two size limits. An oversized record is a piece by
 /// itself.
 fn split_piece(records: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut len = 0;
     let mut rest = records;
     let mut last = None;
-    while let Some((header, _, after)) = split_record(rest) {
+    while let Some(SplitRecord { header, after, .. }) = split_record(rest) {
         let with = records.len() - after.len();
         let stream = header.get(16..24);
-        if len > 0 && (with > PIECE.1 || len >= PIECE.0 && stream != last) {
+        if len > 0 && (with > PIECE_HARD_LIMIT || len >= PIECE_SOFT_LIMIT && stream != last) {
             break;
         }
         len = with;
@@ -173,7 +175,7 @@ fn to_columns(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     let mut rest = records;
     let mut expected = Head::default();
-    while let Some((header, _, after)) = split_record(rest) {
+    while let Some(SplitRecord { header, after, .. }) = split_record(rest) {
         let head = Head::of(header, &expected)?;
         head.encode(&expected, out);
         rest = after;
@@ -181,12 +183,12 @@ fn to_columns(records: &[u8], out: &mut Vec<u8>) -> Option<()> {
     }
     let is_whole = rest.is_empty();
     rest = records;
-    while let Some((header, _, after)) = split_record(rest) {
+    while let Some(SplitRecord { header, after, .. }) = split_record(rest) {
         out.extend_from_slice(&header.first_chunk::<PLAIN_HEADER>()?[8..12]);
         rest = after;
     }
     rest = records;
-    while let Some((_, payload, after)) = split_record(rest) {
+    while let Some(SplitRecord { payload, after, .. }) = split_record(rest) {
         out.extend_from_slice(payload);
         rest = after;
     }

@@ -31,7 +31,9 @@ use lz4_flex::block::decompress_into;
 pub use compressor::{CompressedBlockBuilder, Compressor, halves};
 
 use super::block::BLOCK_HEADER;
-use super::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, is_labelled, record_len, split_record};
+use super::record::{
+    LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, SplitRecord, is_labelled, record_len, split_record,
+};
 use super::{Identity, align_up, checksum, crc32};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::in_memory;
@@ -227,7 +229,7 @@ pub fn add_checksum(record: &mut [u8]) {
 /// Calls [`add_checksum`] on each record.
 pub fn add_checksums(records: &mut [u8]) {
     let mut rest = records;
-    while let Some((header, payload, _)) = split_record(rest) {
+    while let Some(SplitRecord { header, payload, .. }) = split_record(rest) {
         let len = in_memory(align_up((header.len() + payload.len()) as u64, RECORD_ALIGN as u64));
         add_checksum(rest);
         rest = rest.split_at_mut(len).1;

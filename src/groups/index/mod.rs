@@ -337,11 +337,10 @@ impl Positions {
         self.change(|runs| adopt(runs, slice, from));
     }
 
-    /// Number of runs that keep their positions in memory, and number of those positions.
+    /// The number of positions of each run that keeps them in memory.
     #[cfg(test)]
-    pub(super) fn in_memory(&self) -> (usize, usize) {
-        let memory = self.runs().filter_map(Run::in_memory);
-        (memory.clone().count(), memory.sum())
+    pub(super) fn in_memory(&self) -> impl Iterator<Item = usize> {
+        self.runs().filter_map(Run::in_memory)
     }
 }
 

@@ -87,7 +87,7 @@ fn adopting_a_summary_preserves_positions() {
     let body: Vec<u32> = (0..100).map(|n| n * 10).collect();
     p.adopt(slice(100, 100), &array(1, 1000, &body));
     assert_eq!(all(&p), before);
-    assert_eq!(p.in_memory().1, 110);
+    assert_eq!(p.in_memory().sum::<usize>(), 110);
 }
 
 /// A purge relocates the oldest entries, so a range can start in memory and continue in old
@@ -115,7 +115,7 @@ fn adopting_a_summary_excludes_overwritten_and_purged_entries() {
     let body: Vec<u32> = (0..100).map(|n| n * 10).collect();
     p.adopt(slice(100, 100), &array(1, 1000, &body));
     assert_eq!(all(&p), before);
-    assert_eq!(p.in_memory().1, 10);
+    assert_eq!(p.in_memory().sum::<usize>(), 10);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn an_array_that_disagrees_is_not_taken() {
     let body: Vec<u32> = (0..100).map(|n| n * 10 + u32::from(n == 50)).collect();
     p.adopt(slice(100, 100), &array(1, 1000, &body));
     assert_eq!(all(&p), before);
-    assert_eq!(p.in_memory().1, 100);
+    assert_eq!(p.in_memory().sum::<usize>(), 100);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn an_array_that_is_too_short_is_not_taken() {
     let mut p = filled(100..200);
     let body: Vec<u32> = (0..99).map(|n| n * 10).collect();
     p.adopt(slice(100, 100), &array(1, 1000, &body));
-    assert_eq!(p.in_memory().1, 100);
+    assert_eq!(p.in_memory().sum::<usize>(), 100);
 }
 
 /// A `Run` (the LSNs of consecutive entries) ends when it has 1,024 entries, or when an LSN is 4
@@ -150,7 +150,7 @@ fn large_append_spills_into_the_next_run() {
             let (first, lsn) = expected[from];
             p.push(Adjacent { first, lsn: Lsn::new(lsn), sizes: &sizes[from..to] });
         }
-        assert_eq!((all(&p), p.in_memory().0), (expected, runs));
+        assert_eq!((all(&p), p.in_memory().count()), (expected, runs));
         let pieces = measured_by(&mut p, &[], |_| panic!("all sizes are known"));
         let bytes: u64 = pieces.iter().map(|(_, bytes)| bytes).sum();
         assert_eq!(bytes, sizes.iter().map(|size| u64::from(*size)).sum::<u64>());

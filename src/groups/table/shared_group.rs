@@ -1,7 +1,7 @@
-//! `Contents`: one group in memory, and the only functions that change it.
+//! `SharedGroup` and its `Contents`: one group in memory, and the only functions that change it.
 //!
 //! Submitted batches and replay use the same methods, so a restart produces the same state. Nothing
-//! is validated here: a batch is validated before it is staged (`batch::draft`), and replay is
+//! is validated here: a batch is validated before it is staged (`staged::draft`), and replay is
 //! validated at its end ([`Contents::verify_complete`]).
 
 use std::ops::Range;

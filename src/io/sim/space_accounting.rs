@@ -24,12 +24,18 @@ pub(super) struct Extents {
     pub(super) in_place: bool,
 }
 
-fn set(list: &mut Vec<bool>, at: usize, value: bool) {
-    if value && list.len() <= at {
+fn set(list: &mut Vec<bool>, at: usize) {
+    if list.len() <= at {
         list.resize(at + 1, false);
     }
-    if let Some(place) = list.get_mut(at) {
-        *place = value;
+    if let Some(flag) = list.get_mut(at) {
+        *flag = true;
+    }
+}
+
+fn clear(list: &mut [bool], at: usize) {
+    if let Some(flag) = list.get_mut(at) {
+        *flag = false;
     }
 }
 
@@ -63,10 +69,10 @@ impl Extents {
     /// Records a write to the sector.
     pub(super) fn write(&mut self, sector: usize, copies: bool) {
         if self.needs_place(sector, copies) && !is_set(&self.shared, sector) {
-            set(&mut self.twice, sector, true);
+            set(&mut self.twice, sector);
         }
-        set(&mut self.shared, sector, false);
-        set(&mut self.written, sector, true);
+        clear(&mut self.shared, sector);
+        set(&mut self.written, sector);
     }
 
     /// Frees the old extents of overwritten sectors.

@@ -189,10 +189,10 @@ fn search_past_stop(scan: &mut Scan, segment: &Segment, cores: Cores) -> Result<
     let mut written = None;
     // Include the block at which the scan stopped. If its header is valid, that header is
     // durability evidence too, and gives the block's length.
-    for (landmarks, last) in
+    for Seen { landmarks, last_written } in
         cores.map(&stretches(segment, scan.end, cores), |lsns| seen_within(segment, lsns))?
     {
-        written = written.max(last);
+        written = written.max(last_written);
         for landmark in landmarks {
             match landmark {
                 Landmark::Block(header) => {
@@ -232,13 +232,18 @@ fn stretches(segment: &Segment, at: Lsn, cores: Cores) -> Vec<Range<Lsn>> {
     stretches
 }
 
-type Seen = (Vec<Landmark>, Option<Lsn>);
+/// The result of [`search_range`] for one part of a tail.
+struct Seen {
+    landmarks: Vec<Landmark>,
+    last_written: Option<Lsn>,
+}
 
 fn seen_within(segment: &Segment, lsns: &Range<Lsn>) -> Result<Seen> {
     let mut landmarks = Vec::new();
-    let last = search_range(&*segment.file, &segment.generation, lsns.clone(), |seen| landmarks.push(seen))
-        .map_err(Error::at("read", &segment.path))?;
-    Ok((landmarks, last))
+    let last_written =
+        search_range(&*segment.file, &segment.generation, lsns.clone(), |seen| landmarks.push(seen))
+            .map_err(Error::at("read", &segment.path))?;
+    Ok(Seen { landmarks, last_written })
 }
 
 /// The end of any valid records shortly after `at`. In a recycled file, a corrupt block header
