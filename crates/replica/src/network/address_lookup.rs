@@ -29,14 +29,18 @@ fn wants_address(network: &Network, member: u64) -> bool {
     member != 0 && network.address(member).is_none() && network.context().invitations.has_subscriber()
 }
 
-/// Asks the listed hosts for the address of an unlisted caller, and waits briefly for it.
+/// Asks the listed hosts for the address of an unlisted caller.
+pub(super) fn ask(network: &Network, member: u64) {
+    if wants_address(network, member) {
+        for peer in network.peer_ids() {
+            send(network, peer, AddressLookup::Question { member });
+        }
+    }
+}
+
+/// Asks as [`ask`] does, and waits briefly for an answer.
 pub(super) async fn look_up(network: &Network, member: u64) {
-    if !wants_address(network, member) {
-        return;
-    }
-    for peer in network.peer_ids() {
-        send(network, peer, AddressLookup::Question { member });
-    }
+    ask(network, member);
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
     while wants_address(network, member) && Instant::now() < deadline {
         sleep(LOOKUP_POLL).await;

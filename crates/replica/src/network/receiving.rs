@@ -7,13 +7,13 @@ use std::time::Duration;
 use seawall::raft::raft::eraftpb::MessageType;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::cluster_id_check::screen;
 use super::error::{CallerError, Refusal};
 use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
-use super::snapshots;
+use super::{address_lookup, snapshots};
 use crate::context::invitations::Invitation;
 use crate::mailbox::route::{EventKind, FrameSender};
 use crate::network::transport::Connection;
@@ -126,6 +126,7 @@ async fn read(
     mut bytes: Vec<u8>,
 ) -> io::Result<()> {
     let connection = random_id();
+    let mut next_lookup = Instant::now() + KEEPALIVE;
     loop {
         if !bytes.is_empty() && !Introduction::is_one(&bytes) {
             let delivered = match Frame::decode(caller.versions.protocol, &bytes)? {
@@ -140,7 +141,7 @@ async fn read(
                 }
                 Frame { body: Body::AddressLookup(lookup), .. } => {
                     if caller.unconfirmed_address.is_none() {
-                        super::address_lookup::receive(network, caller.id, lookup);
+                        address_lookup::receive(network, caller.id, lookup);
                     }
                     Ok(())
                 }
@@ -148,6 +149,16 @@ async fn read(
             };
             if let Err(why) = delivered {
                 network.context().troubles.record_from(address, why);
+            }
+        }
+        if caller.unconfirmed_address.is_some() {
+            if network.peer(caller.id).is_some() {
+                // The caller has been listed since its handshake. It calls again, as a member.
+                return Ok(());
+            }
+            if Instant::now() >= next_lookup {
+                address_lookup::ask(network, caller.id);
+                next_lookup = Instant::now() + KEEPALIVE;
             }
         }
         read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
@@ -199,8 +210,11 @@ fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
 
 /// Only a caller that is known to be a member may make this host start a replica.
 fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
+    let context = network.context();
     if caller.unconfirmed_address.is_none() {
-        network.context().invitations.deliver(invitation);
+        context.invitations.deliver(invitation);
+    } else if context.invitations.has_subscriber() {
+        context.troubles.record(Refusal::UnknownMember { own: context.id, peer: caller.id });
     }
 }
 

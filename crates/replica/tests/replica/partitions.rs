@@ -467,6 +467,23 @@ async fn a_caller_that_no_listed_host_knows_stays_a_stranger() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_host_joins_once_it_or_a_listed_host_is_given_the_address_of_a_connected_leader() {
+    for told in [1, 2] {
+        let mut service = Service::with(1..=1).await;
+        service.start_listing(9, &[1, 9]).await;
+        service.nodes[&9].partitions.create(2, [9]).await.unwrap();
+        once(service.replica(9, 2).await, 7).await.unwrap();
+        service.replica(9, 2).await.add_learner(1).await.unwrap();
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(service.groups(1), [1]);
+        status_says(&service.replica(1, 1).await, "member 1 has no address of member 9").await;
+
+        service.nodes[&told].host.set_address(9, address(9));
+        assert_eq!(service.journal(1, 2).await, [7], "host {told} was told");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_says_why_it_declines_a_group_that_was_deleted_there() {
     let service = Service::with(1..=1).await;
     service.nodes[&4].partitions.delete(1).await.unwrap();

@@ -101,7 +101,11 @@ impl Process {
         }
         report::called("Host::replicas");
         match service.host.replicas().get(&group) {
-            None => !self.boot.volume.lock().deleted.contains(&group),
+            None => {
+                // The host joins only at the request of a leader that it lists.
+                self.complete_addresses(&service);
+                !self.boot.volume.lock().deleted.contains(&group)
+            }
             Some(Err(seawall_replica::Error::Removed { .. })) => true,
             Some(_) => self.replicas.runs(incarnation),
         }
