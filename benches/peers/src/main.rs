@@ -45,10 +45,10 @@ struct Args {
     /// Record sizes in workload a, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 4 << 10, 64 << 10])]
     sizes: Vec<usize>,
-    /// In workloads a, c and i, only the subjects whose names end with one of these words
+    /// In workloads a, c, g and i, only the subjects whose names end with one of these words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
-    /// In workloads c and i, only the settings whose descriptions contain this phrase; repeat the
+    /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat the
     /// flag to require several
     #[arg(long = "setting")]
     settings: Vec<String>,

@@ -11,7 +11,18 @@ use crate::measure::{Pool, Row, payload, percentile, written};
 use crate::subject::Subject;
 use crate::subjects::{Device, GROUP_STORES, LOGS, padded};
 
-const SIZE: usize = 16 << 10;
+#[derive(Clone, Copy)]
+struct Load {
+    writers: usize,
+    size: usize,
+    label: &'static str,
+}
+
+const LOADS: [Load; 3] = [
+    Load { writers: 1, size: 256, label: "1 writers, 256 B" },
+    Load { writers: 1, size: 16 << 10, label: "1 writers, 16 KiB" },
+    Load { writers: 8, size: 16 << 10, label: "8 writers, 16 KiB" },
+];
 
 /// One part in this many is warm-up, because a new log is still zero-filling its files.
 const WARMING: usize = 4;
@@ -23,10 +34,10 @@ const SHARES: [(&str, f64); 4] = [("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999),
 pub fn latency(plan: &Plan) -> Vec<Row> {
     let appends = if plan.quick { 8 << 10 } else { 48 << 10 };
     let mut rows = Vec::new();
-    for writers in [1usize, 8] {
+    for load in LOADS.into_iter().filter(|load| plan.has_setting(load.label)) {
         let mut of: Vec<Row> = SHARES
             .iter()
-            .map(|(name, _)| Row::new("g", format!("{writers} writers, 16 KiB: {name}"), "us", false))
+            .map(|(name, _)| Row::new("g", format!("{}: {name}", load.label), "us", false))
             .collect();
         for _ in 0..plan.rounds {
             let mut note = |name, mut taken: Vec<u64>| {
@@ -35,9 +46,12 @@ pub fn latency(plan: &Plan) -> Vec<Row> {
                     row.add(name, percentile(&taken, share) as f64 / 1000.0);
                 }
             };
-            note("device", device(plan, appends / writers, writers));
-            for subject in LOGS.iter().filter(|s| s.shared || writers == 1) {
-                note(subject.name, appended(plan, subject, appends, writers));
+            if plan.has_subject("device") {
+                note("device", device(plan, appends / load.writers, load));
+            }
+            for subject in LOGS.iter().filter(|s| (s.shared || load.writers == 1) && plan.has_subject(s.name))
+            {
+                note(subject.name, appended(plan, subject, appends, load));
             }
         }
         rows.extend(of);
@@ -45,18 +59,19 @@ pub fn latency(plan: &Plan) -> Vec<Row> {
     rows
 }
 
-fn device(plan: &Plan, writes: usize, records: usize) -> Vec<u64> {
+fn device(plan: &Plan, writes: usize, load: Load) -> Vec<u64> {
     let place = plan.place();
     let mut device = Device::open(place.path());
-    let bytes = payload(padded(SIZE * records), 1);
+    let bytes = payload(padded(load.size * load.writers), 1);
     (0..writes / WARMING).for_each(|_| device.write(&bytes));
     (0..writes).map(|_| timed(|| device.write(&bytes))).collect()
 }
 
-fn appended(plan: &Plan, subject: &Subject, appends: usize, writers: usize) -> Vec<u64> {
+fn appended(plan: &Plan, subject: &Subject, appends: usize, load: Load) -> Vec<u64> {
+    let Load { writers, size, .. } = load;
     let place = plan.place();
     let log = (subject.open)(place.path());
-    let pool = Pool::new(SIZE);
+    let pool = Pool::new(size);
     let taken = Mutex::new(Vec::new());
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
