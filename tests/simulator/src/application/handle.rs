@@ -142,8 +142,8 @@ impl Handle {
         false
     }
 
-    /// Watches the replica until it ends, and returns why it did.
-    pub(super) async fn watch(&self) -> Error {
+    /// Watches the replica until it ends, and returns why it did. `term_at` reads the replica's log.
+    pub(super) async fn watch(&self, term_at: impl Fn(u64) -> Option<u64>) -> Error {
         report::called("Replica::watch");
         report::called("Replica::ended");
         let watching = async {
@@ -152,7 +152,7 @@ impl Handle {
             loop {
                 tokio::select! {
                     _ = view.changed() => drop(self.status().await),
-                    () = sleep(POLL) => self.poll(&mut confirmations).await,
+                    () = sleep(POLL) => self.poll(&mut confirmations, &term_at).await,
                 }
             }
         };
@@ -164,7 +164,7 @@ impl Handle {
         why
     }
 
-    async fn poll(&self, confirmations: &mut Confirmations) {
+    async fn poll(&self, confirmations: &mut Confirmations, term_at: impl Fn(u64) -> Option<u64>) {
         let Boot { id, volume, site, release, .. } = self.boot;
         let incarnation = self.incarnation;
         let volume_id = volume.lock().id;
@@ -176,8 +176,13 @@ impl Handle {
             return;
         }
         let Some(status) = self.status().await else { return };
-        let is_healthy = Membership::shows_health(&status);
+        // A leader may die before it has sent the entry that registers another replica of this member.
+        let has_earlier_terms = term_at(status.node.applied) == Some(status.node.term);
+        let is_healthy = Membership::shows_health(&status) && has_earlier_terms;
         if confirm(&mut confirmations.healthy, is_healthy) {
+            if !is_intact {
+                report::note(format_args!("{incarnation}: member {id} counts as intact again"));
+            }
             incarnation.membership().set_intact(*id, volume_id);
             volume.lock().impersonates.remove(&incarnation.group);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use seawall::raft::raft::Storage as _;
 use seawall_replica::{Error, Replica};
 use tokio::sync::OwnedMutexGuard;
 
@@ -161,7 +162,10 @@ impl Process {
     }
 
     async fn watch_replica(&'static self, handle: Handle) {
-        self.replicas.ended(&handle, handle.watch().await);
+        self.replicas.ended(
+            &handle,
+            handle.watch(|index| self.service()?.log.group(handle.incarnation.group)?.term(index).ok()).await,
+        );
         if !handle.await_outcomes(Duration::from_secs(3)).await {
             let what =
                 format!("{} has ended on {}, and a command still waits", handle.incarnation, self.boot.site);
