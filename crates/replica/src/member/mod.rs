@@ -557,7 +557,7 @@ impl Member {
         self.metadata.all_speak(Protocol::V2)
             && self.queue.is_empty()
             && self.stop_at.is_none()
-            && !(self.leadership.is_own() && self.is_outvoted(self.node.id()))
+            && !self.must_hand_over()
             && self.loss.is_over()
             && !self.identity.is_waiting()
             && !self.removal.is_unconfirmed()

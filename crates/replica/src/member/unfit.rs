@@ -47,6 +47,13 @@ impl Member {
         self.digests.as_ref().is_some_and(|digests| digests.is_outvoted(member))
     }
 
+    /// Whether this member leads with a diverged state, although the group has other voters.
+    pub(super) fn must_hand_over(&self) -> bool {
+        self.leadership.is_own()
+            && self.is_outvoted(self.node.id())
+            && !self.identity.credentials().is_only_voter
+    }
+
     /// The node notices a hanging disk only by a write. A leader without one appends an empty
     /// entry, if a follower waits for entries or a snapshot that it may be unable to read.
     pub(super) fn probe_hanging_disk(&mut self) {
@@ -56,7 +63,7 @@ impl Member {
         let is_waiting =
             |peer: &&PeerStatus| peer.matched < status.last && self.liveness.is_active(peer.id, self.now);
         let waiting = status.peers.iter().filter(is_waiting).map(|peer| peer.matched);
-        if leader.lag_watch().check(waiting) && status.commit == status.last {
+        if leader.lag_watch().check(waiting) && status.durable == status.last {
             // A leader that refuses the entry is handing over already.
             self.node.propose_untracked(Vec::new()).ok();
         }

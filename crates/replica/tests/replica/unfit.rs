@@ -199,3 +199,22 @@ async fn one_snapshot_is_enough_however_long_its_transfer_takes() {
     assert_eq!(read.ok(), Some(sum), "{}", leader.status().await.unwrap().node);
     assert_eq!(learner.status().await.unwrap().snapshots_received, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_only_voter_quiesces() {
+    let mesh = Mesh::default();
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).timeout(SOON);
+    let (host, _syncing) = host_with(&mesh, 1, &SimDisk::new(), options()).await;
+    let voter = host.create(GROUP, [1], Sum { is_faulty: true, ..Sum::default() }).await.unwrap();
+    let mut learners = Vec::new();
+    for id in [2, 3] {
+        let host = host_with(&mesh, id, &SimDisk::new(), options()).await;
+        let replica = host.0.join(GROUP, Sum::default()).await.unwrap();
+        voter.add_learner(id).await.unwrap();
+        replica.read(|_| ()).await.unwrap();
+        learners.push(Member { replica, _host: host });
+    }
+    voter.propose(UNLUCKY).await.unwrap();
+    status_says(&voter, "the state of member 1 has diverged").await;
+    status_when(&voter, |status| status.is_quiescent).await;
+}
