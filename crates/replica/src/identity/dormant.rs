@@ -72,7 +72,7 @@ impl DormantIdentity {
         let mut incarnations = self.incarnations.lock();
         let Some(contents) = incarnations.as_mut() else { return Ok(()) };
         let Some(parent) = self.parent.upgrade() else { return Ok(()) };
-        if !renew_if_rolled_back(contents, remembered) {
+        if !renew_if_rolled_back(contents, remembered, |_| true) {
             return Ok(());
         }
         match parent.open_dir(&self.name) {

@@ -17,6 +17,7 @@ use super::incarnations_file::{IncarnationsFile, Origin, ReplicaRecord};
 use super::stored_file::{self, StoredFile};
 use super::truncation_mark;
 use crate::util::random::random_id;
+use crate::wire::registry::Timeline;
 use crate::wire::stamp::ReplicaId;
 use crate::wire::starts::{Start, Starts};
 
@@ -43,19 +44,27 @@ fn mix(number: u64) -> u64 {
 }
 
 /// Begins a new incarnation if the file has forgotten this start. Returns whether it has.
-pub(super) fn renew_if_rolled_back(contents: &mut IncarnationsFile, remembered: Start) -> bool {
+pub(super) fn renew_if_rolled_back(
+    contents: &mut IncarnationsFile,
+    remembered: Start,
+    may_exist: impl Fn(u64) -> bool,
+) -> bool {
     let is_rolled_back = contents.starts.has_forgotten(remembered);
     if is_rolled_back {
-        renew(contents);
+        renew(contents, may_exist);
     }
     is_rolled_back
 }
 
-/// Begins a new incarnation, whose replicas may have lost acknowledged data.
-fn renew(contents: &mut IncarnationsFile) {
+/// Begins a new incarnation, whose replicas may have lost acknowledged data. A deleted replica has
+/// none to lose, and its successor must be able to found a new group.
+fn renew(contents: &mut IncarnationsFile, may_exist: impl Fn(u64) -> bool) {
     contents.starts = Starts::first(random_id(), random_id());
-    let with_data = contents.replicas.values_mut().filter(|record| record.origin != Origin::New);
-    with_data.for_each(|record| record.origin = Origin::RolledBack);
+    for (group, record) in &mut contents.replicas {
+        if record.origin != Origin::New && may_exist(*group) {
+            record.origin = Origin::RolledBack;
+        }
+    }
 }
 
 impl Incarnations {
@@ -78,7 +87,8 @@ impl Incarnations {
             replicas: existing.map(|group| (group, restored)).collect(),
         });
         if truncation_mark::exists(&*disk)? {
-            renew(&mut contents);
+            // The truncation may have taken whole groups.
+            renew(&mut contents, |_| true);
             // Without the identity file, the next start would count these replicas as restored.
             directories.sync()?;
             stored_file::store(&*disk, &contents)?;
@@ -143,10 +153,10 @@ impl Incarnations {
 
     /// Takes a start of this directory that a peer remembers. If the directory has forgotten it,
     /// begins a new incarnation, and returns true.
-    pub(crate) fn check_rollback(&self, remembered: Start) -> bool {
+    pub(crate) fn check_rollback(&self, remembered: Start, may_exist: impl Fn(u64) -> bool) -> bool {
         let mut is_rolled_back = false;
         self.file.update(|contents| {
-            is_rolled_back = renew_if_rolled_back(contents, remembered);
+            is_rolled_back = renew_if_rolled_back(contents, remembered, may_exist);
             if is_rolled_back {
                 self.incarnation.store(contents.starts.latest().incarnation, Ordering::Release);
                 *self.shown.lock() = ShownStarts { starts: contents.starts.clone(), is_final: true };
@@ -163,6 +173,12 @@ impl Incarnations {
     /// Returns the generation of the file that has the record.
     pub(crate) fn set_record(&self, group: u64, record: ReplicaRecord) -> u64 {
         self.file.update(|contents| contents.replicas.insert(group, record) != Some(record))
+    }
+
+    /// By group, the timeline in which this directory was last registered.
+    pub(crate) fn timelines(&self) -> BTreeMap<u64, Timeline> {
+        let with_timeline = |(group, record): (&u64, &ReplicaRecord)| Some((*group, record.timeline?));
+        self.file.get(|contents| contents.replicas.iter().filter_map(with_timeline).collect())
     }
 
     /// Whether the replica of a group has met a registry, which then protects it.
@@ -195,6 +211,7 @@ impl Incarnations {
             nonce: random_id(),
             origin: if has_lost_all { Origin::RolledBack } else { Origin::New },
             cluster_id: predecessor.cluster_id,
+            timeline: predecessor.timeline,
             ..ReplicaRecord::default()
         };
         self.set_record(group, record);

@@ -36,7 +36,7 @@ pub(crate) struct ReplicaRecord {
     /// The cluster id of the registry that the replica has met. For a new replica, that of its
     /// predecessor in this directory.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// The timeline in which the replica was last registered.
+    /// The timeline in which the replica, or else its predecessor, was last registered.
     pub(crate) timeline: Option<Timeline>,
     /// A peer has said that the member was removed, which the replica's own log does not show.
     pub(crate) is_removed: bool,

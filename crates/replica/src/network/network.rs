@@ -164,9 +164,13 @@ impl Network {
         self.groups_with(member).filter(|id| !self.context.incarnations.has_met_registry(*id)).collect()
     }
 
+    /// The timelines that a member is most likely to know too: those of the groups with it, and
+    /// then any others, because a deleted or empty replica no longer knows its members.
     pub(super) fn timelines_with(&self, member: u64) -> Vec<Timeline> {
-        let timeline = |id| self.context.incarnations.record(id)?.timeline;
-        self.groups_with(member).filter_map(timeline).take(MAX_TIMELINES).collect()
+        let mut known = self.context.incarnations.timelines();
+        let common = self.groups_with(member).filter_map(|id| known.remove(&id));
+        let common: Vec<_> = common.take(MAX_TIMELINES).collect();
+        common.into_iter().chain(known.into_values()).take(MAX_TIMELINES).collect()
     }
 
     /// Takes a start of this host that a peer remembers, and declares all data lost if the
@@ -178,7 +182,9 @@ impl Network {
                 .troubles
                 .record(format_args!("a log that was set aside is outdated; never put it back: {why}"));
         }
-        if mutant!(context.incarnations.check_rollback(remembered), AnyReplica => false) {
+        let log = self.log.lock().clone();
+        let may_exist = |group| log.as_ref().is_none_or(|log| log.group(group).is_some());
+        if mutant!(context.incarnations.check_rollback(remembered, may_exist), AnyReplica => false) {
             event!(error, "this directory was rolled back", member = context.id, peer = peer);
             context.troubles.record(format_args!(
                 "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"

@@ -518,3 +518,46 @@ async fn a_group_that_is_joined_during_its_deletion_is_either_stopped_or_whole()
         cluster.servers.get_mut(&3).unwrap().replica = replica;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_image_founds_a_group_whose_predecessor_it_had_deleted() {
+    let mut cluster = Cluster::of_three(31).await;
+    cluster.settle().await;
+    for server in cluster.servers.values() {
+        server.host.create(GROUP + 1, 1..=3, Journal::default()).await.unwrap();
+    }
+    sleep(Duration::from_secs(5)).await;
+    for server in cluster.servers.values() {
+        server.host.delete_group(GROUP + 1).await.unwrap();
+    }
+    let image = cluster.servers[&3].disk.crash(CrashStyle::KeepAll);
+    cluster.restart(3).await;
+    cluster.settle().await;
+    sleep(Duration::from_secs(5)).await;
+    cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start(3, image, How::Open).await;
+    status_says(cluster.replica(3), "rolled back").await;
+
+    let mut founders = Vec::new();
+    for server in cluster.servers.values() {
+        founders.push(server.host.create(GROUP + 1, 1..=3, Journal::default()).await.unwrap());
+    }
+    once(founders[2].within(SOON), 1).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_without_its_replica_knows_its_cluster_although_all_directories_have_changed() {
+    let mut cluster = Cluster::of_three(32).await;
+    cluster.settle().await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.servers[&3].host.delete_group(GROUP).await.unwrap();
+    let unmounted = cluster.kill(3, CrashStyle::KeepAll);
+    for id in [3, 1, 2] {
+        cluster.servers.remove(&id);
+        cluster.start(id, SimDisk::new(), How::Join).await;
+        cluster.settle().await;
+    }
+    cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start(3, unmounted, How::Join).await;
+    assert_eq!(cluster.replica(3).within(SOON).read(Journal::clone).await.unwrap().0, [1]);
+}
