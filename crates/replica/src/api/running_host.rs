@@ -208,14 +208,12 @@ impl RunningHost {
         stored.into_iter().map(|group| (group, self.running(group))).collect()
     }
 
-    /// The replicas that have ended with their member's removal, and have not been deleted.
-    pub(crate) fn removed(&self) -> Vec<Arc<Mailbox>> {
-        let groups = self.groups.lock();
-        let ended = groups.values().map(|hosted| &hosted.mailbox).filter(|mailbox| mailbox.has_ended());
-        let mut removed: Vec<_> =
-            ended.filter(|mailbox| matches!(mailbox.end_reason(), Error::Removed { .. })).cloned().collect();
-        removed.sort_unstable_by_key(|mailbox| mailbox.group());
-        removed
+    /// The replicas that were started and have not been deleted, in the order of their groups.
+    pub(crate) fn mailboxes(&self) -> Vec<Arc<Mailbox>> {
+        let mut mailboxes: Vec<_> =
+            self.groups.lock().values().map(|hosted| Arc::clone(&hosted.mailbox)).collect();
+        mailboxes.sort_unstable_by_key(|mailbox| mailbox.group());
+        mailboxes
     }
 
     pub(crate) fn running(&self, group: u64) -> Result<GroupHandle, Error> {
@@ -283,14 +281,21 @@ fn node_config(context: &Context, repairs: bool) -> NodeConfig {
         .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
 }
 
-/// Frees the segments that no group needs, for as long as the host runs.
+/// Frees the segments and snapshot files that no group needs, for as long as the host runs.
 async fn purge(log: RaftLog, context: Arc<Context>) {
     let mut clock = interval(PURGE_INTERVAL);
     // The end of the log when a purge last found nothing to do.
     let mut clean_at = None;
+    // The end of the log when no obsolete snapshot file was left.
+    let mut swept_at = None;
     loop {
         clock.tick().await;
         let end = log.wal().next_lsn();
+        if swept_at != Some(end) {
+            let log = log.clone();
+            let left = context.tasks.block(move || log.remove_obsolete_snapshots()).await;
+            swept_at = left.is_ok_and(|left| left == 0).then_some(end);
+        }
         let is_clean = clean_at == Some(end) || log.wal().segments().len() < 2;
         if is_clean && !log.has_corrupt_segment() {
             continue;

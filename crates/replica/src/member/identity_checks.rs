@@ -250,8 +250,9 @@ impl Member {
 
     pub(super) fn check_removal(&mut self) {
         if self.removal.is_unconfirmed() {
-            // Without a registry, the peers may not understand the question.
-            let is_final = self.removal.is_current(self.queue.applied()) || !self.identity.has_met_registry();
+            // Without a registry the peers may not understand the question, so silence is the answer.
+            let is_dropped = !self.identity.has_met_registry() && self.removal.has_no_leader(self.now);
+            let is_final = self.removal.is_current(self.queue.applied()) || is_dropped;
             if self.node.status().membership != Membership::None {
                 self.removal.set_unconfirmed(false);
             } else if is_final {

@@ -23,6 +23,8 @@ pub(super) struct Removal {
     is_unconfirmed: bool,
     /// The highest commit index in a leader's append since the replica started.
     leader_commit: Option<u64>,
+    /// The tick of the last message from a leader.
+    leader_heard_at: Option<u64>,
     /// The tick of the last message from a leader, or of the last question.
     quiet_since: Option<u64>,
     questions_asked: usize,
@@ -30,7 +32,13 @@ pub(super) struct Removal {
 
 impl Removal {
     pub(super) fn heard_leader(&mut self, now: u64) {
+        self.leader_heard_at = Some(now);
         self.quiet_since = Some(now);
+    }
+
+    /// Whether no leader sends to this replica any more, as is the case after its removal.
+    pub(super) fn has_no_leader(&self, now: u64) -> bool {
+        self.leader_heard_at.is_none_or(|tick| now >= tick + ASK_TICKS)
     }
 
     pub(super) fn heard_commit(&mut self, commit: u64) {

@@ -49,6 +49,8 @@ pub(super) struct Supervisor<M> {
     locks: BTreeMap<u64, tokio::sync::Mutex<()>>,
     /// The groups whose invitation has been accepted, and that have not started yet.
     joining: Mutex<HashSet<u64>>,
+    /// By group, the latest replica that a task watches.
+    supervised: Mutex<BTreeMap<u64, Weak<Mailbox>>>,
     suspects: Suspects,
 }
 
@@ -120,6 +122,7 @@ impl<M: StateMachine> Supervisor<M> {
             replicas: watch::Sender::default(),
             locks: (0..GROUP_LOCKS).map(|number| (number, tokio::sync::Mutex::default())).collect(),
             joining: Mutex::default(),
+            supervised: Mutex::default(),
             suspects: Suspects::default(),
         });
         let stored = log.groups().into_iter().filter(|group| this.groups.contains(group));
@@ -242,10 +245,8 @@ impl<M: StateMachine> Supervisor<M> {
                 self.suspects.add(group);
             }
         })?;
-        self.suspects.add(group);
         self.replicas.send_modify(|replicas| drop(replicas.insert(group, replica.clone())));
-        let mailbox = Arc::clone(replica.handle().mailbox());
-        self.context().tasks.spawn(Self::supervise(Arc::downgrade(self), mailbox));
+        self.supervise_once(Arc::clone(replica.handle().mailbox()));
         Ok(replica)
     }
 
@@ -326,12 +327,7 @@ impl<M: StateMachine> Supervisor<M> {
             sleep(context.settings.ticks(STRAY_ROUND_TICKS)).await;
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
-            for ended in host.removed().into_iter().filter(|ended| this.is_unsupervised(ended)) {
-                // A failed deletion is repeated in the next round.
-                drop(
-                    this.run(ended.group(), |this| this.clean_up(ended, Some(DeletionCause::Removal))).await,
-                );
-            }
+            this.adopt_unsupervised();
             for suspect in this.suspects.due(host, round) {
                 // A running replica that is empty waits for its first snapshot, or is abandoned.
                 if suspect.has_failed() || !this.is_empty(suspect.group()) {
@@ -342,11 +338,26 @@ impl<M: StateMachine> Supervisor<M> {
         }
     }
 
-    /// Whether the application has started this replica in the range by itself.
-    fn is_unsupervised(&self, mailbox: &Arc<Mailbox>) -> bool {
-        let is_same = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), mailbox);
-        self.groups.contains(&mailbox.group())
-            && !self.replicas.borrow().get(&mailbox.group()).is_some_and(is_same)
+    /// Supervises the replicas that the application has started in the range by itself, so that
+    /// they too follow their membership.
+    fn adopt_unsupervised(self: &Arc<Self>) {
+        let mailboxes = self.host.runtime().mailboxes();
+        self.supervised.lock().retain(|_, mailbox| mailbox.strong_count() > 0);
+        for mailbox in mailboxes.into_iter().filter(|mailbox| self.groups.contains(&mailbox.group())) {
+            // A replica that is being started here is supervised once it is in the set.
+            let lock = self.locks.get(&(mailbox.group() % GROUP_LOCKS));
+            if lock.is_some_and(|lock| lock.try_lock().is_ok()) {
+                self.supervise_once(mailbox);
+            }
+        }
+    }
+
+    fn supervise_once(self: &Arc<Self>, mailbox: Arc<Mailbox>) {
+        let before = self.supervised.lock().insert(mailbox.group(), Arc::downgrade(&mailbox));
+        if before.is_none_or(|before| before.as_ptr() != Arc::as_ptr(&mailbox)) {
+            self.suspects.add(mailbox.group());
+            self.context().tasks.spawn(Self::supervise(Arc::downgrade(self), mailbox));
+        }
     }
 
     async fn delete_if_stray(this: Weak<Self>, suspect: Suspect, is_stray: impl Future<Output = bool>) {

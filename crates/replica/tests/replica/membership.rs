@@ -325,3 +325,42 @@ async fn a_snapshot_from_the_absence_of_a_member_is_replaced_for_it() {
     cluster.start(absent, disk, How::Open).await;
     assert_eq!(cluster.journal().await.len() as u64, commands);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_of_an_older_protocol_that_was_added_again_survives_its_old_removal() {
+    let mut cluster = Cluster::new(11, |_| HostOptions::new().max_protocol(2)).with_three().await;
+    let leader = cluster.settle().await;
+    let other = 1 + leader % 3;
+    let asked = cluster.replica(leader).within(Duration::from_secs(60));
+    asked.remove(other).await.unwrap();
+    // The log takes several appends, so the removal is applied long before the addition arrives.
+    for command in 0..40 {
+        asked.propose(Note(command, 100 << 10)).await.unwrap();
+    }
+    let server = cluster.servers.get_mut(&other).unwrap();
+    server.host.delete_group(GROUP).await.unwrap();
+    server.replica = server.host.create(GROUP, 1..=3, Journal::default()).await.unwrap();
+    asked.add_learner(other).await.unwrap();
+    assert_eq!(cluster.journal().await.len(), 40);
+    assert!(timeout(Duration::from_secs(20), cluster.replica(other).ended()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_file_that_a_received_one_replaces_is_removed_without_a_purge() {
+    let options = |_| HostOptions::new().snapshot_every(5).retained_bytes(0);
+    let cluster = Cluster::new(12, options).with_three().await;
+    let leader = cluster.settle().await;
+    let away = 1 + leader % 3;
+    for round in 0..3 {
+        cluster.mesh.cut(&address(away));
+        sleep(Duration::from_secs(15)).await;
+        for command in 0..20 {
+            cluster.replica(leader).propose(Note(20 * round + command, 0)).await.unwrap();
+        }
+        cluster.mesh.heal();
+        cluster.journal().await;
+    }
+    sleep(Duration::from_secs(10)).await;
+    let files = cluster.servers[&away].disk.files();
+    assert_eq!(files.iter().filter(|name| name.ends_with(".snap")).count(), 1, "{files:?}");
+}

@@ -501,3 +501,11 @@ async fn a_replica_that_was_restarted_by_hand_is_deleted_after_its_removal() {
     sleep(Duration::from_secs(10)).await;
     assert!(service.nodes[&3].host.replicas().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_replica_that_was_joined_by_hand_is_deleted_if_no_leader_wants_it() {
+    let service = Service::with(1..=1).await;
+    let _replica = service.nodes[&4].host.join(1, Journal::default()).await.unwrap();
+    sleep(PATIENCE).await;
+    assert!(service.groups(4).is_empty());
+}
