@@ -126,9 +126,10 @@ impl Wal {
     /// [`Error::Closed`]; [`Error::Io`] when the next segment cannot be created, in which case
     /// nothing was written and the call may be retried.
     pub fn append(&self, payload: impl AsRef<[u8]>) -> Result<Lsn> {
-        let mut batch = self.batch();
-        batch.push(payload);
-        self.commit(&batch)
+        self.batch().with_scratch(|batch| {
+            batch.push(payload);
+            self.commit(batch)
+        })
     }
 
     /// Appends a batch atomically; it is durable when this returns. Returns the LSN of the first

@@ -1,5 +1,6 @@
 //! Batches: records that are framed and checksummed on the caller's thread, before they have LSNs.
 
+use std::cell::Cell;
 use std::io::ErrorKind;
 use std::num::NonZeroU16;
 use std::path::Path;
@@ -13,6 +14,9 @@ use crate::wal::codec::cipher::ENCRYPT;
 use crate::wal::codec::{BatchEncryptor, Encoder};
 use crate::wal::options::MAX_DECODED;
 use crate::wal::segment::StoredRecord;
+
+/// The most memory that a thread keeps between two appends.
+const MAX_SCRATCH: usize = 16 << 10;
 
 /// Records that are committed atomically: after a crash, either all of them are in the log or none
 /// is.
@@ -160,6 +164,20 @@ impl Batch {
         let mut batch = Batch::new();
         batch.body.reserve(bytes);
         batch
+    }
+
+    /// Lends this empty batch the thread's spare memory, which saves an allocation for each append.
+    #[inline]
+    pub(crate) fn with_scratch<T>(mut self, use_batch: impl FnOnce(&mut Batch) -> T) -> T {
+        thread_local!(static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) });
+        self.body = SCRATCH.try_with(Cell::take).unwrap_or_default();
+        let result = use_batch(&mut self);
+        if self.body.capacity() <= MAX_SCRATCH {
+            self.body.clear();
+            // A thread that is ending has no use for the memory.
+            SCRATCH.try_with(|scratch| scratch.set(std::mem::take(&mut self.body))).ok();
+        }
+        result
     }
 
     /// Adds a record.
