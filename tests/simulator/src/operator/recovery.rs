@@ -269,7 +269,8 @@ async fn follow_advice_for(
         Some(Error::Removed { .. }) if !group.membership().newest().has(server.id) => return false,
         None | Some(Error::Stopped { .. } | Error::Removed { .. }) => {
             runbooks::start_replica(server, group).await;
-            return false;
+            // A host with `Partitions` gets no replica before it speaks the group's protocol.
+            return !process.replicas.runs(group) && upgrade_if_asked(world, server, group).await;
         }
         Some(error) => error.to_string(),
     };
