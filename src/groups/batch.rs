@@ -20,7 +20,7 @@ use super::store::Store;
 use super::stream_owner::{Owner, VALUE, new_state, random_id};
 use super::stream_tag::{self, Role, Tag, end_offset};
 use super::summary::changes::Change;
-use super::table::shared_group::{ConflictSet, Contents, SharedGroup, Touched};
+use super::table::shared_group::{ConflictSet, GroupContents, SharedGroup, Touched};
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::util::mutant::mutant;
@@ -278,7 +278,7 @@ impl WriteBatch {
     /// Stages a stream tag (the state field that marks a group as a stream) for the group in slot
     /// `nth`, if it is a stream written by a release that had no stream tags.
     pub(crate) fn tag_stream(&mut self, nth: usize) -> Result<()> {
-        let untagged = |contents: &Contents| {
+        let untagged = |contents: &GroupContents| {
             contents.state().tag().filter(|tag| tag.role == Role::UntaggedStream).map(|tag| tag.key.to_vec())
         };
         let name = untagged(&self.draft(nth)?.group.contents.read());
@@ -342,7 +342,7 @@ impl WriteBatch {
     /// # Errors
     /// [`Error::BatchConflict`] if its log has changed and something is staged;
     /// [`Error::NoSuchGroup`] if it was removed.
-    pub(crate) fn look<T>(&mut self, nth: usize, look: impl FnOnce(&Contents) -> T) -> Result<T> {
+    pub(crate) fn look<T>(&mut self, nth: usize, look: impl FnOnce(&GroupContents) -> T) -> Result<T> {
         if let Ok(contents) = self.before(nth) {
             return Ok(look(&contents));
         }
@@ -361,7 +361,7 @@ impl WriteBatch {
     ///
     /// # Errors
     /// [`Error::BatchConflict`] if its entries have changed since the batch first read it.
-    pub(crate) fn before(&self, nth: usize) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn before(&self, nth: usize) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let in_batch = self.staged.at(nth)?;
         let group = &in_batch.draft.group;
         let contents = group.contents.read();

@@ -15,7 +15,7 @@ use super::position::Position;
 use super::read::{Entries, ReadEntry};
 use super::shared::Shared;
 use super::state::{EntryKind, State};
-use super::table::shared_group::{Contents, SharedGroup};
+use super::table::shared_group::{GroupContents, SharedGroup};
 use crate::wal::commit::Subscriber;
 use crate::{Batch, Flush, Lsn, Ticket, Wait};
 
@@ -312,7 +312,7 @@ impl Group {
     }
 
     /// Read-locks the group's contents. Fails if the group was removed.
-    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let contents = self.read_last()?;
         if contents.gone {
             return Err(Error::NoSuchGroup { group: self.group.id });
@@ -325,7 +325,7 @@ impl Group {
     }
 
     /// Like [`Group::read`], but returns the final contents of a removed group.
-    pub(crate) fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn read_last(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         self.shared.store().check_opener()?;
         Ok(self.group.contents.read())
     }
@@ -357,7 +357,7 @@ impl Group {
     }
 }
 
-impl Contents {
+impl GroupContents {
     /// A counter that rises whenever entries are truncated or replaced.
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts

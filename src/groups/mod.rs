@@ -144,7 +144,7 @@ pub use view::ReadableGroups;
 pub(crate) use batch::ReserveUse;
 pub(crate) use purge::space::Sizes;
 pub(crate) use retention_lookup::Cutoff;
-pub(crate) use table::shared_group::Contents;
+pub(crate) use table::shared_group::GroupContents;
 
 #[cfg(test)]
 mod tests {

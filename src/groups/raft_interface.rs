@@ -3,7 +3,7 @@
 //! | purpose | API |
 //! |---|---|
 //! | validate the protocol's rules at open | `GroupLog::{open_for, all_groups}`, and `AfterPurge` to clean up its own files |
-//! | read a group under its lock | `Group::{read, read_last, read_each}`, `Contents` |
+//! | read a group under its lock | `Group::{read, read_last, read_each}`, `GroupContents` |
 //! | validate an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
 //! | write to a full disk in order to free space | `WriteBatch::allow_reserve` |
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
@@ -29,6 +29,6 @@ pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::store::Accept;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
-pub(crate) use super::table::shared_group::{Contents, Versions};
+pub(crate) use super::table::shared_group::{GroupContents, Versions};
 pub(crate) use super::verify::{Verified, verify_for};
 pub(crate) use super::worker::{Stop, Worker};

@@ -11,7 +11,7 @@ use super::codec::tombstone::Tombstone;
 use super::error::{Error, Result};
 use super::state::EntryKind;
 use super::store::Store;
-use super::table::shared_group::{Contents, SharedGroup};
+use super::table::shared_group::{GroupContents, SharedGroup};
 use crate::error::{Corruption, CorruptionReason};
 use crate::{Label, Lsn, Reader, Record, SegmentReader, StoredRecord, StreamRange};
 
@@ -91,7 +91,7 @@ impl<'a> Entries<'a> {
         Ok(())
     }
 
-    fn check_range(&self, index: u64, contents: &Contents) -> Result<()> {
+    fn check_range(&self, index: u64, contents: &GroupContents) -> Result<()> {
         let group = self.group.id;
         let first = contents.first_index();
         let end = contents.end_index();

@@ -29,7 +29,7 @@ use super::summary::builder::States;
 use super::summary::decode::Effects;
 use super::summary::{Before, Effect, RootRecord, Suffix, builder};
 use super::table::GroupTable;
-use super::table::shared_group::{Contents, SharedGroup};
+use super::table::shared_group::{GroupContents, SharedGroup};
 use crate::error::Error as LogError;
 use crate::util::trace::event;
 use crate::wal::inner::FoundLog;
@@ -185,7 +185,7 @@ fn parts_of(segments: &[SegmentReader], cores: Cores) -> Result<Vec<Part>> {
 
 /// The result of merging the summaries of a log: groups by ascending id. Completeness is not
 /// checked.
-pub(super) type Merged = Vec<(u64, Contents)>;
+pub(super) type Merged = Vec<(u64, GroupContents)>;
 
 /// The reason why a merge failed.
 #[derive(Debug)]
@@ -316,7 +316,7 @@ fn merge_with(
         queue.extend(reading.advance()?.map(|group| Reverse((group, part))));
         readings.push(reading);
     }
-    let mut made: Option<(u64, Option<Contents>)> = None;
+    let mut made: Option<(u64, Option<GroupContents>)> = None;
     let mut broken = false;
     while let Some(mut first) = queue.peek_mut() {
         let Reverse((id, part)) = *first;
@@ -346,7 +346,7 @@ fn merge_with(
 }
 
 /// Adds the group in `made` to `merged`, unless it has no contents.
-fn keep(merged: &mut Merged, made: Option<(u64, Option<Contents>)>) {
+fn keep(merged: &mut Merged, made: Option<(u64, Option<GroupContents>)>) {
     if let Some((id, Some(contents))) = made {
         merged.push((id, contents));
     }
@@ -370,7 +370,7 @@ impl Reading<'_> {
 
 /// Applies one segment's effect to one group, which need not exist yet.
 fn apply(
-    group: &mut Option<Contents>,
+    group: &mut Option<GroupContents>,
     id: u64,
     effect: &Effect,
     array: &Arc<SegmentPositions>,
@@ -435,7 +435,7 @@ mod tests {
     type Shape = (u64, Root, Option<RecordLocation>, Vec<TermRun>, Option<u64>, Vec<Lsn>);
 
     fn shapes(merged: Merged) -> Vec<Shape> {
-        let shape = |(id, group): (u64, Contents)| {
+        let shape = |(id, group): (u64, GroupContents)| {
             let mut lsns = Vec::new();
             let first = group.positions.first();
             let end = group.positions.end().unwrap_or(0);

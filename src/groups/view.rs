@@ -16,14 +16,14 @@ use super::problem::Problem as _;
 use super::replay::{MergeError, Part, merge, salvage};
 use super::state::State;
 use super::summary::builder::States;
-use super::table::shared_group::Contents;
+use super::table::shared_group::GroupContents;
 use crate::error::{Corruption, Error as LogError};
 use crate::{Label, LogView, RecordHead};
 
 /// A snapshot of the groups of a log.
 #[derive(Debug)]
 pub struct GroupView {
-    groups: BTreeMap<u64, Contents>,
+    groups: BTreeMap<u64, GroupContents>,
     history: u64,
 }
 
@@ -139,7 +139,7 @@ impl GroupView {
     /// The last entry of this group, or the last purged one if there are no entries.
     #[must_use]
     pub fn last(&self, group: u64) -> Option<Position> {
-        self.groups.get(&group).and_then(Contents::last)
+        self.groups.get(&group).and_then(GroupContents::last)
     }
 
     /// The state of this group.
@@ -181,7 +181,7 @@ impl GroupView {
 
     // For protocol layers, which check their own rules on the groups.
 
-    pub(crate) fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {
+    pub(crate) fn contents(&self) -> impl Iterator<Item = (u64, &GroupContents)> {
         self.groups.iter().map(|(id, contents)| (*id, contents))
     }
 
@@ -189,7 +189,7 @@ impl GroupView {
         self.history
     }
 
-    pub(crate) fn get(&self, group: u64) -> Option<&Contents> {
+    pub(crate) fn get(&self, group: u64) -> Option<&GroupContents> {
         self.groups.get(&group)
     }
 
@@ -202,7 +202,7 @@ impl GroupView {
 pub(super) fn tombstones<'a>(
     log: &'a LogView,
     group: u64,
-    contents: &'a Contents,
+    contents: &'a GroupContents,
 ) -> impl Iterator<Item = Corruption> + 'a {
     contents.live_tombstones().filter_map(move |TombstoneRecord { index, lsn, .. }| {
         let segment = log.segments().iter().rfind(|segment| segment.first_lsn() <= lsn)?;

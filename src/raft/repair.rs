@@ -36,8 +36,8 @@ use super::storage::Recovered;
 use super::validate_batch;
 use crate::Lsn;
 use crate::error::{Corruption, CorruptionReason, Error as LogError};
-use crate::groups::raft_interface::Contents;
 use crate::groups::raft_interface::Damage;
+use crate::groups::raft_interface::GroupContents;
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 
@@ -191,7 +191,7 @@ pub(super) fn lost_snapshots(
     disk: &Arc<dyn Disk>,
     damage: &Damage,
 ) -> Result<BTreeMap<u64, (LostSnapshot, Corruption)>> {
-    let of = |(id, c): (&u64, &Contents)| Some((*id, state_fields::fixed_of(c.state()).snapshot()?));
+    let of = |(id, c): (&u64, &GroupContents)| Some((*id, state_fields::fixed_of(c.state()).snapshot()?));
     let referred: Vec<_> = damage.groups.iter().filter_map(of).collect();
     let mut lost = BTreeMap::new();
     if referred.is_empty() {

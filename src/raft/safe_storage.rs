@@ -21,7 +21,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::error::{Error, Result};
 use super::storage::{GroupStorage, last, term_in};
-use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::GroupContents;
 use crate::util::mutant::mutant;
 
 /// A `Storage` for one group whose errors do not make raft panic. For applications that drive
@@ -109,7 +109,7 @@ impl SafeStorage {
 
     /// Locks the group for reading, even after its removal. Fails in a process that did not open
     /// the log.
-    fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let group = self.group.read_last()?;
         if group.is_gone() {
             self.error.get_or_init(|| Error::NoSuchGroup { group: self.group.id() });

@@ -19,7 +19,7 @@ use super::snapshot::receiver::SnapshotReceiver;
 use super::snapshot::sink::SnapshotSink;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
-use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::GroupContents;
 use crate::groups::{Group, Position};
 
 /// Initial capacity for entries to be read; it grows as they come.
@@ -81,7 +81,7 @@ impl Forgotten {
 
 impl Recovered {
     /// Decodes a group's stored state. The group's fields must have been validated.
-    pub(crate) fn of(contents: &Contents) -> Recovered {
+    pub(crate) fn of(contents: &GroupContents) -> Recovered {
         let state = contents.state();
         let Fixed { hard, applied, conf_index, snapshots, forgotten } = state_fields::fixed_of(state);
         let last = contents.last().unwrap_or_default();
@@ -151,7 +151,8 @@ impl GroupStorage {
     /// The stored state that a node needs to start this group.
     #[must_use]
     pub fn recovered(&self) -> Recovered {
-        self.try_read().map_or_else(|| Recovered::of(&Contents::default()), |group| Recovered::of(&group))
+        self.try_read()
+            .map_or_else(|| Recovered::of(&GroupContents::default()), |group| Recovered::of(&group))
     }
 
     /// The earlier name of [`GroupStorage::recovered`].
@@ -319,16 +320,16 @@ impl GroupStorage {
     }
 
     /// The group, for methods that cannot fail: `None` in a process that did not open the log.
-    fn try_read(&self) -> Option<RwLockReadGuard<'_, Contents>> {
+    fn try_read(&self) -> Option<RwLockReadGuard<'_, GroupContents>> {
         self.group.read_last().ok()
     }
 
-    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         Ok(self.group.read()?)
     }
 
     /// Locks the group for reading. A removed group shows its last state.
-    pub(super) fn read_last(&self) -> Result<RwLockReadGuard<'_, Contents>> {
+    pub(super) fn read_last(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         Ok(self.group.read_last()?)
     }
 
@@ -386,18 +387,18 @@ impl GroupStorage {
 }
 
 /// The HardState and ConfState that raft starts with.
-pub(super) fn initial_state_of(group: &Contents) -> RaftState {
+pub(super) fn initial_state_of(group: &GroupContents) -> RaftState {
     let hard = state_fields::fixed_of(group.state()).hard;
     RaftState::new(hard.to_raft(), state_fields::checked_conf_of(group.state()))
 }
 
 /// The last entry, or the last compacted one.
-pub(super) fn last(group: &Contents) -> Position {
+pub(super) fn last(group: &GroupContents) -> Position {
     group.last().unwrap_or(compacted(group))
 }
 
 /// The term at an index, for raft.
-pub(super) fn term_in(group: &Contents, index: u64) -> ::raft::Result<u64> {
+pub(super) fn term_in(group: &GroupContents, index: u64) -> ::raft::Result<u64> {
     let is_compacted = index < group.first_index();
     let missing = if is_compacted { StorageError::Compacted } else { StorageError::Unavailable };
     Ok(group.term(index).ok_or(missing)?)
@@ -407,7 +408,7 @@ pub(super) fn term_in(group: &Contents, index: u64) -> ::raft::Result<u64> {
 /// compacted or overwritten by another leader since the request.
 fn collect_concurrently(group: &Group, wanted: FetchRange) -> Result<Vec<Entry>> {
     // By log matching, comparing the last entry of the range is enough.
-    let last_of = |group: &Contents| {
+    let last_of = |group: &GroupContents| {
         let end = wanted.high.min(group.end_index());
         let is_there = !group.is_gone() && (group.first_index()..end).contains(&wanted.low);
         is_there.then(|| (end, group.term(end - 1)))

@@ -11,7 +11,7 @@ use super::codec::state_fields;
 use super::error::{ContentProblem, Error, Missing, Result};
 use super::state::{Durable, Fixed, Forgotten, Hard, SnapshotRef, Snapshots};
 use crate::groups::Position;
-use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::GroupContents;
 use crate::util::mutant::mutant;
 
 /// Looks up the term of an entry, as it is before the operation being checked.
@@ -106,7 +106,7 @@ impl View {
         View { log, fixed }
     }
 
-    pub(crate) fn of(group: u64, contents: &Contents) -> View {
+    pub(crate) fn of(group: u64, contents: &GroupContents) -> View {
         View::new(
             Extent::of(group, contents.before(), contents.last()),
             state_fields::fixed_of(contents.state()),
@@ -325,14 +325,14 @@ impl View {
 
 /// The compaction point: the entry before the first. It always exists, because Raft logs start at
 /// index 1.
-pub(crate) fn compacted(contents: &Contents) -> Position {
+pub(crate) fn compacted(contents: &GroupContents) -> Position {
     contents.before().unwrap_or_default()
 }
 
 /// Checks that a new group may start after this entry, using the rule for installing a snapshot in
 /// an empty group.
 pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Result<()> {
-    let mut empty = View::of(id, &Contents::default());
+    let mut empty = View::of(id, &GroupContents::default());
     empty.install(&|_| None, at, conf)
 }
 
@@ -341,7 +341,7 @@ pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Resu
 /// the compaction point.
 pub(crate) fn save_snapshot(
     id: u64,
-    contents: &Contents,
+    contents: &GroupContents,
     index: u64,
     conf: &ConfState,
     is_corrupt: bool,
@@ -368,7 +368,7 @@ pub(crate) fn save_snapshot(
 }
 
 /// Checks that replay produced a group that raft can be started with.
-pub(crate) fn verify_complete(group: u64, contents: &Contents) -> Result<()> {
+pub(crate) fn verify_complete(group: u64, contents: &GroupContents) -> Result<()> {
     let missing = |index, what| Err(Error::Incomplete { group, index, what });
     let lsn = contents.state_lsn();
     let content = |problem| Error::Content { group, index: 0, lsn, problem };

@@ -12,7 +12,7 @@ use super::storage::Recovered;
 use super::validate_batch;
 use crate::error::LogUuid;
 use crate::groups::GroupView;
-use crate::groups::raft_interface::{Contents, Kind};
+use crate::groups::raft_interface::{GroupContents, Kind};
 use crate::io::Disk;
 use crate::wal::codec::cipher::KeyUsage;
 use crate::{Label, LogView, RecordHead};
@@ -124,13 +124,13 @@ impl RaftView {
         self.groups.get(group).map(Recovered::of)
     }
 
-    pub(super) fn contents(&self) -> impl Iterator<Item = (u64, &Contents)> {
+    pub(super) fn contents(&self) -> impl Iterator<Item = (u64, &GroupContents)> {
         self.groups.contents()
     }
 
     /// The snapshots that groups refer to, by ascending group.
     pub(super) fn snapshots(&self) -> Vec<(u64, SnapshotRef)> {
-        let of = |(id, contents): (u64, &Contents)| {
+        let of = |(id, contents): (u64, &GroupContents)| {
             Some((id, state_fields::fixed_of(contents.state()).snapshot()?))
         };
         self.groups.contents().filter_map(of).collect()

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::auxiliary_groups;
-use super::catalog::Streams;
 use super::error::{Error, Result, check_name, is_conflict};
 use super::stream::Stream;
+use super::streams_handle::Streams;
 use crate::groups::stream_owner::POSITION;
 use crate::groups::stream_tag::end_offset;
 use crate::groups::{EntryKind, Error as GroupError, GroupLog, ReserveUse, WriteBatch};

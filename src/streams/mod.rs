@@ -52,18 +52,18 @@
 mod auxiliary_groups;
 mod batch;
 mod bulk_submit;
-mod catalog;
 mod error;
 mod retention;
 mod stream;
 mod stream_info;
+mod streams_handle;
 mod trim;
 mod untagged;
 
 pub use batch::StreamBatch;
-pub use catalog::Streams;
 pub use error::{Error, Result};
 pub use retention::Keep;
 pub use stream::{Message, Stream};
 pub use stream_info::StreamInfo;
+pub use streams_handle::Streams;
 pub use trim::Trimmed;

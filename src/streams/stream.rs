@@ -12,7 +12,7 @@ use super::batch::{stage_append, submit_retrying};
 use super::error::{Error, Result, check_name};
 use crate::groups::stream_owner::{Owner, POSITION};
 use crate::groups::stream_tag::end_offset;
-use crate::groups::{Contents, Error as GroupError, Group, Position};
+use crate::groups::{Error as GroupError, Group, GroupContents, Position};
 use crate::{Flush, Ticket};
 
 /// A handle to one stream of [`Streams`](super::Streams). Clones refer to the same stream.
@@ -294,7 +294,7 @@ impl Stream {
 }
 
 /// The first entry that holds `offset` or a later one; the end index if there is none.
-fn index_of(contents: &Contents, offset: u64) -> u64 {
+fn index_of(contents: &GroupContents, offset: u64) -> u64 {
     let mut lo = contents.first_index();
     let mut hi = contents.end_index();
     while lo < hi {

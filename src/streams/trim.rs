@@ -8,10 +8,10 @@
 
 use super::auxiliary_groups;
 use super::bulk_submit::submit_in_batches;
-use super::catalog::Streams;
 use super::error::Result;
 use super::retention::{Keep, Planner};
 use super::stream::Stream;
+use super::streams_handle::Streams;
 use super::untagged;
 use crate::groups::{Error as GroupError, Group, GroupLog, Position, PurgeReport, ReserveUse, WriteBatch};
 use crate::util::mutant::mutant;

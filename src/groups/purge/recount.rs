@@ -10,13 +10,13 @@ use std::sync::Arc;
 use super::space::{Account, GroupLive};
 use crate::groups::error::{Error, Result};
 use crate::groups::store::Store;
-use crate::groups::table::shared_group::{Contents, SharedGroup};
+use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::{Batch, Lsn, SubmitOptions};
 
 /// A point-in-time copy of a group's in-memory contents.
 struct Copied {
     group: Arc<SharedGroup>,
-    contents: Contents,
+    contents: GroupContents,
     by_segment: BTreeMap<usize, u64>,
 }
 

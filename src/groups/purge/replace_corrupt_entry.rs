@@ -33,7 +33,7 @@ use crate::groups::position::Position;
 use crate::groups::read::{entry_kind, read_original};
 use crate::groups::state::EntryKind;
 use crate::groups::store::Store;
-use crate::groups::table::shared_group::{Contents, SharedGroup};
+use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::util::clock::seconds;
 use crate::util::mutant::mutant;
 use crate::util::trace::event;
@@ -259,7 +259,7 @@ pub(in crate::groups) fn seal(store: &Store, segment: SegmentId) -> Result<()> {
 }
 
 /// The position and LSN of the group's entry at `at.index`, which must have the term `at.term`.
-fn look_up(group: u64, contents: &Contents, at: Position) -> Result<(Position, Lsn)> {
+fn look_up(group: u64, contents: &GroupContents, at: Position) -> Result<(Position, Lsn)> {
     let Position { index, term } = at;
     let first = contents.first_index();
     match contents.term(index).zip(contents.lsn(index)) {

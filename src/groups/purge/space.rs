@@ -23,7 +23,7 @@ use crate::groups::codec::state_record::encode_root;
 use crate::groups::error::Result;
 use crate::groups::index::{Accuracy, Counted};
 use crate::groups::read::is_unreadable;
-use crate::groups::table::shared_group::{Contents, SharedGroup};
+use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::util::yielding::yielding;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
@@ -110,7 +110,7 @@ impl StateSize {
         StateSize { batch: wal.batch() }
     }
 
-    pub(in crate::groups) fn of(&mut self, contents: &Contents) -> u64 {
+    pub(in crate::groups) fn of(&mut self, contents: &GroupContents) -> u64 {
         self.batch.clear();
         self.batch.push_labelled(Label::default(), &[&encode_root(&contents.root)]);
         self.batch.size_in_log()

@@ -20,7 +20,7 @@ use crate::groups::read::entry_kind;
 use crate::groups::replay::salvage;
 use crate::groups::state::EntryKind;
 use crate::groups::summary::builder::States;
-use crate::groups::table::shared_group::Contents;
+use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
 use crate::repair::{Layer, OfflineLog, Repaired};
 use crate::{LogView, Lsn, Options, Record, SegmentReader};
@@ -56,7 +56,7 @@ pub struct CopyPlan {
 #[derive(Debug)]
 pub(crate) struct SourceLog {
     pub(crate) view: LogView,
-    pub(crate) groups: BTreeMap<u64, Contents>,
+    pub(crate) groups: BTreeMap<u64, GroupContents>,
 }
 
 /// An intact copy of an unreadable entry.
@@ -202,7 +202,7 @@ impl CopyPlan {
     }
 }
 
-fn locate<'a>(view: &'a LogView, contents: &Contents, index: u64) -> Option<(&'a SegmentReader, Lsn)> {
+fn locate<'a>(view: &'a LogView, contents: &GroupContents, index: u64) -> Option<(&'a SegmentReader, Lsn)> {
     let lsn = contents.lsn(index)?;
     Some((view.segments().iter().rfind(|segment| segment.first_lsn() <= lsn)?, lsn))
 }
@@ -210,7 +210,7 @@ fn locate<'a>(view: &'a LogView, contents: &Contents, index: u64) -> Option<(&'a
 /// An entry of a closed log, if its record is intact and has this term.
 fn read(
     view: &LogView,
-    groups: &BTreeMap<u64, Contents>,
+    groups: &BTreeMap<u64, GroupContents>,
     group: u64,
     at: Position,
 ) -> Option<(EntryKind, Record)> {

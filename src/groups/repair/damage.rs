@@ -10,7 +10,7 @@ use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProble
 use crate::groups::codec::{Kind, label};
 use crate::groups::error::Result;
 use crate::groups::position::Position;
-use crate::groups::table::shared_group::Contents;
+use crate::groups::table::shared_group::GroupContents;
 use crate::groups::table::{GroupSummarizer, GroupTable};
 use crate::groups::view::tombstones;
 use crate::io::Disk;
@@ -29,7 +29,7 @@ pub(crate) struct Damage {
     /// The files that neither this repair nor later use of the log writes to.
     untouched: Vec<String>,
     /// All groups, as an open would find them.
-    pub(crate) groups: BTreeMap<u64, Contents>,
+    pub(crate) groups: BTreeMap<u64, GroupContents>,
     /// The unreadable entries of the affected groups.
     pub(crate) lost: BTreeMap<u64, Vec<LostEntries>>,
 }
@@ -84,7 +84,7 @@ impl Damage {
             damage.problems.iter().map(|p| (p.file.clone(), p.offset)).collect()
         };
         let groups = |damage: &Damage| -> Vec<_> {
-            let of = |(id, c): (&u64, &Contents)| (*id, c.root.clone(), c.end_index());
+            let of = |(id, c): (&u64, &GroupContents)| (*id, c.root.clone(), c.end_index());
             damage.groups.iter().map(of).collect()
         };
         let log = |damage: &Damage| (damage.view.uuid(), damage.view.oldest(), damage.view.end_lsn());

@@ -9,7 +9,7 @@ use crate::error::Error as LogError;
 use crate::groups::codec::Kind;
 use crate::groups::error::{Error, Result};
 use crate::groups::replay::of_segments;
-use crate::groups::table::shared_group::Contents;
+use crate::groups::table::shared_group::GroupContents;
 use crate::{LogView, Lsn, SegmentReader, StoredRecord};
 
 /// Consecutive entries of one term that cannot be read.
@@ -25,8 +25,8 @@ pub struct LostEntries {
 }
 
 /// The groups as an open would find them, by id.
-pub(super) fn groups_of(view: &LogView) -> Result<BTreeMap<u64, Contents>> {
-    let groups: BTreeMap<u64, Contents> = of_segments(view.segments())?.into_iter().collect();
+pub(super) fn groups_of(view: &LogView) -> Result<BTreeMap<u64, GroupContents>> {
+    let groups: BTreeMap<u64, GroupContents> = of_segments(view.segments())?.into_iter().collect();
     for (id, group) in &groups {
         group.verify_complete(*id)?;
     }
@@ -34,7 +34,11 @@ pub(super) fn groups_of(view: &LogView) -> Result<BTreeMap<u64, Contents>> {
 }
 
 /// The unreadable entries of a group in the `damaged` segments, ascending.
-pub(super) fn lost_entries(id: u64, group: &Contents, damaged: &[SegmentReader]) -> Result<Vec<LostEntries>> {
+pub(super) fn lost_entries(
+    id: u64,
+    group: &GroupContents,
+    damaged: &[SegmentReader],
+) -> Result<Vec<LostEntries>> {
     let mut lost: BTreeMap<u64, u64> = BTreeMap::new();
     for segment in damaged {
         for (index, lsn) in group.positions.within(&(segment.first_lsn()..segment.end_lsn())) {

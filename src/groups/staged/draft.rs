@@ -23,8 +23,8 @@ pub(crate) struct Ends {
     pub(crate) last: Option<Position>,
 }
 
-/// The subset of [`Contents`](crate::groups::table::shared_group::Contents) that validation
-/// needs. Copying the whole group would cost time proportional to its length.
+/// The subset of [`GroupContents`](crate::groups::table::shared_group::GroupContents) that
+/// validation needs. Copying the whole group would cost time proportional to its length.
 #[derive(Debug)]
 pub(in crate::groups) struct Draft {
     pub(in crate::groups) group: Arc<SharedGroup>,

@@ -24,7 +24,7 @@ use crate::groups::position::Position;
 use crate::groups::state::{Root, State};
 use crate::groups::stream_tag::Role;
 use crate::groups::summary::changes::{Appended, Change, Changes};
-use crate::groups::table::shared_group::{ConflictSet, Contents, Seen, SharedGroup, Touched, Versions};
+use crate::groups::table::shared_group::{ConflictSet, GroupContents, Seen, SharedGroup, Touched, Versions};
 use crate::util::prefetch::prefetch_spare;
 use crate::{Batch, Placement, RecordOffset};
 use draft::Draft;
@@ -109,9 +109,11 @@ impl InBatch {
 
     /// A group that the batch creates.
     fn created(group: u64, root: &Root, replaces: Replaces) -> InBatch {
-        let contents =
-            Contents { root: Root { start: root.start, state: State::new() }, ..Contents::default() };
-        let shared = SharedGroup::new(group, Contents::default());
+        let contents = GroupContents {
+            root: Root { start: root.start, state: State::new() },
+            ..GroupContents::default()
+        };
+        let shared = SharedGroup::new(group, GroupContents::default());
         shared.set_stream(root.state.tag().is_some_and(|tag| tag.role == Role::Stream));
         InBatch {
             draft: Draft::of(shared, contents.seen()),
@@ -268,7 +270,7 @@ impl Staged {
     pub(in crate::groups) fn apply(
         &self,
         in_batch: &InBatch,
-        contents: &mut Contents,
+        contents: &mut GroupContents,
         at: &Placement,
         lost: &mut dyn FnMut(u64, &State),
     ) {

@@ -29,7 +29,7 @@ use crate::util::yielding::yielding;
 use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 use known_corruption::KnownCorruption;
 use names::Names;
-use shared_group::{Contents, SharedGroup};
+use shared_group::{GroupContents, SharedGroup};
 
 /// The groups of one log.
 #[derive(Debug, Default)]
@@ -167,7 +167,7 @@ impl GroupTable {
     }
 
     /// Calls `look` on each group, by ascending id, and collects the results.
-    pub(crate) fn find<T>(&self, look: impl Fn(u64, &Contents) -> Option<T>) -> Vec<T> {
+    pub(crate) fn find<T>(&self, look: impl Fn(u64, &GroupContents) -> Option<T>) -> Vec<T> {
         self.all().iter().filter_map(|group| look(group.id, &group.contents.read())).collect()
     }
 

@@ -1,8 +1,8 @@
-//! `SharedGroup` and its `Contents`: one group in memory, and the only functions that change it.
+//! `SharedGroup` and its `GroupContents`: one group in memory, and all functions that change it.
 //!
 //! Submitted batches and replay use the same methods, so a restart produces the same state. Nothing
 //! is validated here: a batch is validated before it is staged (`staged::draft`), and replay is
-//! validated at its end ([`Contents::verify_complete`]).
+//! validated at its end ([`GroupContents::verify_complete`]).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::{Lsn, RecordHead};
 #[derive(Debug)]
 pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
-    pub(in crate::groups) contents: RwLock<Contents>,
+    pub(in crate::groups) contents: RwLock<GroupContents>,
     pub(in crate::groups) waiters: EntryWaiters,
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
@@ -38,7 +38,7 @@ pub(in crate::groups) struct SharedGroup {
 }
 
 impl SharedGroup {
-    pub(in crate::groups) fn new(id: u64, contents: Contents) -> Arc<SharedGroup> {
+    pub(in crate::groups) fn new(id: u64, contents: GroupContents) -> Arc<SharedGroup> {
         let contents = RwLock::new(contents);
         let is_stream = AtomicBool::new(false);
         Arc::new(SharedGroup { id, contents, waiters: EntryWaiters::default(), is_stream })
@@ -125,7 +125,7 @@ impl Touched {
 
 /// The authoritative in-memory state of a group.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Contents {
+pub(crate) struct GroupContents {
     pub(in crate::groups) root: Root,
     pub(in crate::groups) terms: Terms,
     pub(in crate::groups) positions: Positions,
@@ -155,16 +155,16 @@ pub(in crate::groups) struct Seen {
     pub(in crate::groups) versions: Versions,
 }
 
-impl Contents {
+impl GroupContents {
     #[inline]
     pub(in crate::groups) fn seen(&self) -> Seen {
-        let Contents { gone, versions, .. } = *self;
+        let GroupContents { gone, versions, .. } = *self;
         Seen { start: self.root.start, end: self.end_index(), last: self.last(), gone, versions }
     }
 
     /// A group that begins with this State.
-    pub(in crate::groups) fn created(root: Root, record: RecordLocation) -> Contents {
-        Contents { root, record: Some(record), reset_lsn: Some(record.lsn), ..Contents::default() }
+    pub(in crate::groups) fn created(root: Root, record: RecordLocation) -> GroupContents {
+        GroupContents { root, record: Some(record), reset_lsn: Some(record.lsn), ..GroupContents::default() }
     }
 
     /// The index below which waiting tasks can be woken: the end of the entries, or `u64::MAX`
@@ -188,7 +188,7 @@ impl Contents {
             Change::State(kind, record, root) => {
                 let root = Root::clone(&root);
                 match kind {
-                    StateKind::Created => *self = Contents::created(root, record),
+                    StateKind::Created => *self = GroupContents::created(root, record),
                     StateKind::Reset => self.reset(root, record),
                     StateKind::Restated => self.restate(root, record),
                 }
@@ -491,8 +491,8 @@ mod tests {
         Root { start: Start { first, term_before: 1 }, state: State::new() }
     }
 
-    fn with_entries(first: u64, entries: std::ops::Range<u64>) -> Contents {
-        let mut group = Contents::created(root(first), stored(1));
+    fn with_entries(first: u64, entries: std::ops::Range<u64>) -> GroupContents {
+        let mut group = GroupContents::created(root(first), stored(1));
         for i in entries {
             group.push(1, written(i, i * 10).alone());
         }
@@ -526,7 +526,7 @@ mod tests {
 
     #[test]
     fn a_log_may_begin_at_0_and_may_be_purged_beyond_its_end() {
-        let mut group = Contents::created(Root::default(), stored(1));
+        let mut group = GroupContents::created(Root::default(), stored(1));
         assert_eq!((group.first_index(), group.end_index(), group.last(), group.term(0)), (0, 0, None, None));
         group.push(3, written(0, 10).alone());
         assert_eq!((group.last(), group.term(0)), (Some(Position { index: 0, term: 3 }), Some(3)));

@@ -6,7 +6,7 @@ use super::error::RecoverResult;
 use super::membership_changes::{Members, all, is_quorum, sorted};
 use crate::error::LogUuid;
 use crate::groups::EntryKind;
-use crate::groups::raft_interface::{Contents, Kind};
+use crate::groups::raft_interface::{GroupContents, Kind};
 use crate::raft::codec::entry;
 use crate::raft::error::{Error, Missing};
 use crate::raft::reconcile_state_machine::check_conf_state;
@@ -38,7 +38,7 @@ pub struct Replica {
 impl Replica {
     pub(super) fn of(
         group: u64,
-        contents: &Contents,
+        contents: &GroupContents,
         view: &LogView,
         node: Option<u64>,
     ) -> RecoverResult<Replica> {

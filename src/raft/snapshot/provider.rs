@@ -25,7 +25,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::SnapshotSource;
 use crate::groups::Position;
-use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::GroupContents;
 use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
 use crate::raft::state::{Durable, SnapshotPolicy, Snapshots};
@@ -403,7 +403,13 @@ impl GroupStorage {
         }))
     }
 
-    fn request(&self, group: &Contents, durable: Durable, request_index: u64, to: u64) -> SnapshotRequest {
+    fn request(
+        &self,
+        group: &GroupContents,
+        durable: Durable,
+        request_index: u64,
+        to: u64,
+    ) -> SnapshotRequest {
         let conf_index = state_fields::fixed_of(group.state()).conf_index;
         SnapshotRequest {
             group: self.id(),

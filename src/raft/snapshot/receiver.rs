@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::{FileWriter, Meta, SnapshotSource};
-use crate::groups::raft_interface::Contents;
+use crate::groups::raft_interface::GroupContents;
 use crate::groups::{Group, Position};
 use crate::raft::codec::state_fields;
 use crate::raft::error::{Error, Result};
@@ -91,7 +91,7 @@ impl SnapshotReceiver {
     }
 }
 
-fn check_kept(group: u64, contents: &Contents) -> Result<()> {
+fn check_kept(group: u64, contents: &GroupContents) -> Result<()> {
     match state_fields::fixed_of(contents.state()).snapshots {
         Snapshots::Kept(_) => Ok(()),
         Snapshots::OnDemand(_) => Err(Error::SnapshotsOnDemand { group }),

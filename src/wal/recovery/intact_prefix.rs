@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::listing::{Candidate, Listing};
 use super::scan::scan;
-use super::segment_chain::{ChainSegment, check_neighbours};
+use super::segment_catalog::{ChainSegment, check_neighbours};
 use crate::error::{Error, Result};
 use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;

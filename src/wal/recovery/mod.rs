@@ -45,7 +45,7 @@ mod replaceable;
 mod restore_failover_block;
 mod rewrite_tail;
 mod scan;
-mod segment_chain;
+mod segment_catalog;
 mod tail;
 mod tail_verdict;
 
@@ -81,7 +81,7 @@ pub(crate) use replaceable::{CorruptBlock, IsReplaceable};
 pub(crate) use restore_failover_block::restore_blocks;
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
-pub(crate) use segment_chain::{Catalog, ChainSegment};
+pub(crate) use segment_catalog::{Catalog, ChainSegment};
 use tail::Tail;
 pub(crate) use tail::{Counts, ScanOptions, scan_sealed, scan_tail};
 

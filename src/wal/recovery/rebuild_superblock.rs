@@ -25,7 +25,7 @@ use std::sync::Arc;
 use super::find_corruption::proven_by;
 use super::intact_prefix::has_blocks;
 use super::listing::{Candidate, Listing, identity};
-use super::segment_chain::Catalog;
+use super::segment_catalog::Catalog;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::encrypted;
 use crate::format::segment::Predecessor;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
 use super::scan::{BlockBoundary, Scan, Stop, scan, scan_accepting};
-use super::segment_chain::{Catalog, ChainSegment};
+use super::segment_catalog::{Catalog, ChainSegment};
 use super::tail_verdict::{Facts, Found, Proof, Verdict, Within, decide};
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::PAGE;

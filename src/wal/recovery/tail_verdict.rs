@@ -6,7 +6,7 @@
 //! gets here: the result is that error, not the end of the log. The same holds for a file of a
 //! newer version or of another log.
 //!
-//! Recovery looks up each finding here and adds its location: `segment_chain` for missing or
+//! Recovery looks up each finding here and adds its location: `segment_catalog` for missing or
 //! inconsistent files, and `tail` for their contents.
 
 use crate::error::{Corruption, Result};
