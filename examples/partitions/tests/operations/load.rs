@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{JoinHandle, sleep, spawn};
@@ -26,10 +27,17 @@ struct Acknowledged {
     partition: u64,
     offset: usize,
     message: String,
+    began: Instant,
     latency: Duration,
 }
 
+struct Phase {
+    name: &'static str,
+    time: Range<Instant>,
+}
+
 pub struct Load {
+    phases: Vec<Phase>,
     hosts: Vec<String>,
     partitions: u64,
     is_over: Arc<AtomicBool>,
@@ -47,7 +55,13 @@ fn produce(client: u64, hosts: &[String], partitions: u64, is_over: &AtomicBool)
         let latency = began.elapsed();
         sleep(Duration::from_millis(5));
         if let Some((200, offset)) = response {
-            acknowledged.push(Acknowledged { partition, offset: offset.parse().unwrap(), message, latency });
+            acknowledged.push(Acknowledged {
+                partition,
+                offset: offset.parse().unwrap(),
+                message,
+                began,
+                latency,
+            });
             began = Instant::now();
         }
     }
@@ -68,16 +82,24 @@ impl Load {
             let is_over = Arc::clone(&is_over);
             spawn(move || produce(client, &hosts, partitions, &is_over))
         };
-        Load { clients: (0..CLIENTS).map(client).collect(), hosts, partitions, is_over }
+        Load { clients: (0..CLIENTS).map(client).collect(), hosts, partitions, is_over, phases: Vec::new() }
+    }
+
+    /// Names the time since `began`, whose latencies are then reported separately.
+    pub fn end_phase(&mut self, name: &'static str, began: Instant) {
+        self.phases.push(Phase { name, time: began..Instant::now() });
     }
 
     /// Asserts that three replicas of each partition have every acknowledged message, once.
     pub fn check_nothing_is_lost(mut self) {
         self.is_over.store(true, Ordering::Relaxed);
         let mut by_partition = BTreeMap::<u64, Vec<Acknowledged>>::new();
-        let mut latencies = Vec::new();
-        for acknowledged in self.clients.drain(..).flat_map(|client| client.join().unwrap()) {
-            latencies.push(acknowledged.latency);
+        let all: Vec<_> = self.clients.drain(..).flat_map(|client| client.join().unwrap()).collect();
+        print_latencies("in all", all.iter());
+        for Phase { name, time } in &self.phases {
+            print_latencies(name, all.iter().filter(|acknowledged| time.contains(&acknowledged.began)));
+        }
+        for acknowledged in all {
             by_partition.entry(acknowledged.partition).or_default().push(acknowledged);
         }
         assert_eq!(by_partition.len() as u64, self.partitions, "the load has missed partitions");
@@ -93,12 +115,13 @@ impl Load {
                 }
             }
         }
-        latencies.sort();
-        let [median, p99, most] =
-            [50, 99, 100].map(|percent| latencies[(latencies.len() - 1) * percent / 100]);
-        println!(
-            "{} messages, none lost; latency: median {median:.0?}, p99 {p99:.0?}, most {most:.0?}",
-            latencies.len()
-        );
     }
+}
+
+fn print_latencies<'a>(when: &str, acknowledged: impl Iterator<Item = &'a Acknowledged>) {
+    let mut latencies: Vec<_> = acknowledged.map(|acknowledged| acknowledged.latency).collect();
+    assert!(!latencies.is_empty(), "no message was acknowledged {when}");
+    latencies.sort();
+    let [median, p99, most] = [50, 99, 100].map(|percent| latencies[(latencies.len() - 1) * percent / 100]);
+    println!("{when}: {} messages; median {median:.0?}, p99 {p99:.0?}, most {most:.0?}", latencies.len());
 }

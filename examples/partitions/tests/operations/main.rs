@@ -45,7 +45,8 @@ fn wait_for_spread_leaders(cluster: &Cluster) {
 fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster);
-    let load = Load::start(cluster.http(), PARTITIONS);
+    let began = Instant::now();
+    let mut load = Load::start(cluster.http(), PARTITIONS);
     let as_member = cluster.command("member-1", "status").output().unwrap();
     assert!(String::from_utf8_lossy(&as_member.stderr).contains("lacks the DNS name `admin`"));
 
@@ -57,6 +58,7 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     std::fs::write(&key, usable).unwrap();
     cluster.run("resume 2", 0);
     cluster.run("status --wait 120", 0);
+    load.end_phase("before the restarts", began);
 
     for id in 1..=3 {
         cluster.run(&format!("drain {id}"), 0);
@@ -77,6 +79,7 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     cluster.start(4, 0);
     wait_until(&cluster, "host 4 is up", || metric(&cluster, 4, "seawall_replica_groups").is_some());
     assert!(cluster.run("replace 3 4 --dry-run", 3).contains("300 replicas would move"));
+    let began = Instant::now();
     // The operator's terminal is closed after the first few groups.
     let mut interrupted = cluster.command("admin", "replace 3 4").stdout(Stdio::piped()).spawn().unwrap();
     assert!(BufReader::new(interrupted.stdout.as_mut().unwrap()).lines().nth(20).is_some());
@@ -84,6 +87,7 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     interrupted.wait().unwrap();
     // The dead host cannot say whether it has the only copy of a group.
     cluster.run("replace 3 4", 3);
+    load.end_phase("during the replacement", began);
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [(1, 300), (2, 300), (4, 300)].into());
 
