@@ -24,7 +24,8 @@ use crate::error::Error;
 ///
 /// * The groups that the log has are opened at the start.
 /// * A group that adds this member, or has it although its directory is new, is joined.
-/// * A replica whose member is removed is deleted, even if it has failed.
+/// * A replica whose member is removed is deleted, even if it has failed. So is an empty one that
+///   has no leader for 300 ticks. Both also hold for a replica that the application has started.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its
 /// member is removed, and its calls return the cause.
