@@ -24,6 +24,7 @@ use super::address_lookup::look_up;
 use super::error::{ConnectionError, Refusal, UnreachablePeer};
 use super::network::Network;
 use super::peer::{Dialed, Peer, Versions};
+use super::runs::RunConnection;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;
 use crate::util::mutant::mutant;
@@ -260,6 +261,8 @@ pub(super) struct Caller {
     pub(super) versions: Versions,
     /// Set if the verdict was [`Verdict::Provisional`]: the address that the caller advertises.
     pub(super) unconfirmed_address: Option<String>,
+    /// Set before protocol 3.
+    _run: Option<RunConnection>,
 }
 
 /// Answers a handshake. The caller is told the reason for a refusal.
@@ -302,11 +305,12 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, C
     let frame = receive(&mut stream, MAX_FRAME).await?;
     let Some(ours) = ours.filter(|_| Introduction::is_one(&frame)) else {
         let peer = network.peer(from).ok_or_else(|| unknown(network, from))?;
-        network.runs().record(from, run, None);
+        let run = network.runs().record(from, run, None);
         // Call the peer back now. Its versions are recorded from that outgoing connection, because
         // this caller has not identified its data directory.
         peer.retry_now();
-        let caller = Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None };
+        let caller =
+            Caller { id: from, versions: Versions::LEGACY, unconfirmed_address: None, _run: Some(run) };
         return Ok(Incoming { stream, caller, purpose, first_frame: Some(frame) });
     };
     let admitted = admit(network, &ours, (from, run), &frame).await;
@@ -360,7 +364,7 @@ async fn admit(
         context.sync_identity().await?;
     }
     let Some(peer) = network.peer(from) else {
-        return Ok(Caller { id: from, versions, unconfirmed_address: Some(theirs.address) });
+        return Ok(Caller { id: from, versions, unconfirmed_address: Some(theirs.address), _run: None });
     };
     // The peer is up, so there is no reason to wait for a backoff before calling it.
     peer.retry_now();
@@ -368,13 +372,13 @@ async fn admit(
     if !mutant!(is_recorded, AnyCluster => true) {
         return Err(Refusal::UnverifiedDirectory { own: context.id, peer: from });
     }
-    match theirs.starts.as_ref().map(Starts::latest) {
-        Some(start) => check_process(network, &peer, start)?,
-        None => network.runs().record(from, run, theirs.roster.get(&from).copied()),
-    }
+    let run = match theirs.starts.as_ref().map(Starts::latest) {
+        Some(start) => check_process(network, &peer, start).map(|()| None)?,
+        None => Some(network.runs().record(from, run, theirs.roster.get(&from).copied())),
+    };
     try_to_sync(network).await;
     peer.set_versions(versions);
-    Ok(Caller { id: from, versions, unconfirmed_address: None })
+    Ok(Caller { id: from, versions, unconfirmed_address: None, _run: run })
 }
 
 /// Checks that a caller is the process at its member's address, as far as this host knows. A clone
