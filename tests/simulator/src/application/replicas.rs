@@ -218,8 +218,8 @@ impl Process {
         volume.incarnations.insert(incarnation.group, incarnation.number);
         if !has_data {
             volume.databases.remove(&incarnation.group);
-            incarnation.history().start_empty(self.id());
         }
+        incarnation.history().start(self.id(), volume.id, has_data);
         match self.boot.site {
             Site::Clone(_) => {}
             // Peers cannot tell a late founder on a new volume from one that has lost its data.

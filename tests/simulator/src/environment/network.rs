@@ -129,6 +129,17 @@ pub fn change_faults<T>(change: impl FnOnce(&mut NetworkFaults) -> T) -> T {
     })
 }
 
+/// Lets the bytes that wait for a slow link arrive as on a healthy one.
+pub fn end_congestion() {
+    with_network(|network| {
+        let latest = kernel::now() + network.latency;
+        for pipe in &mut network.pipes {
+            pipe.packets.iter_mut().for_each(|packet| packet.due = packet.due.min(latest));
+            pipe.wake();
+        }
+    });
+}
+
 pub fn site_of(pid: Pid) -> Site {
     with_network(|network| network.sites.get(&pid).copied().unwrap_or(Site::Simulator))
 }

@@ -80,6 +80,7 @@ fn pick_broken(world: &World, random: &mut Random) -> BTreeSet<u64> {
 /// Ends all faults of the network, and those of these hosts.
 async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random) {
     network::change_faults(|faults| *faults = NetworkFaults::default());
+    network::end_congestion();
     for server in &world.servers {
         server.conditions.with(|now| {
             now.sync_delay = Duration::ZERO;

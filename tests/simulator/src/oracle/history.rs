@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::environment::VolumeId;
 use crate::kernel;
 use crate::report::{Property, fail};
 
@@ -68,6 +69,10 @@ pub struct History {
     forks: u64,
     /// The members that may still hold a discarded end.
     stranded: BTreeSet<u64>,
+    /// The volumes that stranded members have left, which may return.
+    stranded_volumes: BTreeSet<VolumeId>,
+    /// By member, the volume of its last start.
+    volumes: BTreeMap<u64, VolumeId>,
 }
 
 impl History {
@@ -249,8 +254,14 @@ impl History {
         self.stranded = stranded;
     }
 
-    /// Records that a member starts without any data of the group.
-    pub fn start_empty(&mut self, member: u64) {
-        self.stranded.remove(&member);
+    /// Records that a member starts on a volume that `has_data` of the group or not.
+    pub fn start(&mut self, member: u64, volume: VolumeId, has_data: bool) {
+        let left = self.volumes.insert(member, volume).filter(|left| *left != volume);
+        let was_stranded = self.stranded_volumes.remove(&volume);
+        if !has_data && self.stranded.remove(&member) {
+            self.stranded_volumes.extend(left);
+        } else if has_data && was_stranded {
+            self.stranded.insert(member);
+        }
     }
 }
