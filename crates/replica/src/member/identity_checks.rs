@@ -220,7 +220,14 @@ impl Member {
                 }
             }
             (Registration::Announce(_) | Registration::AskMembership, _) => {
-                if !self.peers.contains(sender.member) && credentials.electorate() == Electorate::Registered {
+                // Without a registry, only the cluster id shows that the asker means this group.
+                let is_same_group = sender.stamp.cluster_id.is_some_and(|id| Some(id) == self.metadata.cluster_id);
+                let may_answer = match credentials.electorate() {
+                    Electorate::Registered => true,
+                    Electorate::Founders => is_same_group && message == Registration::AskMembership,
+                    Electorate::Restored | Electorate::None => false,
+                };
+                if may_answer && !self.peers.contains(sender.member) {
                     self.questions.push(sender, &self.mailbox, self.now);
                 }
             }
