@@ -6,6 +6,9 @@
 /// The longest time between two probes, in checks. A follower may be stuck for reasons of its own.
 const MAX_INTERVAL: u64 = 32;
 
+/// After this many checks, no round trip explains the lack of progress.
+const LASTING_CHECKS: u64 = 8;
+
 #[derive(Default)]
 pub(crate) struct LagWatch {
     /// The sum of the waiting followers' match indexes at the last check.
@@ -21,5 +24,9 @@ impl LagWatch {
         let checks = if is_stuck { self.checks_without_progress + 1 } else { 0 };
         self.checks_without_progress = checks;
         is_stuck && (checks.is_power_of_two() || checks.is_multiple_of(MAX_INTERVAL))
+    }
+
+    pub(crate) fn has_lasted(&self) -> bool {
+        self.checks_without_progress >= LASTING_CHECKS
     }
 }

@@ -63,7 +63,12 @@ impl Member {
         let is_waiting =
             |peer: &&PeerStatus| peer.matched < status.last && self.liveness.is_active(peer.id, self.now);
         let waiting = status.peers.iter().filter(is_waiting).map(|peer| peer.matched);
-        if leader.lag_watch().check(waiting) && status.durable == status.last {
+        let watch = leader.lag_watch();
+        let is_due = watch.check(waiting);
+        // Uncommitted entries may merely be in flight on a slow link, so they get more time.
+        let is_written =
+            status.commit == status.last || (status.durable == status.last && watch.has_lasted());
+        if is_due && is_written {
             // A leader that refuses the entry is handing over already.
             self.node.propose_untracked(Vec::new()).ok();
         }
