@@ -48,8 +48,8 @@ struct Args {
     /// In workloads a, c, g and i, only the subjects whose names end with one of these words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
-    /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat the
-    /// flag to require several
+    /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat
+    /// the flag to require several
     #[arg(long = "setting")]
     settings: Vec<String>,
     /// Directory for the logs

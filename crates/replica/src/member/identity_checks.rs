@@ -257,7 +257,7 @@ impl Member {
 
     pub(super) fn check_removal(&mut self) {
         if self.removal.is_unconfirmed() {
-            // Without a registry the peers may not understand the question, so silence is the answer.
+            // Without a registry the peers may not understand the question, so silence counts.
             let is_dropped = !self.identity.has_met_registry() && self.removal.has_no_leader(self.now);
             let is_final = self.removal.is_current(self.queue.applied()) || is_dropped;
             if self.node.status().membership != Membership::None {

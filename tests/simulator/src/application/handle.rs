@@ -142,7 +142,7 @@ impl Handle {
         false
     }
 
-    /// Watches the replica until it ends, and returns why it did. `term_at` reads the replica's log.
+    /// Watches the replica until it ends, and returns why it did. `term_at` reads its log.
     pub(super) async fn watch(&self, term_at: impl Fn(u64) -> Option<u64>) -> Error {
         report::called("Replica::watch");
         report::called("Replica::ended");
@@ -176,7 +176,7 @@ impl Handle {
             return;
         }
         let Some(status) = self.status().await else { return };
-        // A leader may die before it has sent the entry that registers another replica of this member.
+        // A leader may die before it has sent the entry that replaces this replica.
         let has_earlier_terms = term_at(status.node.applied) == Some(status.node.term);
         let is_healthy = Membership::shows_health(&status) && has_earlier_terms;
         if confirm(&mut confirmations.healthy, is_healthy) {
