@@ -11,6 +11,7 @@ use crate::operator::Action;
 use crate::product_events::Verbosity;
 use crate::report::{Property, Report};
 use crate::run::Run;
+use crate::schedule::Mix;
 use crate::search::{CHILD_ARGUMENT, Search, child_variables, perform, shrink};
 
 /// Searches for faults in simulated clusters of seawall-replica. Exits with 1 if it finds one.
@@ -44,7 +45,7 @@ enum Command {
     },
     /// Runs one seed, and prints its timeline.
     Replay {
-        /// Give it the same `--only` and `--without` as the search.
+        /// Give it the same `--only`, `--without` and `--mix` as the search.
         seed: u64,
         /// Performs only the steps with these numbers.
         #[arg(long, value_delimiter = ',', num_args = 0..)]
@@ -71,6 +72,8 @@ struct RunOptions {
     /// such groups again.
     #[arg(long)]
     unprotected: bool,
+    #[arg(long, value_enum, default_value_t)]
+    mix: Mix,
 }
 
 fn parse_minutes(text: &str) -> Result<Duration, &'static str> {
@@ -89,6 +92,7 @@ impl RunOptions {
             allowed: allowed.collect(),
             steps: None,
             is_unprotected: self.unprotected,
+            mix: self.mix,
             verbosity: Verbosity::Events,
         }
     }
@@ -106,6 +110,7 @@ impl RunOptions {
             list("only", self.only.iter().map(Action::to_string).collect()),
             list("without", self.without.iter().map(Action::to_string).collect()),
             if self.unprotected { " --unprotected".to_owned() } else { String::new() },
+            if self.mix == Mix::Dense { " --mix dense".to_owned() } else { String::new() },
             steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
         ]
         .concat()

@@ -12,7 +12,7 @@ use crate::product_events::{self, Verbosity};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 use crate::scenario::Scenario;
-use crate::schedule::Schedule;
+use crate::schedule::{Mix, Schedule};
 
 /// A run that takes longer in simulated time makes no progress.
 const MAX_TIME: Duration = Duration::from_secs(3600);
@@ -25,12 +25,13 @@ pub struct Run {
     /// The numbers of the steps that are performed; all if `None`. The others only take their time.
     pub steps: Option<BTreeSet<usize>>,
     pub is_unprotected: bool,
+    pub mix: Mix,
     pub verbosity: Verbosity,
 }
 
 impl Run {
     pub fn schedule(&self) -> Schedule {
-        Schedule::draw(&mut Random::new(self.seed).fork(), &self.allowed)
+        Schedule::draw(&mut Random::new(self.seed).fork(), &self.allowed, self.mix)
     }
 
     /// Performs the run in this process, prints its report, and exits.
@@ -54,7 +55,10 @@ impl Run {
     async fn simulate(&self) {
         let schedule = self.schedule();
         let mut random = Random::new(!self.seed);
-        let scenario = Scenario::draw(&mut random, self.is_unprotected);
+        let mut scenario = Scenario::draw(&mut random, self.is_unprotected);
+        if self.mix == Mix::Dense {
+            scenario = scenario.with_little_data(&mut random);
+        }
         note(format_args!("{scenario:?}"));
         let world = World::start(scenario, &schedule.enabled, &mut random);
         for step in schedule.steps {

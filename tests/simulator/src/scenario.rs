@@ -110,6 +110,21 @@ impl Scenario {
         }
     }
 
+    /// A scenario that runs quickly, and has hosts to move replicas to. [`Scenario::draw`] could
+    /// have drawn it.
+    pub fn with_little_data(self, random: &mut Random) -> Scenario {
+        let largest_command = self.largest_command.min(1000);
+        Scenario {
+            hosts: self.hosts.max(random.one_of([3, 4])),
+            groups: if self.groups > 3 { 2 } else { self.groups },
+            largest_command,
+            segment_size: self.segment_size.min(256 << 10),
+            state_bytes: self.state_bytes.min(10_000),
+            uses_partitions: self.uses_partitions || (random.one_in(3) && IS_CURRENT),
+            ..self
+        }
+    }
+
     pub fn is_durable(&self, group: u64) -> bool {
         group.is_multiple_of(self.durable_every)
     }

@@ -148,7 +148,7 @@ impl Action {
         (Action::AddLearner..=Action::CreateGroup).contains(&self)
     }
 
-    pub(super) fn starts_empty_replicas(self) -> bool {
+    pub fn starts_empty_replicas(self) -> bool {
         self.changes_groups() || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
     }
 
