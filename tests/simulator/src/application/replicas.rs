@@ -284,7 +284,11 @@ impl Process {
     }
 
     async fn delete(&'static self, service: &Service, group: u64) -> bool {
-        let Some(stored) = self.stored_incarnation(service, group) else { return true };
+        let Some(stored) = self.stored_incarnation(service, group) else {
+            // `Partitions` has deleted it first, and its last error asks for nothing more.
+            self.replicas.set(group, Err(Error::Stopped { group }));
+            return true;
+        };
         let running = self.replicas.handle(group);
         if running.is_none() && !self.boot.scenario.uses_partitions {
             // Only a group that has been started can be deleted. It may be running already.

@@ -57,6 +57,12 @@ impl Volume {
         Volume { id: VolumeId::next(), disk: self.disk.crash(CrashStyle::KeepAll), ..self.clone() }
     }
 
+    /// Deletes the identity file. The records of deleted replicas are void without it.
+    pub fn forget_identity(&mut self) {
+        self.disk.take("replica/identity");
+        self.deleted.clear();
+    }
+
     /// The total size of the files in the log's directory.
     pub fn used_bytes(&self) -> u64 {
         let files = self.disk.files();

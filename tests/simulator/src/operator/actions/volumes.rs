@@ -17,8 +17,6 @@ use crate::operator::server::{Server, SharedVolume, VolumeCopy, share};
 use crate::oracle::Incarnation;
 use crate::report::{self, note};
 
-const IDENTITY_FILE: &str = "replica/identity";
-
 /// Hosts that are up and connected for this long have met.
 const MEETING: Duration = Duration::from_secs(4);
 
@@ -109,7 +107,7 @@ impl Step {
         let world = self.world;
         let server = self.pick_server();
         world.may_impersonate(server).then_some(())?;
-        let image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
+        let mut image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
         note(format_args!("an image is taken of {}", server.site));
         world.restart(server);
         let later_run = self.calm_processes();
@@ -125,7 +123,7 @@ impl Step {
             self.restore(server, image, "an image with its identity file")?;
             report::reached("an image is restored with its identity file");
         } else {
-            image.volume.disk.take(IDENTITY_FILE);
+            image.volume.forget_identity();
             self.restore(server, image, "an image")?;
         }
         self.return_later(server).await
@@ -190,9 +188,9 @@ impl Step {
         };
         (world.may_impersonate(server) && world.groups_on(server).iter().all(has_peers))
             .then(|| self.begin(server.site))?;
-        let volume = server.volume().image();
+        let mut volume = server.volume().image();
         if self.random.one_in(2) {
-            volume.disk.take(IDENTITY_FILE);
+            volume.forget_identity();
         }
         let mut boot = Boot {
             site: Site::Clone(server.id),
