@@ -133,6 +133,15 @@ impl Directories {
         is_recorded
     }
 
+    /// Forgets the directories of the other members, as if this host had met none.
+    pub(crate) fn forget_others(&self) {
+        self.file.update(|IdentityFile { roster, .. }| {
+            let before = roster.len();
+            roster.retain(|id, _| *id == self.id);
+            roster.len() != before
+        });
+    }
+
     /// Records that this member has lost its data for these groups, which its earlier directory
     /// had.
     pub(crate) fn mark_lost(&self, groups: &[u64]) {

@@ -113,6 +113,15 @@ fn negotiate(
     Ok(Versions { protocol, application: theirs.application_version })
 }
 
+/// Whether the rosters conflict, and this host has no history that ties it to its own. The
+/// directories that it has met may have stood in for missing volumes. It then follows its
+/// addresses, as it would have if it had met nobody before.
+fn may_forget_roster(ours: &Introduction, theirs: &Introduction, refusal: &Refusal) -> bool {
+    // Before protocol 3 a restored host counts as blank for ever.
+    let has_registries = ours.starts.is_some() && theirs.starts.is_some();
+    matches!(refusal, Refusal::OtherDirectories { .. }) && ours.is_blank && has_registries
+}
+
 /// A connection that this host has opened.
 pub(super) struct Outgoing {
     pub(super) stream: Connection,
@@ -222,7 +231,11 @@ async fn call(
     // The introduction is sent even to a host that is refused, so that the refused host's status
     // shows the problem too.
     send(stream, &ours.encode()).await?;
-    let versions = negotiated?;
+    let versions = negotiated.inspect_err(|refusal| {
+        if may_forget_roster(&ours, &theirs, refusal) {
+            context.directories.forget_others();
+        }
+    })?;
     let starts_checked = check_starts(network, peer, &theirs);
     let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
     let outcome = match verdict {
@@ -357,7 +370,12 @@ async fn admit(
 ) -> Result<Caller, Refusal> {
     let context = network.context();
     let theirs = Introduction::decode(frame).ok_or(Refusal::InvalidIntroduction { peer: from })?;
-    let versions = negotiate(network, ours, from, &theirs)?;
+    let versions = negotiate(network, ours, from, &theirs).inspect_err(|refusal| {
+        // Only a call of its own shows this host which cluster is at its addresses.
+        if let Some(peer) = network.peer(from).filter(|_| may_forget_roster(ours, &theirs, refusal)) {
+            peer.retry_now();
+        }
+    })?;
     check_starts(network, from, &theirs)?;
     if ours.party(context.id).is_replaced_for(theirs.party(from)) && !theirs.lost_groups.is_empty() {
         context.directories.mark_lost(&theirs.lost_groups);

@@ -561,3 +561,19 @@ async fn a_host_without_its_replica_knows_its_cluster_although_all_directories_h
     cluster.start(3, unmounted, How::Join).await;
     assert_eq!(cluster.replica(3).within(SOON).read(Journal::clone).await.unwrap().0, [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_member_that_has_met_only_empty_directories_joins_the_real_ones() {
+    let mut cluster = Cluster::of_three(31).await;
+    cluster.settle().await;
+    let restored = backup(&mut cluster, 1).await;
+    let [_, second, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    cluster.start(1, restored, How::Open).await;
+    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.start(3, SimDisk::new(), How::Join).await;
+    sleep(Duration::from_secs(3)).await;
+    drop([2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll)));
+    cluster.start(2, second, How::Open).await;
+    cluster.start(3, third, How::Open).await;
+    cluster.replica(1).within(SOON).propose(Note(1, 0)).await.unwrap();
+}
