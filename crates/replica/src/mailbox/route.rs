@@ -81,6 +81,10 @@ pub(crate) enum EventKind {
         index: u64,
         digest: u64,
     },
+    Outvoted {
+        from: u64,
+        index: u64,
+    },
     /// The data of the snapshot in this message is about to arrive.
     ReceiveSnapshot {
         message: Box<Message>,
@@ -196,9 +200,10 @@ impl EventKind {
                 HeartbeatKind::Wake => MessageClass::Other,
             },
             EventKind::ReceiveSnapshot { .. } => MessageClass::Request,
-            EventKind::Repair(_) | EventKind::Digest { .. } | EventKind::Load { .. } => {
-                MessageClass::Response
-            }
+            EventKind::Repair(_)
+            | EventKind::Digest { .. }
+            | EventKind::Outvoted { .. }
+            | EventKind::Load { .. } => MessageClass::Response,
             _ => MessageClass::Other,
         }
     }

@@ -40,6 +40,14 @@ impl Digests {
         }
     }
 
+    /// Takes a member's own word that it has lost the comparison at `index`.
+    pub(crate) fn record_outvoted(&mut self, member: u64, index: u64) {
+        let result = self.results.entry(member).or_default();
+        if result.index <= index {
+            *result = Compared { index, differs: true, has_majority: true };
+        }
+    }
+
     /// Updates `results`, each member's outcome in its latest comparison of digests. A member
     /// differs if its digest is not that of the majority. If digests differ and there is no
     /// majority, it is unknown which is right, so all members that reported count as diverged.
@@ -56,7 +64,8 @@ impl Digests {
             }
             for (member, digest) in reported() {
                 let result = self.results.entry(*member).or_default();
-                if result.index <= *index {
+                // A majority that was seen once stays, even if its members have left since.
+                if result.index < *index || (result.index == *index && majority.is_some()) {
                     *result = Compared {
                         index: *index,
                         differs: Some(*digest) != majority,
@@ -75,9 +84,10 @@ impl Digests {
             .map(|(member, result)| (*member, result.index))
     }
 
-    /// Whether a member's latest digest differs from that of a majority.
-    pub(crate) fn is_outvoted(&self, member: u64) -> bool {
-        self.results.get(&member).is_some_and(|result| result.differs && result.has_majority)
+    /// The index of a member's latest digest, if that differs from the one of a majority.
+    pub(crate) fn outvoted_at(&self, member: u64) -> Option<u64> {
+        let result = self.results.get(&member)?;
+        (result.differs && result.has_majority).then_some(result.index)
     }
 }
 

@@ -439,6 +439,7 @@ impl Member {
                 self.record_digest(from, Digest { index, value: digest })
             }
             EventKind::Digest { .. } => {}
+            EventKind::Outvoted { from, index } => self.record_outvoted(from, index),
             EventKind::ReceiveSnapshot { message, reply } => {
                 // The connection that waits for this reply may be gone.
                 drop(reply.send(self.node.receive_snapshot(*message)));

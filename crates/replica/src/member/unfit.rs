@@ -5,6 +5,7 @@ use super::Member;
 use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
+use crate::wire::frame::Body;
 use seawall::groups::Position;
 use seawall::raft::{NodeError, PeerStatus};
 
@@ -44,7 +45,17 @@ impl Member {
 
     /// Whether a member's digest differs from that of a majority.
     pub(super) fn is_outvoted(&self, member: u64) -> bool {
-        self.digests.as_ref().is_some_and(|digests| digests.is_outvoted(member))
+        self.outvoted_at(member).is_some()
+    }
+
+    fn outvoted_at(&self, member: u64) -> Option<u64> {
+        self.digests.as_ref()?.outvoted_at(member)
+    }
+
+    pub(super) fn record_outvoted(&mut self, member: u64, index: u64) {
+        if let Some(digests) = &mut self.digests {
+            digests.record_outvoted(member, index);
+        }
     }
 
     /// Whether this member leads with a diverged state, although the group has other voters.
@@ -85,6 +96,10 @@ impl Member {
             && !self.is_outvoted(successor)
         {
             event!(warn, "an unfit leader hands over", group = self.node.group(), peer = successor);
+            // A successor that has restarted since the comparison might otherwise hand back.
+            if let Some(index) = self.outvoted_at(self.node.id()) {
+                self.outbox.send(successor, Body::Outvoted { index });
+            }
             let transferred = self.node.transfer_leader(successor);
             self.check(transferred);
         }

@@ -71,6 +71,10 @@ pub(crate) enum Body {
         index: u64,
         digest: u64,
     },
+    /// The sender's digest at this index differs from that of a majority.
+    Outvoted {
+        index: u64,
+    },
     Repair(RepairMessage),
     Registration(Registration),
     /// The heartbeats of any groups. The frame's own group is 0, and its stamp is empty.
@@ -175,6 +179,7 @@ impl Frame {
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
             Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
+            Body::Outvoted { .. } => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
             Body::AdminRequest { request, .. } => request.protocol(),
             _ => Protocol::V1,
@@ -201,6 +206,7 @@ impl Frame {
             Body::Registration(_) => 15,
             Body::HostReport(_) => 16,
             Body::AddressLookup(_) => 17,
+            Body::Outvoted { .. } => 18,
         });
         put_u64(to, self.group);
         self.stamp.encode(protocol, to);
@@ -253,6 +259,7 @@ impl Body {
                 }
             }
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
+            Body::Outvoted { index } => put_u64(to, *index),
             Body::Repair(message) => to.extend(message.encode()),
             Body::Registration(message) => message.encode(to),
             Body::HostReport(report) => report.encode(to),
@@ -289,6 +296,7 @@ impl Body {
             15 => Body::Registration(Registration::decode(from)?),
             16 => Body::HostReport(HostReport::decode(from)?),
             17 => Body::AddressLookup(AddressLookup::decode(from)?),
+            18 => Body::Outvoted { index: from.u64()? },
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
@@ -359,6 +367,11 @@ mod tests {
             });
             let report = HostReport { availability: Availability::Drained, leaders: 2, share: 280 };
             frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
+            let answer = AddressLookup::Answer { member: 4, address: "10.0.0.4:7001".to_owned() };
+            for lookup in [AddressLookup::Question { member: 4 }, answer] {
+                frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::AddressLookup(lookup) });
+            }
+            frames.push(Frame { group: 1, stamp: stamp(protocol), body: Body::Outvoted { index: 10 } });
             let announcement = Announcement { timeline: Some(Timeline(6)), restored_index: Some(7) };
             for (to, message) in [
                 (Addressee::Founder, Registration::AskMembership),

@@ -218,3 +218,22 @@ async fn a_diverged_only_voter_quiesces() {
     status_says(&voter, "the state of member 1 has diverged").await;
     status_when(&voter, |status| status.is_quiescent).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_member_does_not_keep_handing_over_to_a_diverged_one() {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(5));
+    let mesh = Mesh::default();
+    let faulty = Sum { is_faulty: true, ..Sum::default() };
+    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
+    members[1].replica.propose(UNLUCKY).await.unwrap();
+    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    members.pop();
+    let (host, _) = &members[1]._host;
+    drop(host.drain().await);
+    host.stop_group(GROUP).await;
+    let restarted = host.open(GROUP, Sum::default()).await.unwrap();
+    sleep(SOON).await;
+    let term = restarted.status().await.unwrap().node.term;
+    sleep(SOON).await;
+    assert_eq!(restarted.status().await.unwrap().node.term, term);
+}
