@@ -49,9 +49,11 @@ impl Member {
     }
 
     /// Raft takes a snapshot's members before the applier has loaded its registry, so the node must
-    /// not count votes in between.
+    /// not count votes in between. The bar also makes an empty replica forget a silent leader.
     pub(super) fn update_bar(&mut self) {
-        let barred = self.node.bar_from_leading(!self.identity.may_lead() || self.queue.has_snapshot());
+        let is_empty = self.mailbox.view().borrow().voters.is_empty();
+        let is_barred = !self.identity.may_lead() || self.queue.has_snapshot() || is_empty;
+        let barred = self.node.bar_from_leading(is_barred);
         self.check(barred);
     }
 
