@@ -54,6 +54,16 @@ pub enum Error {
         why: String,
     },
 
+    /// A change of several steps has stopped after the first, and a plain retry would not
+    /// complete it.
+    #[error("group {group}: the change is incomplete: {why}")]
+    Incomplete {
+        /// The group.
+        group: u64,
+        /// The reason, and what to do.
+        why: String,
+    },
+
     /// The command was applied exactly once, but its answer is lost.
     #[error("group {group}: the command was applied, but its answer is not known: {why}")]
     NoAnswer {
@@ -115,6 +125,15 @@ impl Error {
     #[must_use]
     pub fn had_no_effect(&self) -> bool {
         matches!(self, Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. })
+    }
+
+    /// The error of a call whose earlier steps have had an effect, and whose next has this error.
+    pub(crate) fn after_earlier_steps(self) -> Error {
+        match self {
+            Error::Unavailable { group, why } => Error::Undecided { group, why },
+            Error::Refused { group, why } => Error::Incomplete { group, why },
+            other => other,
+        }
     }
 
     pub(crate) fn invalid(what: impl Display) -> Error {

@@ -117,9 +117,8 @@ impl GroupHandle {
         timeout_at(after(self.timeout), catching_up).await.map_err(|_| self.unavailable())?
     }
 
-    pub(crate) async fn add_learner(&self, member: u64) -> Result<(), Error> {
-        let address = self.network.address(member);
-        self.administer(Request { address, ..Request::new(Operation::AddLearner, member) }).await
+    pub(crate) fn learner_request(&self, member: u64) -> Request {
+        Request { address: self.network.address(member), ..Request::new(Operation::AddLearner, member) }
     }
 
     /// Repeats a request to the current leader until one confirms or refuses it.

@@ -507,8 +507,9 @@ impl Host {
     /// # Errors
     /// The first error of a group, as for [`Replica::set_members`]. The other groups are still
     /// changed, unless `new` cannot be reached. [`Error::Refused`] for a group with an odd number
-    /// of voters that include both members, because it would shrink, and for one in which a
-    /// concurrent change has left a surplus member; the error says how to remove that.
+    /// of voters that include both members, because it would shrink. [`Error::Incomplete`] for
+    /// a refusal after another change was made, and for a group in which a concurrent change has
+    /// left a surplus member; the error says how to remove that.
     pub async fn replace_member(
         &self,
         old: u64,

@@ -31,12 +31,13 @@ pub struct Replacement {
     pub remaining: usize,
 }
 
-async fn promote(handle: &GroupHandle, member: u64) -> Result<(), Error> {
-    handle.administer(Request::new(Operation::Promote, member)).await
-}
-
-async fn remove(handle: &GroupHandle, member: u64) -> Result<(), Error> {
-    handle.administer(Request::new(Operation::Remove, member)).await
+/// Sends each request once the one before it is confirmed.
+async fn perform(handle: &GroupHandle, steps: Vec<Request>) -> Result<(), Error> {
+    for (number, step) in steps.into_iter().enumerate() {
+        let result = handle.administer(step).await;
+        result.map_err(|e| if number == 0 { e } else { e.after_earlier_steps() })?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn set_members(
@@ -62,24 +63,20 @@ pub(crate) async fn set_members(
         let why = format!("member {id} votes, and cannot become a learner: remove it, then add it again");
         return Err(Error::Refused { group: handle.group(), why });
     }
-    for &id in voters.iter().chain(learners).filter(|id| !view.members().any(|member| member == **id)) {
-        handle.add_learner(id).await?;
-    }
+    let arriving = voters.iter().chain(learners).filter(|id| !view.members().any(|member| member == **id));
+    let mut steps: Vec<_> = arriving.map(|id| handle.learner_request(*id)).collect();
     // A dead member leaves first, because it counts against every quorum. The leader leaves late,
     // to spare elections.
     let mut leaving: Vec<_> = view.members().filter(|id| !is_wanted(id) && *id != own).collect();
     leaving.sort_by_key(|id| (!handle.is_unreachable(*id), view.leader == Some(*id)));
-    let mut leaving = leaving.into_iter();
+    let removal = |id| Request::new(Operation::Remove, id);
+    let mut removals = leaving.into_iter().map(removal);
     for &id in voters.iter().filter(|id| !view.voters.contains(id)) {
-        promote(handle, id).await?;
-        if let Some(predecessor) = leaving.next() {
-            remove(handle, predecessor).await?;
-        }
+        steps.push(Request::new(Operation::Promote, id));
+        steps.extend(removals.next());
     }
-    for id in leaving.chain((!is_wanted(&own)).then_some(own)) {
-        remove(handle, id).await?;
-    }
-    Ok(())
+    steps.extend(removals.chain((!is_wanted(&own)).then(|| removal(own))));
+    perform(handle, steps).await
 }
 
 /// Gives `new` the role of `old`, and removes `old`. Does nothing if `old` is not a member.
@@ -98,19 +95,21 @@ pub(crate) async fn replace(handle: &GroupHandle, old: u64, new: u64) -> Result<
         );
         return Err(Error::Refused { group: handle.group(), why });
     }
-    handle.add_learner(new).await?;
+    let mut steps = vec![handle.learner_request(new)];
     let is_voter = view.voters.contains(&old);
     if is_voter {
         // Another call may be replacing the same member. Either its removal comes first and this
         // promotion is refused, or that call finds the surplus voter.
-        handle
-            .administer(Request { predecessor: Some(old), ..Request::new(Operation::Promote, new) })
-            .await?;
+        steps.push(Request { predecessor: Some(old), ..Request::new(Operation::Promote, new) });
     }
     // Another call may be replacing another member by the same new one, and only one may go ahead.
     let min_voters = view.voters.iter().filter(|id| **id != new).count() as u64;
-    handle.administer(Request { min_voters, ..Request::new(Operation::Remove, old) }).await?;
-    if is_voter { check_surplus(handle, &view, old, new).await } else { Ok(()) }
+    steps.push(Request { min_voters, ..Request::new(Operation::Remove, old) });
+    perform(handle, steps).await?;
+    if is_voter {
+        check_surplus(handle, &view, old, new).await.map_err(Error::after_earlier_steps)?;
+    }
+    Ok(())
 }
 
 /// Fails if the replacement of a voter has ended with more voters than it should.
@@ -139,7 +138,7 @@ async fn check_surplus(handle: &GroupHandle, before: &View, old: u64, new: u64) 
                  should be {expected}. Once it has ended, remove the surplus with `seawall cluster move {group} \
                  --from {surplus} --to {staying}`, or with `Replica::set_members`"
             );
-            return Err(Error::Refused { group, why });
+            return Err(Error::Incomplete { group, why });
         }
         sleep(context.settings.tick).await;
     }
@@ -171,6 +170,7 @@ pub(crate) async fn replace_in_all(
     let mut running = JoinSet::new();
     let mut outcome = Ok(());
     let mut is_hopeless = false;
+    let mut has_had_effect = false;
     loop {
         while running.len() < CONCURRENT_REPLACEMENTS
             && !is_hopeless
@@ -178,9 +178,12 @@ pub(crate) async fn replace_in_all(
         {
             running.spawn(async move { (replace(&handle, old, new).await, handle) });
         }
-        let Some(joined) = running.join_next().await else { return outcome };
+        let Some(joined) = running.join_next().await else {
+            return outcome.map_err(|e: Error| if has_had_effect { e.after_earlier_steps() } else { e });
+        };
         let (result, handle) = joined.map_err(Error::invalid)?;
         is_hopeless |= result.is_err() && handle.is_unreachable(new);
+        has_had_effect |= !result.as_ref().is_err_and(Error::had_no_effect);
         outcome = outcome.and(result.clone());
         progress(Replacement { group: handle.group(), result, remaining: waiting.len() + running.len() });
     }

@@ -264,7 +264,8 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// [`Error::Invalid`] without a voter, or if a member is in both lists; [`Error::Refused`] if a
     /// voter would become a learner; otherwise as [`Replica::read`], [`Replica::add_learner`],
-    /// [`Replica::promote`] and [`Replica::remove`].
+    /// [`Replica::promote`] and [`Replica::remove`]. A refusal after the first step is
+    /// [`Error::Incomplete`].
     pub async fn set_members(
         &self,
         voters: impl IntoIterator<Item = u64>,
@@ -282,7 +283,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::Refused`] if neither this host nor the leader knows its address;
     /// [`Error::Undecided`].
     pub async fn add_learner(&self, id: u64) -> Result<(), Error> {
-        self.handle().add_learner(id).await
+        self.handle().administer(self.handle().learner_request(id)).await
     }
 
     /// Makes a learner a voter, once it has nearly caught up.

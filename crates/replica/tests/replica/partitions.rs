@@ -251,6 +251,8 @@ async fn two_replacements_of_one_member_never_leave_a_surplus_voter_silently() {
         assert!(has_surplus || !delay.is_zero(), "the calls did not overlap");
         let is_reported = format!("{results:?}").contains("`seawall cluster move 20 --from");
         assert_eq!(is_reported, has_surplus, "{delay:?}: {view:?}, {results:?}");
+        let denies_effect = |result: &Result<(), Error>| result.as_ref().is_err_and(Error::had_no_effect);
+        assert!(!denies_effect(&results.0) && !denies_effect(&results.1), "{results:?}");
         let surplus = view.learners.first().copied().unwrap_or(5);
         if has_surplus {
             replace(1, surplus, 1, Duration::ZERO).await.unwrap();
@@ -506,6 +508,29 @@ async fn a_replica_that_was_restarted_by_hand_is_deleted_after_its_removal() {
 async fn an_empty_replica_that_was_joined_by_hand_is_deleted_if_no_leader_wants_it() {
     let service = Service::with(1..=1).await;
     let _replica = service.nodes[&4].host.join(1, Journal::default()).await.unwrap();
+    sleep(PATIENCE).await;
+    assert!(service.groups(4).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_replica_that_has_heard_a_leader_is_deleted_after_its_removal() {
+    // Without member 3, the group gets no registry.
+    let mut service = Service::default();
+    for id in [1, 2, 4] {
+        service.start(id, SimDisk::new()).await;
+        service.nodes[&id].partitions.create(1, 1..=3).await.unwrap();
+    }
+    service.mesh.set_latency(&address(4), Duration::from_millis(100));
+    let member = service.replica(1, 1).await;
+    member.add_learner(4).await.unwrap();
+    let mut view = service.replica(4, 1).await.watch();
+    assert!(view.wait_for(|view| view.leader.is_some()).await.unwrap().voters.is_empty());
+    service.mesh.cut(&address(4));
+    service.mesh.disconnect_all();
+    member.remove(4).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert!(service.voters(4, 1).is_empty());
+    service.mesh.heal();
     sleep(PATIENCE).await;
     assert!(service.groups(4).is_empty());
 }
