@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::world::{World, with_replica};
 use crate::application::clients::local_state;
-use crate::oracle::{Configuration, Incarnation, Membership};
+use crate::oracle::{Configuration, Incarnation, Membership, Position};
 use crate::report::{Property, Violation};
 
 /// A healthy host answers within this time.
@@ -26,8 +26,7 @@ pub enum Assessment {
 
 pub struct Observation {
     pub status: Status,
-    /// The commands in the member's state.
-    commands: u64,
+    state: Position,
 }
 
 /// The statuses of the healthy hosts that run the group.
@@ -39,8 +38,8 @@ pub async fn observe(
     let mut observations = BTreeMap::new();
     for process in healthy.iter().filter_map(|id| world.server(*id).process()) {
         let observing = with_replica(process, group, |handle| async move {
-            let commands = local_state(&handle).await?.commands;
-            Some(Observation { status: handle.status().await?, commands })
+            let state = local_state(&handle).await?;
+            Some(Observation { status: handle.status().await?, state })
         });
         if let Ok(Some(Some(observation))) = timeout(RESPONSE, observing).await {
             observations.insert(process.id(), observation);
@@ -79,10 +78,12 @@ pub async fn assess(
     let has_caught_up = |id: &u64| {
         let is_current = |it: &Observation| {
             Membership::shows_health(&it.status)
-                && it.commands >= commands
+                && it.state.commands >= commands
                 && it.status.node.corrupt.is_empty()
         };
-        seen.get(id).is_some_and(is_current) && !group.history().is_stranded(*id)
+        let Some(current) = seen.get(id).filter(|it| is_current(it)) else { return false };
+        group.history().rejoin(*id, current.state);
+        !group.history().is_stranded(*id)
     };
     if let Some(id) = members.iter().find(|id| !has_caught_up(id)) {
         let error = world.server(*id).process().and_then(|process| process.replicas.error(group.group));

@@ -69,6 +69,8 @@ pub struct History {
     forks: u64,
     /// The members that may still hold a discarded end.
     stranded: BTreeSet<u64>,
+    /// The members that have been restored from a copy.
+    restored: BTreeSet<u64>,
     /// The volumes that stranded members have left, which may return.
     stranded_volumes: BTreeSet<VolumeId>,
     /// By member, the volume of its last start.
@@ -252,6 +254,18 @@ impl History {
         self.latest.clear();
         self.forks += 1;
         self.stranded = stranded;
+    }
+
+    pub fn record_restore(&mut self, member: u64) {
+        self.restored.insert(member);
+    }
+
+    /// Takes the state of a healthy member. A leader registers a backup that ends before the fork,
+    /// so a restored member whose state is in the history is no longer stranded.
+    pub fn rejoin(&mut self, member: u64, state: Position) {
+        if self.restored.contains(&member) && self.contains(state) {
+            self.stranded.remove(&member);
+        }
     }
 
     /// Records that a member starts on a volume that `has_data` of the group or not.

@@ -172,6 +172,9 @@ impl Step {
             group.membership().rewind(configuration);
             world.discard_copies();
         }
+        for number in volume.incarnations.values() {
+            Incarnation::numbered(*number).history().record_restore(server.id);
+        }
         volume.impersonates = volume.incarnations.keys().copied().collect();
         server.swap_volume(share(volume));
         Some(())
