@@ -10,6 +10,10 @@ use crate::wire::host_report::{Availability, HostReport, PARTS_PER_GROUP};
 /// The ticks of a round. Its transfers are complete, and reported, before the next one begins.
 const ROUND_TICKS: u64 = 20;
 
+/// No transfer begins in this many ticks at the end of a round. The next plan would count its group
+/// as still led here, and give away one too many.
+const CLOSING_TICKS: u64 = 4;
+
 /// An unchanged report is repeated at this interval, because frames may be lost.
 const REPORT_TICKS: u64 = 10;
 
@@ -157,6 +161,9 @@ impl Balancer {
         if now.is_multiple_of(ROUND_TICKS) {
             state.plan(own);
             self.has_quota.store(state.has_quota(), Ordering::Relaxed);
+        } else if (now + CLOSING_TICKS).is_multiple_of(ROUND_TICKS) {
+            state.peers.values_mut().for_each(|peer| peer.quota = 0);
+            self.has_quota.store(false, Ordering::Relaxed);
         }
         let is_news = state.reported.replace(own) != Some(own);
         (is_news || now.is_multiple_of(REPORT_TICKS)).then_some(own)
@@ -252,6 +259,20 @@ mod tests {
             *leaders = host.leaders.load(Ordering::Relaxed);
         }
         moves
+    }
+
+    #[test]
+    fn no_transfer_begins_just_before_a_plan() {
+        let host = Balancer::new(false);
+        host.add_leaders(2);
+        for tick in 1..=2 * ROUND_TICKS {
+            host.receive(2, HostReport { availability: Availability::Ready, leaders: 0, share: 840 });
+            host.tick();
+            if tick == 2 * ROUND_TICKS - 1 {
+                assert_eq!(host.take_quota(&[2]), None);
+            }
+        }
+        assert_eq!(host.take_quota(&[2]), Some(2));
     }
 
     #[test]

@@ -10,7 +10,8 @@ const TRANSFER_TICKS: u64 = 15;
 const BACKOFF_TICKS: u64 = 300;
 
 /// A new leader stays for this many ticks, within which the caller of an explicit transfer pins it.
-const TENURE_TICKS: u64 = 30;
+/// That also spaces the moves of one group while several hosts even out their load.
+const TENURE_TICKS: u64 = 50;
 
 /// A request for a transfer to a drained host is refused once it has been repeated for this many
 /// ticks.
