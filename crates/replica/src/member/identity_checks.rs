@@ -88,7 +88,10 @@ impl Member {
     /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
         self.check_data_loss();
-        self.outbox.record_sender(sender);
+        let class = event.class();
+        if !self.outbox.record_sender(sender, class) {
+            return false;
+        }
         if self.may_be_for_predecessor(sender.stamp, event) {
             self.outbox.answer(sender, Registration::Replaced);
             return false;
@@ -100,7 +103,6 @@ impl Member {
             self.receive_registration(sender, *message);
             return false;
         }
-        let class = event.class();
         let judgement = self.identity.judge(sender, class, &self.node);
         match (judgement, class) {
             // Not earlier, because a single restored replica would disturb its group with the term.

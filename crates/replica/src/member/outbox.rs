@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
-use crate::identity::Credentials;
+use crate::identity::{Credentials, MessageClass};
 use crate::mailbox::route::FrameSender;
 use crate::network::Network;
 use crate::wire::frame::{Body, Frame};
@@ -30,6 +30,8 @@ pub(crate) struct Outbox {
     credentials: Credentials,
     /// By member, the replica that has sent the latest frame, while the group has no registry.
     last_heard: BTreeMap<u64, ReplicaId>,
+    /// Those of these members whose requests the node may still have to answer.
+    unanswered: Vec<u64>,
     /// At most one for each follower.
     notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is
@@ -47,6 +49,7 @@ impl Outbox {
             stamp: Stamp::default(),
             credentials,
             last_heard: BTreeMap::new(),
+            unanswered: Vec::new(),
             notices: Vec::new(),
             awaited: BTreeMap::new(),
             acknowledged: Vec::new(),
@@ -66,13 +69,27 @@ impl Outbox {
         Stamp { to, last_heard, ..self.stamp }
     }
 
-    pub(crate) fn record_sender(&mut self, sender: FrameSender) {
-        if self.stamp.to == Addressee::Founder {
-            match sender.stamp.sender {
-                Some(replica) => self.last_heard.insert(sender.member, replica),
-                None => self.last_heard.remove(&sender.member),
-            };
+    /// Returns false if the frame must be dropped: it is of a member's next replica, which would
+    /// take the answers to its predecessor for its own.
+    pub(crate) fn record_sender(&mut self, sender: FrameSender, class: MessageClass) -> bool {
+        let FrameSender { member, stamp } = sender;
+        if self.stamp.to != Addressee::Founder {
+            return true;
         }
+        if self.unanswered.contains(&member) {
+            return self.last_heard.get(&member) == stamp.sender.as_ref();
+        }
+        match stamp.sender {
+            Some(replica) => self.last_heard.insert(member, replica),
+            None => self.last_heard.remove(&member),
+        };
+        self.unanswered.extend((class == MessageClass::Request).then_some(member));
+        true
+    }
+
+    /// Records that the node has sent all its answers.
+    pub(crate) fn set_answered(&mut self) {
+        self.unanswered.clear();
     }
 
     /// Answers the replica that has sent a frame, even if it is not registered.

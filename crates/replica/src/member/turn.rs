@@ -163,6 +163,10 @@ impl Member {
         if let Some(output) = output {
             self.act_on(output, clock);
         }
+        // A leader's messages do not wait for its disk.
+        if self.node.is_leader() || self.node.in_flight() == 0 {
+            self.outbox.set_answered();
+        }
         self.review_quiescence(clock.hosts());
         self.review_candidacy();
     }

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use crate::cluster::{
     self, Cluster, GROUP, How, Journal, Note, address, fill, once, others, status_says, status_when,
 };
+use crate::mesh::Faults;
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -576,4 +577,29 @@ async fn a_restored_member_that_has_met_only_empty_directories_joins_the_real_on
     cluster.start(2, second, How::Open).await;
     cluster.start(3, third, How::Open).await;
     cluster.replica(1).within(SOON).propose(Note(1, 0)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_to_a_deleted_candidate_does_not_reach_its_successor() {
+    // Without member 3, the group gets no cluster id.
+    let mut cluster = Cluster::new(25, |_| HostOptions::new());
+    for id in [1, 2] {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.mesh.set_faults(Faults { lost: 0, repeated: 0, late: 100 });
+    // A restarted replica has heard from nobody, so its requests are for any replica.
+    let first = cluster.servers.get_mut(&1).unwrap();
+    first.host.stop_group(GROUP).await;
+    first.replica = first.host.open(GROUP, Journal::default()).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+    for server in cluster.servers.values_mut() {
+        server.host.delete_group(GROUP).await.unwrap();
+        server.replica = server.host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+    }
+    sleep(Duration::from_secs(3)).await;
+    // The frames of both replicas arrive together.
+    cluster.mesh.heal();
+    let served = cluster.replica(1).within(SOON).propose(Note(1, 0)).await;
+    assert!(served.is_ok(), "{}", cluster.replica(1).status().await.unwrap());
 }
