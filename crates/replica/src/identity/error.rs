@@ -24,6 +24,13 @@ pub(crate) enum IdentityError {
     Task(#[from] JoinError),
 }
 
+impl IdentityError {
+    pub(crate) fn is_full(&self) -> bool {
+        let IdentityError::Write { source, .. } = self else { return false };
+        matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FormatError {
     #[error(

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica};
 use tokio::time::{sleep, timeout};
 
@@ -533,4 +533,21 @@ async fn an_empty_replica_that_has_heard_a_leader_is_deleted_after_its_removal()
     service.mesh.heal();
     sleep(PATIENCE).await;
     assert!(service.groups(4).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_removal_could_not_be_recorded_can_be_added_again() {
+    let mut service = Service::with(1..=1).await;
+    service.mesh.set_latency(&address(4), Duration::from_millis(100));
+    let member = service.replica(1, 1).await;
+    member.add_learner(4).await.unwrap();
+    service.replica(4, 1).await.watch().wait_for(|view| view.leader.is_some()).await.unwrap();
+    let no_renames =
+        FaultPlan::none().with(Trigger::From(Call::Rename, 0), Fault::Error(io::ErrorKind::Other));
+    service.nodes[&4].disk.plan(no_renames);
+    member.remove(4).await.unwrap();
+    sleep(PATIENCE).await;
+    service.restart(4).await;
+    member.set_members([1, 2, 3], [4]).await.unwrap();
+    assert_eq!(service.journal(4, 1).await, [1]);
 }
