@@ -149,10 +149,11 @@ impl Handle {
         let watching = async {
             let mut view = self.replica.watch();
             let mut confirmations = Confirmations::default();
+            let at_start = self.incarnation.applied_index();
             loop {
                 tokio::select! {
                     _ = view.changed() => drop(self.status().await),
-                    () = sleep(POLL) => self.poll(&mut confirmations, &term_at).await,
+                    () = sleep(POLL) => self.poll(&mut confirmations, at_start, &term_at).await,
                 }
             }
         };
@@ -164,7 +165,13 @@ impl Handle {
         why
     }
 
-    async fn poll(&self, confirmations: &mut Confirmations, term_at: impl Fn(u64) -> Option<u64>) {
+    /// `at_start` is the highest index that a member had applied when this replica started.
+    async fn poll(
+        &self,
+        confirmations: &mut Confirmations,
+        at_start: u64,
+        term_at: impl Fn(u64) -> Option<u64>,
+    ) {
         let Boot { id, volume, site, release, .. } = self.boot;
         let incarnation = self.incarnation;
         let volume_id = volume.lock().id;
@@ -178,7 +185,9 @@ impl Handle {
         let Some(status) = self.status().await else { return };
         // A leader may die before it has sent the entry that replaces this replica.
         let has_earlier_terms = term_at(status.node.applied) == Some(status.node.term);
-        let is_healthy = Membership::shows_health(&status) && has_earlier_terms;
+        // A late frame makes a replica follow its leader for a while, even if it has been replaced.
+        let has_caught_up = status.node.applied >= at_start.min(incarnation.applied_index());
+        let is_healthy = Membership::shows_health(&status) && has_earlier_terms && has_caught_up;
         if confirm(&mut confirmations.healthy, is_healthy) {
             if !is_intact {
                 report::note(format_args!("{incarnation}: member {id} counts as intact again"));

@@ -86,6 +86,11 @@ impl History {
         self.applied.len() as u64
     }
 
+    /// The log index of the last command.
+    pub fn last_index(&self) -> u64 {
+        self.applied.last().map_or(0, |applied| applied.log_index)
+    }
+
     /// The total size of all commands that were submitted.
     pub fn submitted_bytes(&self) -> u64 {
         self.bytes

@@ -82,6 +82,12 @@ impl Incarnation {
         self.placement.lock()
     }
 
+    /// The highest index that a member is known to have applied.
+    pub fn applied_index(&self) -> u64 {
+        let of_commands = self.history().last_index();
+        of_commands.max(self.membership().newest().index())
+    }
+
     pub fn is_retired(&self) -> bool {
         self.placement().is_retired
     }

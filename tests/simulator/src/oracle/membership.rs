@@ -29,6 +29,10 @@ impl Configuration {
         }
     }
 
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
     pub fn members(&self) -> impl Iterator<Item = u64> {
         self.voters.iter().chain(&self.learners).copied()
     }
