@@ -131,7 +131,8 @@ impl RunningHost {
         let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
-        if is_empty && context.incarnations.start_empty(group) {
+        // A directory that loses its id in a crash would count as having lost this replica's data.
+        if is_empty && (context.incarnations.start_empty(group) || !context.directories.has_stored_id()) {
             context.sync_identity_blocking().map_err(|e| Error::failed(group, e))?;
         }
 

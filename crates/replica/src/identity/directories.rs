@@ -70,6 +70,11 @@ impl Directories {
         self.is_new
     }
 
+    /// Whether the directory will have the same id after a crash.
+    pub(crate) fn has_stored_id(&self) -> bool {
+        !self.is_new || self.file.has_synced(1)
+    }
+
     pub(crate) fn is_known_as_another(&self) -> bool {
         self.is_known_as_another.load(Ordering::Acquire)
     }

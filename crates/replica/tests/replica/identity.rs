@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::Disk as _;
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::RaftLog;
 use seawall_replica::{Error, Host, HostOptions};
 use tokio::time::{sleep, timeout};
@@ -319,4 +319,18 @@ async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
     cluster.mesh.cut(&address(wiped));
     cluster.start(wiped, disk, How::Open).await;
     assert_eq!(cluster.replica(wiped).status().await.unwrap().node.forgotten, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_not_created_before_the_directory_has_stored_its_id() {
+    let disk = SimDisk::new();
+    let (log, _syncing) = cluster::log(Some(1), &disk);
+    let refusal = Fault::Error(std::io::ErrorKind::Other);
+    disk.plan(FaultPlan::none().with(Trigger::From(Call::Rename, 0), refusal));
+    let options = HostOptions::new().transport(Mesh::default().listen("a"));
+    let host = options.start(log, [(1, "a"), (2, "b")]).await.unwrap();
+    let why = host.create(GROUP, [1, 2], Journal::default()).await.unwrap_err();
+    assert!(why.to_string().contains("replica/identity"), "{why}");
+    disk.plan(FaultPlan::none());
+    host.create(GROUP, [1, 2], Journal::default()).await.unwrap();
 }
