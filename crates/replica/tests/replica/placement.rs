@@ -82,6 +82,9 @@ impl Hosts {
 #[tokio::test(start_paused = true)]
 async fn leaders_spread_after_a_rolling_restart_without_a_failed_command_and_then_stay() {
     let mut hosts = Hosts::new(30, HostOptions::new).await;
+    // Successors are chosen by their last reports, which lag while the first leaders still move.
+    sleep(HALF_A_MINUTE).await;
+    assert_eq!(hosts.leaders(), [10, 10, 10]);
     let disk = hosts.shut_down(1).await;
     sleep(Duration::from_millis(300)).await;
     assert!(matches!(hosts.leaders()[..], [14..=16, 14..=16]), "{:?}", hosts.leaders());
