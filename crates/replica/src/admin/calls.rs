@@ -31,7 +31,8 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
     match *request.call() {
         AdminCall::Overview { first_group } => json(overview::of_host(&host, first_group, limit).await),
         AdminCall::Group { group } => {
-            let received = host.snapshots_received(group);
+            let weak = Arc::downgrade(&host);
+            let received = move || weak.upgrade().map_or(0, |host| host.snapshots_received(group));
             let handle = replica(host, group)?;
             let status =
                 timeout(limit, handle.status(received)).await.map_err(|_| handle.unavailable())??;

@@ -91,9 +91,10 @@ impl GroupHandle {
         self.request_report().await.await.map_err(|_| self.mailbox.end_reason())
     }
 
-    pub(crate) async fn status(&self, snapshots_received: u64) -> Result<Status, Error> {
+    /// The snapshots are counted last, so that the count includes each one that the status shows.
+    pub(crate) async fn status(&self, snapshots_received: impl FnOnce() -> u64) -> Result<Status, Error> {
         let mut status = self.status_from(self.report().await?);
-        status.snapshots_received = snapshots_received;
+        status.snapshots_received = snapshots_received();
         status.troubles.extend(self.context().troubles.lines());
         Ok(status)
     }

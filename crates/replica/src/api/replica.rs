@@ -372,7 +372,7 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// The reason why the replica has ended, if it has.
     pub async fn status(&self) -> Result<Status, Error> {
-        self.handle().status(self.shared.applier.snapshots_received()).await
+        self.handle().status(|| self.shared.applier.snapshots_received()).await
     }
 
     async fn read_local<T>(&self, read: impl FnOnce(&M) -> T) -> Result<T, Error> {

@@ -187,9 +187,7 @@ async fn more_snapshots_than_there_are_seats_all_arrive_at_the_first_attempt() {
     hosts.mesh.set_latency(&address(3), Duration::from_millis(20));
     hosts.start(3, SimDisk::new()).await;
     for replica in hosts.servers[&3].replicas.values() {
-        status_when(replica, |status| status.node.applied >= 8).await;
-        // That status may have read the count before the snapshot was loaded.
-        let status = replica.status().await.unwrap();
+        let status = status_when(replica, |status| status.node.applied >= 8).await;
         assert_eq!(status.snapshots_received, 1, "{status}");
     }
     for id in [1, 2] {
