@@ -248,6 +248,7 @@ impl RunningHost {
         let network = Arc::clone(&self.network);
         // Closing the log blocks. It stays open while the application has a handle of its own.
         let close = move || {
+            network.context().flush_identity();
             network.context().close_identity();
             network.release_log();
             drop(log);

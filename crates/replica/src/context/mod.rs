@@ -165,6 +165,13 @@ impl Context {
         })
     }
 
+    /// Writes the changes that were left to the background. Blocks.
+    pub(crate) fn flush_identity(&self) {
+        if let Err(why) = self.directories.sync().and(self.incarnations.sync()).and(self.inventory.sync()) {
+            self.troubles.record(why);
+        }
+    }
+
     /// Prevents further writes of the files beside the log.
     pub(crate) fn close_identity(&self) {
         self.directories.close();

@@ -227,6 +227,9 @@ async fn a_log_is_never_set_aside_without_its_key() {
     let mut service = Service::of_three(Storage::Encrypted).await;
     service.propose(5).await;
     service.assert_all_have_the_state().await;
+    // A log is set aside only once its group has a registry, which precedes quiescence.
+    let replica = &service.members[&3].replica;
+    wait_until("the group is quiescent", async || replica.status().await.unwrap().is_quiescent).await;
     service.stop().await;
     let dir = service.path(3);
     let start = async |wal: Options| -> Result<Host, Error> {

@@ -231,6 +231,23 @@ async fn a_log_stays_where_it_is_if_it_is_needed_or_too_large() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_records_that_the_log_has_become_indispensable() {
+    let mut cluster = cluster().await;
+    cluster.replica(1).within(Duration::from_secs(20)).transfer_leader(1).await.unwrap();
+    // The write in the background fails, and the host stops before it is repeated.
+    let disk = cluster.servers[&3].disk.clone();
+    disk.plan(FaultPlan::none().with(Trigger::From(Call::Rename, 0), Fault::Os(5)));
+    cluster.replica(1).remove(2).await.unwrap();
+    status_says(cluster.replica(3), "replica/groups").await;
+    disk.plan(FaultPlan::none());
+    cluster.servers[&3].host.clone().shutdown().await;
+
+    let disk = lose_superblock(cluster.kill(3, CrashStyle::KeepAll));
+    let refusal = start(&mut cluster, 3, disk, HostOptions::new()).await.unwrap_err().to_string();
+    assert!(refusal.contains("group 7 is not known to have a majority"), "{refusal}");
+}
+
 #[tokio::test]
 async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     let mut cluster = Cluster::new(4, |_| HostOptions::new());
