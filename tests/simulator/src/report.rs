@@ -61,6 +61,8 @@ pub enum Property {
     Quiesces,
     /// Leaders leave a drained host, go to the preferred member, and are spread over the hosts.
     LeadersSpread,
+    /// A running host takes new certificates, unless its peers would refuse them.
+    CertificatesRenew,
     /// A partition that the application has deleted does not return.
     StaysDeleted,
     /// A host with `Partitions` ends without replicas of groups that it is no member of.

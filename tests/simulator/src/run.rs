@@ -59,6 +59,7 @@ impl Run {
         if self.mix == Mix::Dense {
             scenario = scenario.with_little_data(&mut random);
         }
+        scenario.has_tls |= schedule.enabled.contains(&Action::RotateCertificates);
         note(format_args!("{scenario:?}"));
         let world = World::start(scenario, &schedule.enabled, &mut random);
         for step in schedule.steps {

@@ -58,6 +58,7 @@ pub struct Scenario {
     pub uses_partitions: bool,
     #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub is_encrypted: bool,
+    pub has_tls: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
     pub workers: usize,
@@ -99,6 +100,7 @@ impl Scenario {
             has_short_log: random.one_in(3) && IS_CURRENT,
             uses_partitions: random.one_in(4) && IS_CURRENT,
             is_encrypted: random.one_in(5),
+            has_tls: random.one_in(20),
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
             has_cluster_name: random.one_in(2),

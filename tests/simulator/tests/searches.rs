@@ -49,8 +49,7 @@ fn fixed_seeds_pass_and_reach_every_public_call() {
     };
     let calls: Vec<&str> = items.map(|(name, _)| name).filter(is_handle).collect();
     assert!(calls.len() > 20, "{calls:?}");
-    // The simulator has neither TLS nor sockets.
-    for call in calls.into_iter().filter(|call| *call != "Host::set_tls") {
+    for call in calls {
         assert!(output.contains(&format!(" call {call}\n")), "no action calls {call}");
     }
 }
@@ -73,6 +72,8 @@ fn the_search_notices_each_missing_guard() {
         ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
         ("AnyVersion", "upgrade,roll-back-application", &["EqualStates"]),
         ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
+        ("AnyCertificate", "rotate-certificates", &["CertificatesRenew"]),
+        ("OldCertificates", "rotate-certificates", &["ElectsLeader", "CatchesUp", "Serves"]),
         ("NoAdmission", "slow-link", &["BoundedMemory"]),
         ("NoFailureDetection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
+use seawall_replica::Tls;
 
+use crate::environment::certificates::RotationStage;
 use crate::environment::network::Site;
 use crate::environment::{SharedConditions, Volume};
 use crate::oracle::Incarnation;
@@ -33,6 +35,9 @@ pub struct Boot {
     /// By member id.
     pub addresses: Vec<(u64, String)>,
     pub release: Release,
+    /// `None` in a cluster without TLS.
+    pub tls: Option<Tls>,
+    pub rotation_stage: RotationStage,
     pub skipped: BTreeSet<SkippedCommand>,
     pub volume: &'static Mutex<Volume>,
     pub conditions: &'static SharedConditions,

@@ -15,6 +15,7 @@ use super::Boot;
 use super::partitions::PartitionSet;
 use super::replicas::Replicas;
 use crate::environment::Device;
+use crate::environment::certificates::RotationStage;
 use crate::environment::network::{self, Death, Endpoint, Site};
 use crate::kernel::{self, Pid};
 use crate::report::{self, note};
@@ -33,6 +34,9 @@ pub struct Process {
     pub replicas: Replicas,
     /// By member, the address that `Host::set_address` has put in place of the configured one.
     pub set_addresses: Mutex<BTreeMap<u64, String>>,
+    /// The stage of the certificates in use, which `Host::set_tls` advances.
+    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
+    pub rotation_stage: Mutex<RotationStage>,
     #[cfg(not(feature = "earlier-release"))]
     partition_set: PartitionSet,
     runtime: OnceLock<tokio::runtime::Handle>,
@@ -73,6 +77,7 @@ impl Process {
     pub fn start(boot: Boot) -> &'static Process {
         let process: &Process = Box::leak(Box::new(Process {
             pid: network::begin_process(boot.site),
+            rotation_stage: Mutex::new(boot.rotation_stage),
             boot,
             replicas: Replicas::default(),
             #[cfg(not(feature = "earlier-release"))]
@@ -124,6 +129,7 @@ impl Process {
         let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
+        let options = self.boot.tls.iter().cloned().fold(options, HostOptions::tls);
         report::called("Host::start");
         let service = start_host(options, disk, log, self.boot.listed_addresses()).await?;
         report::called("Host::id");

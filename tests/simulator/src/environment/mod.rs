@@ -1,5 +1,6 @@
 //! The hardware around the processes: the network, the disks, and their faults.
 
+pub mod certificates;
 mod conditions;
 mod device;
 #[cfg(not(feature = "earlier-release"))]

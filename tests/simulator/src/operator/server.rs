@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use seawall::io::sim::CrashStyle;
 
 use crate::application::{OnMissingGroup, Process};
+use crate::environment::certificates::RotationStage;
 use crate::environment::network::{self, Death, Site};
 use crate::environment::{SharedConditions, Volume};
 use crate::kernel;
@@ -32,6 +33,8 @@ pub struct ServerState {
     /// Whether the groups of this machine have been told its present address.
     pub is_address_stored: bool,
     pub release: Release,
+    /// The stage of the certificates that the next process starts with.
+    pub rotation_stage: RotationStage,
     pub volume: SharedVolume,
     /// The real volume, while the machine runs without it.
     pub unmounted: Option<SharedVolume>,
@@ -57,6 +60,7 @@ impl Server {
             former_address: None,
             is_address_stored: true,
             release,
+            rotation_stage: RotationStage::default(),
             volume: share(Volume::empty()),
             unmounted: None,
             backup: None,

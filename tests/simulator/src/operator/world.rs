@@ -119,6 +119,8 @@ impl World {
             id: server.id,
             addresses,
             release: state.release,
+            tls: self.scenario.has_tls.then(|| state.rotation_stage.tls_of(server.id)),
+            rotation_stage: state.rotation_stage,
             skipped: self.skipped.lock().clone(),
             volume: state.volume,
             conditions: &server.conditions,

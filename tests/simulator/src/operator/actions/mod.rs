@@ -2,6 +2,8 @@
 //! it is still in progress.
 
 mod addresses;
+#[cfg(not(feature = "earlier-release"))]
+mod certificates;
 mod clients;
 mod disks;
 mod members;
@@ -114,6 +116,8 @@ pub enum Action {
     CrossAddress,
     /// Restarts a host with an address list that is incomplete or outdated.
     NeglectAddresses,
+    /// Replaces the certificate authority, and the certificates of all hosts, while they run.
+    RotateCertificates,
 }
 
 impl fmt::Display for Action {
@@ -185,12 +189,8 @@ impl Action {
             Action::ReplaceHost => step.replace_host().await,
             #[cfg(not(feature = "earlier-release"))]
             Action::Reencrypt => step.reencrypt().await,
-            #[cfg(feature = "earlier-release")]
-            Action::PreferLeader
-            | Action::Drain
-            | Action::SetMembers
-            | Action::ReplaceHost
-            | Action::Reencrypt => None,
+            #[cfg(not(feature = "earlier-release"))]
+            Action::RotateCertificates => step.rotate_certificates().await,
             Action::MoveReplica => step.move_replica().await,
             Action::ReplaceMember => step.replace_member().await,
             Action::StopGroup => step.stop_group().await,
@@ -234,6 +234,8 @@ impl Action {
             Action::ResetConnections => step.reset_connections(),
             Action::MoveAddress => step.move_address().await,
             Action::CrossAddress => step.cross_address().await,
+            #[cfg(feature = "earlier-release")]
+            _ => None,
         };
     }
 }
