@@ -69,8 +69,9 @@ pub struct History {
     forks: u64,
     /// The members that may still hold a discarded end.
     stranded: BTreeSet<u64>,
-    /// The members that have been restored from a copy.
-    restored: BTreeSet<u64>,
+    /// The members whose logs may end before a fork: they were restored from a copy, or had yet to
+    /// catch up.
+    may_precede_fork: BTreeSet<u64>,
     /// The volumes that stranded members have left, which may return.
     stranded_volumes: BTreeSet<VolumeId>,
     /// By member, the volume of its last start.
@@ -261,14 +262,14 @@ impl History {
         self.stranded = stranded;
     }
 
-    pub fn record_restore(&mut self, member: u64) {
-        self.restored.insert(member);
+    pub fn set_may_precede_fork(&mut self, member: u64) {
+        self.may_precede_fork.insert(member);
     }
 
-    /// Takes the state of a healthy member. A leader registers a backup that ends before the fork,
-    /// so a restored member whose state is in the history is no longer stranded.
+    /// Takes the state of a healthy member. A leader registers a log that ends before the fork, so
+    /// such a member is no longer stranded if its state is in the history.
     pub fn rejoin(&mut self, member: u64, state: Position) {
-        if self.restored.contains(&member) && self.contains(state) {
+        if self.may_precede_fork.contains(&member) && self.contains(state) {
             self.stranded.remove(&member);
         }
     }

@@ -20,6 +20,12 @@ use crate::report::{self, note};
 /// Hosts that are up and connected for this long have met.
 const MEETING: Duration = Duration::from_secs(4);
 
+/// Whether a member's replica has no command, and was never seen caught up on its present volume.
+fn may_be_empty(server: &Server, group: &Incarnation) -> bool {
+    let is_intact = group.membership().is_intact(server.id, server.volume().id);
+    !is_intact && group.history().progress_of(server.id) == Some(0)
+}
+
 impl Step {
     /// Gives a server an empty volume, and decides how its program treats the missing groups.
     fn mount_empty_volume(&mut self, server: &'static Server, call: OnMissingGroup) -> SharedVolume {
@@ -168,12 +174,15 @@ impl Step {
             report::reached("the only voter is restored");
             let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
             group.history().fork(*last_index, 0, others.collect());
+            for other in world.servers.iter().filter(|other| may_be_empty(other, group)) {
+                group.history().set_may_precede_fork(other.id);
+            }
             let configuration = group.membership().newest().clone();
             group.membership().rewind(configuration);
             world.discard_copies();
         }
         for number in volume.incarnations.values() {
-            Incarnation::numbered(*number).history().record_restore(server.id);
+            Incarnation::numbered(*number).history().set_may_precede_fork(server.id);
         }
         volume.impersonates = volume.incarnations.keys().copied().collect();
         server.swap_volume(share(volume));
