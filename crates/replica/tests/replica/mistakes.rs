@@ -213,6 +213,25 @@ async fn a_member_learns_of_its_removal_after_a_compaction() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_learns_of_its_removal_before_the_first_registry() {
+    let mut cluster = Cluster::new(10, |_| HostOptions::new());
+    // The registry waits for the slow member, and then for a learner that never starts.
+    cluster.mesh.set_latency(&address(3), Duration::from_millis(200));
+    cluster = cluster.with_three().await;
+    status_when(cluster.replica(1), |status| status.cluster_id.is_some()).await;
+    cluster.replica(1).add_learner(4).await.unwrap();
+    cluster.settle().await;
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.replica(1).within(SOON).remove(3).await.unwrap();
+    fill(cluster.replica(1), 0).await;
+    cluster.restart(1).await;
+    cluster.restart(2).await;
+    cluster.start(3, disk, How::Open).await;
+    let why = timeout(SOON, cluster.replica(3).ended()).await;
+    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removal_does_not_count_on_a_member_that_is_still_catching_up() {
     let mut cluster = Cluster::of_three(11).await;
     cluster.settle().await;
