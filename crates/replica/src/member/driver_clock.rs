@@ -12,6 +12,8 @@ pub(crate) struct DriverClock {
     /// The driver's number on this host.
     driver: usize,
     now: u64,
+    /// The ticks since this host's last heartbeat, which waits for its other drivers.
+    own_silence: u64,
     hosts: FailureDetector,
     /// The change counters of the peers' addresses and versions and of the identity file, and the
     /// directory's incarnation.
@@ -26,6 +28,7 @@ impl DriverClock {
             network,
             driver,
             now: 0,
+            own_silence: 0,
             hosts: FailureDetector::default(),
             generations: [0; 3],
         }
@@ -34,7 +37,7 @@ impl DriverClock {
     /// Returns whether something has changed that concerns quiescent members.
     pub(crate) fn tick(&mut self) -> bool {
         self.now += 1;
-        self.network.driver_ticked(self.driver);
+        self.own_silence = self.network.driver_ticked(self.driver);
         let context = self.network.context();
         let generations =
             [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
@@ -50,6 +53,11 @@ impl DriverClock {
     /// The ticks since the driver started.
     pub(crate) fn now(&self) -> u64 {
         self.now
+    }
+
+    /// The ticks for which another driver of this host has been blocked.
+    pub(super) fn own_silence(&self) -> u64 {
+        self.own_silence
     }
 
     pub(crate) fn hosts(&self) -> &FailureDetector {

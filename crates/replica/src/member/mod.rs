@@ -357,7 +357,7 @@ impl Member {
         self.check_recovery();
         self.check_removal();
         self.maintain_addresses(hosts);
-        self.hand_over_if_unfit();
+        self.hand_over_if_unfit(clock);
         self.probe_hanging_disk();
         self.place_leader(Occasion::Tick);
         self.compact();

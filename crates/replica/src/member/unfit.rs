@@ -2,6 +2,7 @@
 //! hangs or has diverged.
 
 use super::Member;
+use super::driver_clock::DriverClock;
 use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
@@ -85,9 +86,11 @@ impl Member {
         }
     }
 
-    /// Hands leadership over if this member's state machine hangs, or has diverged.
-    pub(super) fn hand_over_if_unfit(&mut self) {
-        let is_hanging = self.context().settings.ticks(self.queue.stalled_ticks(self.now)) > HANGING_AFTER;
+    /// Hands leadership over if this member's state machine hangs, or has diverged. The same holds
+    /// if another driver is blocked: tokio may have queued the task of any connection behind it.
+    pub(super) fn hand_over_if_unfit(&mut self, clock: &DriverClock) {
+        let stalled = self.queue.stalled_ticks(self.now).max(clock.own_silence());
+        let is_hanging = self.context().settings.ticks(stalled) > HANGING_AFTER;
         if self.leadership.is_own()
             && (is_hanging || self.is_outvoted(self.node.id()))
             && self.now.is_multiple_of(ACTIVE_TICKS)

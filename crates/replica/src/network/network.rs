@@ -1,6 +1,6 @@
 //! The host's table of peers and of local groups, through which every frame is routed.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -73,8 +73,8 @@ pub(crate) struct Network {
     inbound_bytes: Arc<Semaphore>,
     /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
     has_heartbeats: AtomicBool,
-    /// The drivers that have ticked since the last host heartbeat.
-    ticked: Mutex<BTreeSet<usize>>,
+    /// The drivers that have ticked since the last host heartbeat, and how often.
+    ticked: Mutex<BTreeMap<usize, u64>>,
 }
 
 impl Network {
@@ -424,14 +424,20 @@ impl Network {
     }
 
     /// Sends a host heartbeat once every driver has ticked. The host thus falls silent if any
-    /// driver is blocked, and the groups of that driver get other leaders.
-    pub(crate) fn driver_ticked(&self, driver: usize) {
+    /// driver is blocked, and the groups of that driver get other leaders. Returns the ticks of
+    /// this driver since the last host heartbeat.
+    pub(crate) fn driver_ticked(&self, driver: usize) -> u64 {
         let mut ticked = self.ticked.lock();
-        ticked.insert(driver);
-        if ticked.len() < self.context.settings.drivers {
-            return;
+        let silence = *ticked.entry(driver).and_modify(|ticks| *ticks += 1).or_insert(1);
+        if ticked.len() == self.context.settings.drivers {
+            ticked.clear();
+            self.send_host_heartbeats();
+            return 0;
         }
-        ticked.clear();
+        silence
+    }
+
+    fn send_host_heartbeats(&self) {
         let report = self.context.balancer.tick();
         for peer in self.peers.read().values().filter(|peer| peer.has_interest()) {
             let speaks =

@@ -25,6 +25,8 @@ struct Sum {
     ballast: usize,
     /// Present in a durable state machine, whose commits block while it is set.
     hangs: Option<Arc<AtomicBool>>,
+    /// `apply` blocks while this is set.
+    blocks: Arc<AtomicBool>,
 }
 
 impl StateMachine for Sum {
@@ -32,6 +34,9 @@ impl StateMachine for Sum {
     type Answer = u64;
 
     fn apply(&mut self, add: u64) -> u64 {
+        while self.blocks.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
         self.sum += add + u64::from(self.is_faulty && add == UNLUCKY);
         self.sum
     }
@@ -109,6 +114,38 @@ async fn a_leader_whose_commit_hangs_hands_over() {
     assert_eq!(answer.unwrap(), 1);
     removed.unwrap();
     assert_eq!(healthy.propose(1).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_host_with_a_blocked_driver_hands_over_the_groups_of_its_other_driver() {
+    const OTHER: u64 = GROUP + 1;
+    let mesh = Mesh::default();
+    let blocks = Arc::new(AtomicBool::new(false));
+    let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        let mesh = mesh.clone();
+        let blocks = if id == 1 { Arc::clone(&blocks) } else { Arc::default() };
+        let starting = async move {
+            let host = host_with(&mesh, id, &SimDisk::new(), HostOptions::new().timeout(SOON)).await;
+            let blocking = host.0.create(GROUP, [1, 2, 3], Sum { blocks, ..Sum::default() }).await.unwrap();
+            let other = host.0.create(OTHER, [1, 2, 3], Sum::default()).await.unwrap();
+            (host, blocking, other)
+        };
+        hosts.push(if id == 1 { threads.spawn(starting).await.unwrap() } else { starting.await });
+    }
+    let (_, blocking, other) = &hosts[1];
+    status_when(other, |status| status.is_quiescent).await;
+    blocking.transfer_leader(2).await.unwrap();
+    other.transfer_leader(1).await.unwrap();
+    blocks.store(true, Ordering::Relaxed);
+    blocking.propose(1).await.unwrap();
+    let mut view = other.watch();
+    let handover = view.wait_for(|view| view.leader.is_some_and(|leader| leader != 1));
+    let has_handed_over = tokio::time::timeout(SOON, handover).await.is_ok();
+    blocks.store(false, Ordering::Relaxed);
+    threads.shutdown_background();
+    assert!(has_handed_over);
 }
 
 #[tokio::test(start_paused = true)]
