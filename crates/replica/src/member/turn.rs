@@ -198,9 +198,11 @@ impl Member {
         self.send_messages(out.messages, clock);
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
         out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
-        // The node counts a dropped snapshot as failed.
-        let is_diverged = self.is_outvoted(self.node.id());
-        for snapshot in out.snapshots.into_iter().filter(|_| !is_diverged) {
+        for snapshot in out.snapshots {
+            // The node counts a dropped snapshot as failed.
+            if self.withholds_snapshot(snapshot.to()) {
+                continue;
+            }
             let origin = SnapshotOrigin {
                 route: self.route.clone(),
                 group: out.group,

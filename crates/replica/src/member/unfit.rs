@@ -59,6 +59,18 @@ impl Member {
         }
     }
 
+    /// Whether a snapshot would pass a diverged state on. That is also reported as a trouble.
+    pub(super) fn withholds_snapshot(&self, receiver: u64) -> bool {
+        let is_diverged = self.is_outvoted(self.node.id());
+        if is_diverged {
+            self.mailbox.troubles().record(format_args!(
+                "the snapshot for member {receiver} is withheld, because this member's state has diverged. Another \
+                 voter that is up to date must be running to send one"
+            ));
+        }
+        is_diverged
+    }
+
     /// Whether this member leads with a diverged state, although the group has other voters.
     pub(super) fn must_hand_over(&self) -> bool {
         self.leadership.is_own()

@@ -9,7 +9,9 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, GROUP, How, Note, Syncing, host_with, once, status_says, status_when};
+use crate::cluster::{
+    Cluster, GROUP, How, Note, Syncing, address, host_with, once, status_says, status_when,
+};
 use crate::mesh::Mesh;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -165,6 +167,25 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     let rebuilt = host.join(GROUP, Sum::default()).await.unwrap();
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
     assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
+    let mesh = Mesh::default();
+    let faulty = Sum { is_faulty: true, ..Sum::default() };
+    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
+    members[1].replica.propose(UNLUCKY).await.unwrap();
+    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    mesh.cut(&address(3));
+    members[1].replica.transfer_leader(2).await.unwrap();
+    for _ in 0..20 {
+        members[1].replica.propose(0).await.unwrap();
+    }
+    members.remove(1);
+    mesh.heal();
+    status_says(&members[0].replica, "the snapshot for member 3 is withheld").await;
+    assert_eq!(members[1].replica.status().await.unwrap().snapshots_received, 0);
 }
 
 #[tokio::test(start_paused = true)]

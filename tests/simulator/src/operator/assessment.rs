@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use seawall::raft::Membership as Role;
+use seawall::raft::{Membership as Role, PeerState};
 use seawall_replica::Status;
 use tokio::time::timeout;
 
@@ -48,6 +48,19 @@ pub async fn observe(
     observations
 }
 
+/// Whether a diverged leader says that all other running voters need its snapshot, which it must
+/// not send. The group then has to wait for a voter that is down.
+fn is_last_source_of_snapshots(status: &Status, running_voters: &[u64]) -> bool {
+    let is_waiting = |id: u64| {
+        let trouble = format!("the snapshot for member {id} is withheld");
+        status.node.peers.iter().any(|peer| peer.id == id && peer.state == PeerState::Snapshot)
+            && status.troubles.iter().any(|line| line.contains(&trouble))
+    };
+    let is_any_down = Configuration::of(status).voters.iter().any(|id| !running_voters.contains(id));
+    let mut others = running_voters.iter().copied().filter(|id| *id != status.id).peekable();
+    is_any_down && others.peek().is_some() && others.all(is_waiting)
+}
+
 pub async fn assess(
     world: &'static World,
     group: &'static Incarnation,
@@ -69,6 +82,10 @@ pub async fn assess(
     let mut configurations = believed.filter(|it| !it.voters.is_empty()).chain([newest.clone()]);
     let can_vote = |id: u64| healthy.contains(&id) && world.is_intact(group, id);
     if !configurations.all(|configuration| configuration.has_majority(can_vote)) {
+        return Assessment::NoQuorum;
+    }
+    let running_voters: Vec<u64> = newest.voters.iter().copied().filter(|id| seen.contains_key(id)).collect();
+    if seen.values().any(|it| is_last_source_of_snapshots(&it.status, &running_voters)) {
         return Assessment::NoQuorum;
     }
     let leaders: BTreeSet<u64> = members.iter().filter_map(|id| seen.get(id)?.status.leader).collect();
