@@ -58,8 +58,8 @@ impl Digests {
             let count = |digest: u64| reported().filter(|(_, other)| **other == digest).count();
             let majority =
                 reported().map(|(_, digest)| *digest).find(|digest| 2 * count(*digest) > members.len());
-            let is_unanimous = reported().all(|(_, digest)| count(*digest) == reported().count());
-            if majority.is_none() && (is_unanimous || now < round.started + TIE_TICKS) {
+            let is_unanimous = || reported().all(|(_, digest)| count(*digest) == reported().count());
+            if majority.is_none() && (now < round.started + TIE_TICKS || is_unanimous()) {
                 continue;
             }
             for (member, digest) in reported() {
