@@ -31,7 +31,7 @@ pub(super) fn same(a: &Sector, b: &Sector) -> bool {
 
 /// A sector with these bytes, padded with zeros.
 pub(super) fn sector_of(bytes: &[u8]) -> Sector {
-    if bytes.iter().all(|b| *b == 0) {
+    if bytes_of(&None).starts_with(bytes) {
         return None;
     }
     let mut all = [0; SECTOR];

@@ -12,8 +12,10 @@ use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering::Relaxed};
 
 const ADDRESSES: Range<usize> = 0x20_0000_0000..0x28_0000_0000;
 
-/// Blocks have a size of 2 to the power of their class, and are aligned to it.
-const CLASSES: usize = 15;
+/// A block's size is its class times this. It is aligned to the largest power of two that divides
+/// its size, which suits every layout of its class.
+const GRANULE: usize = 16;
+const CLASSES: usize = 1024;
 
 // Only simulated threads use the arena, and the scheduler runs those one at a time.
 static START: AtomicPtr<u8> = AtomicPtr::new(ptr::null_mut());
@@ -28,17 +30,21 @@ pub(super) fn map() {
     // SAFETY: with these flags the call replaces no mapping.
     let start = unsafe { libc::mmap(wanted, ADDRESSES.len(), access, flags, -1, 0) };
     assert_eq!(start, wanted, "cannot map the arena");
+    // SAFETY: the advice changes no contents. If it is refused, a run only has more page faults.
+    unsafe { libc::madvise(start, ADDRESSES.len(), libc::MADV_HUGEPAGE) };
     START.store(start.cast(), Relaxed);
 }
 
 fn class(layout: Layout) -> usize {
-    layout.size().max(layout.align()).max(size_of::<usize>()).next_power_of_two().ilog2() as usize
+    layout.pad_to_align().size().div_ceil(GRANULE)
 }
 
 pub(super) fn contains(block: *mut u8) -> bool {
     ADDRESSES.contains(&block.addr())
 }
 
+/// The layout must not be empty.
+///
 /// Returns `None` for a large block, and when the arena is full or not mapped.
 pub(super) fn allocate(layout: Layout) -> Option<*mut u8> {
     let class = class(layout);
@@ -50,8 +56,9 @@ pub(super) fn allocate(layout: Layout) -> Option<*mut u8> {
         return Some(freed);
     }
     let start = START.load(Relaxed);
-    let offset = USED_BYTES.load(Relaxed).next_multiple_of(1 << class);
-    let end = offset + (1 << class);
+    let size = class * GRANULE;
+    let offset = USED_BYTES.load(Relaxed).next_multiple_of(1 << size.trailing_zeros());
+    let end = offset + size;
     (!start.is_null() && end <= ADDRESSES.len()).then(|| {
         USED_BYTES.store(end, Relaxed);
         start.wrapping_add(offset)
