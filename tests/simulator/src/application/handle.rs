@@ -49,6 +49,8 @@ impl Cause {
             Cause::Stranded
         } else if conditions.had_disk_error {
             Cause::DiskError
+        } else if message.contains("Host::delete_group") && incarnation.history().is_stranded(boot.id) {
+            Cause::Stranded
         } else if conditions.had_full_disk {
             Cause::FullDisk
         } else if boot.volume.lock().has_bit_rot {
