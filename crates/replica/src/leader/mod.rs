@@ -2,12 +2,13 @@
 
 pub(crate) mod admin_queue;
 mod controller;
+pub(crate) mod forwarded_commands;
 mod lag_watch;
 pub(crate) mod led_group;
 mod placement;
 mod registrar;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
 use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
@@ -17,6 +18,7 @@ use crate::context::telemetry::Metrics;
 use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
+use crate::leader::forwarded_commands::{ForwardedCommand, ForwardedCommands};
 use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
@@ -25,18 +27,10 @@ use crate::mailbox::route::Seat;
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::stamp::ReplicaId;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CommandId {
-    pub(crate) session: u128,
-    pub(crate) number: u64,
-}
-
 #[derive(Clone, Copy)]
 struct AppendedCommand {
     index: u64,
     bytes: u64,
-    /// Set if a follower has forwarded the command.
-    forwarded: Option<CommandId>,
 }
 
 /// The seat of a postponed snapshot, which Raft offers again when the receiver next responds.
@@ -56,7 +50,7 @@ pub(crate) struct Leader {
     unapplied: VecDeque<AppendedCommand>,
     unapplied_bytes: u64,
     max_unapplied_bytes: u64,
-    forwarded: HashSet<CommandId>,
+    forwarded: ForwardedCommands,
     /// One uncommitted entry whose commit latency is being measured.
     sample: Option<(u64, Instant)>,
 }
@@ -81,19 +75,19 @@ impl Leader {
             unapplied: VecDeque::new(),
             unapplied_bytes: 0,
             max_unapplied_bytes: limits.appended_bytes,
-            forwarded: HashSet::new(),
+            forwarded: ForwardedCommands::default(),
             sample: None,
         }
     }
 
-    /// Appends a command, unless it is a resent copy of one that is already in the log.
+    /// Appends a command, unless it is a resent copy of one that this leader has appended.
     pub(crate) fn append(
         &mut self,
         node: &mut Node,
         entry: Vec<u8>,
-        forwarded: Option<CommandId>,
+        forwarded: Option<ForwardedCommand>,
     ) -> Result<(), Rejection> {
-        if forwarded.is_some_and(|id| self.forwarded.contains(&id)) {
+        if forwarded.is_some_and(|command| self.forwarded.contains(command)) {
             return Ok(());
         }
         if self.unapplied_bytes >= self.max_unapplied_bytes {
@@ -105,8 +99,10 @@ impl Leader {
             Err(e @ NodeError::EntryTooLarge { .. }) => return Err(Rejection::Final(e.to_string())),
             Err(_) => return Err(Rejection::Busy),
         };
-        self.forwarded.extend(forwarded);
-        self.unapplied.push_back(AppendedCommand { index, bytes, forwarded });
+        if let Some(command) = forwarded {
+            self.forwarded.insert(command);
+        }
+        self.unapplied.push_back(AppendedCommand { index, bytes });
         self.unapplied_bytes += bytes;
         self.sample.get_or_insert_with(|| (index, Instant::now()));
         Ok(())
@@ -119,14 +115,11 @@ impl Leader {
     }
 
     pub(crate) fn applied(&mut self, applied: u64) {
-        while let Some(&AppendedCommand { bytes, forwarded, .. }) =
+        while let Some(&AppendedCommand { bytes, .. }) =
             self.unapplied.front().filter(|command| command.index <= applied)
         {
             self.unapplied.pop_front();
             self.unapplied_bytes -= bytes;
-            if let Some(id) = forwarded {
-                self.forwarded.remove(&id);
-            }
         }
     }
 

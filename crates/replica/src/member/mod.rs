@@ -48,8 +48,9 @@ use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
+use crate::leader::forwarded_commands::ForwardedCommand;
 use crate::leader::led_group::LedGroup;
-use crate::leader::{CommandId, Leader, Rejection};
+use crate::leader::{Leader, Rejection};
 use crate::mailbox::admission::ApplyWaits;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::reads::Reads;
@@ -533,9 +534,11 @@ impl Member {
 
     fn append_forwarded(&mut self, from: u64, entry: Vec<u8>) {
         // An entry that the appliers cannot decode must not get into the log.
-        let Some(CommandHeader { session, number, .. }) = CommandHeader::of(&entry) else { return };
+        let Some(header) = CommandHeader::of(&entry) else { return };
         let appended = match self.leadership.own_mut() {
-            Some(leader) => leader.append(&mut self.node, entry, Some(CommandId { session, number })),
+            Some(leader) => {
+                leader.append(&mut self.node, entry, Some(ForwardedCommand { follower: from, header }))
+            }
             None => Err(Rejection::Busy),
         };
         let refusal = match appended {
@@ -543,7 +546,7 @@ impl Member {
             Err(Rejection::Busy) => None,
             Err(Rejection::Final(why)) => Some(why),
         };
-        self.outbox.send(from, Body::Rejected { session, number, refusal });
+        self.outbox.send(from, Body::Rejected { session: header.session, number: header.number, refusal });
     }
 }
 

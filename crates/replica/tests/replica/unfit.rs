@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::raft::{GetEntriesContext, Storage as _};
 use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine};
 use tokio::time::{Instant, sleep};
 
@@ -203,6 +204,27 @@ async fn a_replica_resumes_when_its_disk_has_space_again() {
     disk.set_space(None);
     once(cluster.replica(3).clone(), 40).await.unwrap();
     assert_eq!(cluster.journal().await, Vec::from_iter(0..=40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_a_full_disk_does_not_fill_the_other_logs_with_its_command() {
+    let cluster = Cluster::of_three(1).await;
+    cluster.settle().await;
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    let disk = &cluster.servers[&3].disk;
+    disk.set_space(Some(0));
+    for command in 0..40 {
+        cluster.replica(1).propose(Note(command, 50_000)).await.unwrap();
+    }
+    let before = cluster.replica(1).status().await.unwrap().node.last;
+    let proposing = tokio::spawn(once(cluster.replica(3).clone(), 40));
+    sleep(Duration::from_secs(30)).await;
+    let storage = cluster.servers[&1].host.log().unwrap().group(GROUP).unwrap();
+    let end = storage.last_index().unwrap() + 1;
+    let entries = storage.entries(before + 1, end, None, GetEntriesContext::empty(false)).unwrap();
+    assert_eq!(entries.iter().filter(|entry| !entry.data.is_empty()).count(), 1);
+    disk.set_space(None);
+    proposing.await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]
