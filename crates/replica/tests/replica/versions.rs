@@ -34,6 +34,26 @@ async fn protocol_2_is_used_only_once_every_member_speaks_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_upgrade_does_not_become_final_while_a_member_is_down_for_its_rollback() {
+    let old = || HostOptions::new().max_protocol(1);
+    let options = move |id| if id == 3 { old() } else { HostOptions::new() };
+    let mut cluster = Cluster::new(7, options).with_three().await;
+    cluster.replica(1).transfer_leader(1).await.unwrap();
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+    let disk = cluster.kill(2, CrashStyle::KeepAll);
+
+    cluster.options = Box::new(|_| HostOptions::new());
+    cluster.restart(3).await;
+    once(cluster.replica(3).clone(), 2).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(cluster.replica(1).status().await.unwrap().cluster_id, None);
+
+    cluster.options = Box::new(move |_| old());
+    cluster.start(2, disk, How::Open).await;
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_command_waits_for_the_application_version_that_it_requires() {
     let mut cluster = Cluster::new(2, |id| version(if id == 1 { 2 } else { 1 })).with_three().await;
     cluster.settle().await;
