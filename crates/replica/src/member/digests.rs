@@ -24,6 +24,13 @@ struct Compared {
     has_majority: bool,
 }
 
+impl Compared {
+    /// A majority's verdict stays even if its members have left since.
+    fn outweighs_tie_at(self, index: u64) -> bool {
+        self.has_majority && (self.differs || self.index >= index)
+    }
+}
+
 #[derive(Debug)]
 struct Round {
     started: u64,
@@ -51,23 +58,29 @@ impl Digests {
     /// Updates `results`, each member's outcome in its latest comparison of digests. A member
     /// differs if its digest is not that of the majority. If digests differ and there is no
     /// majority, it is unknown which is right, so all members that reported count as diverged.
+    ///
+    /// Such a tie leaves out the members that a majority has judged. Otherwise it would acquit an
+    /// outvoted member, and accuse a correct one, whenever a third is down.
     pub(crate) fn evaluate(&mut self, members: &[u64], now: u64) {
         self.results.retain(|member, _| members.contains(member));
-        for (index, round) in &self.rounds {
+        for (&index, round) in &self.rounds {
             let reported = || round.digests.iter().filter(|(member, _)| members.contains(member));
             let count = |digest: u64| reported().filter(|(_, other)| **other == digest).count();
             let majority =
                 reported().map(|(_, digest)| *digest).find(|digest| 2 * count(*digest) > members.len());
-            let is_unanimous = || reported().all(|(_, digest)| count(*digest) == reported().count());
-            if majority.is_none() && (now < round.started + TIE_TICKS || is_unanimous()) {
+            let is_tie = || {
+                let is_open = |member| !self.results.get(member).is_some_and(|it| it.outweighs_tie_at(index));
+                let mut digests = reported().filter(|(member, _)| is_open(*member)).map(|(_, digest)| digest);
+                digests.next().is_some_and(|first| digests.any(|other| other != first))
+            };
+            if majority.is_none() && (now < round.started + TIE_TICKS || !is_tie()) {
                 continue;
             }
             for (member, digest) in reported() {
                 let result = self.results.entry(*member).or_default();
-                // A majority that was seen once stays, even if its members have left since.
-                if result.index < *index || (result.index == *index && majority.is_some()) {
+                if result.index <= index && (majority.is_some() || !result.outweighs_tie_at(index)) {
                     *result = Compared {
-                        index: *index,
+                        index,
                         differs: Some(*digest) != majority,
                         has_majority: majority.is_some(),
                     };
@@ -110,5 +123,21 @@ mod tests {
         report(1, 20, 9, 100);
         assert_eq!(report(3, 20, 9, 100), [(2, 10)], "silence does not clear the alarm");
         assert_eq!(report(2, 20, 9, 100), []);
+    }
+
+    #[test]
+    fn a_tie_neither_acquits_an_outvoted_member_nor_accuses_its_opponent() {
+        let mut digests = Digests::default();
+        let mut compare = |index, reports: &[(u64, u64)]| {
+            reports.iter().for_each(|(member, digest)| digests.record(*member, index, *digest, 0));
+            digests.evaluate(&[1, 2, 3], TIE_TICKS);
+            (digests.diverged().map(|(member, _)| member).collect::<Vec<_>>(), digests.outvoted_at(1))
+        };
+        assert_eq!(compare(10, &[(1, 8), (2, 7), (3, 7)]), (vec![1], Some(10)));
+        assert_eq!(compare(20, &[(1, 8), (3, 7)]), (vec![1], Some(10)), "member 2 is down");
+        compare(30, &[(1, 7), (2, 7)]);
+        assert_eq!(compare(30, &[]), (vec![], None), "member 1 was replaced, and member 3 is down");
+        compare(40, &[(1, 8), (2, 7), (3, 7)]);
+        assert_eq!(compare(50, &[(1, 8), (2, 7), (3, 9)]), (vec![1, 2, 3], Some(40)));
     }
 }
