@@ -65,7 +65,8 @@ impl Member {
         if is_diverged {
             self.mailbox.troubles().record(format_args!(
                 "the snapshot for member {receiver} is withheld, because this member's state has diverged. Another \
-                 voter that is up to date must be running to send one"
+                 voter that is up to date must send it: start one, or promote a learner. If no other copy is left, \
+                 restart this member to accept its state"
             ));
         }
         is_diverged

@@ -48,17 +48,18 @@ pub async fn observe(
     observations
 }
 
+pub fn withholds_snapshot(status: &Status, receiver: u64) -> bool {
+    let trouble = format!("the snapshot for member {receiver} is withheld");
+    status.node.peers.iter().any(|peer| peer.id == receiver && peer.state == PeerState::Snapshot)
+        && status.troubles.iter().any(|line| line.contains(&trouble))
+}
+
 /// Whether a diverged leader says that all other running voters need its snapshot, which it must
 /// not send. The group then has to wait for a voter that is down.
 fn is_last_source_of_snapshots(status: &Status, running_voters: &[u64]) -> bool {
-    let is_waiting = |id: u64| {
-        let trouble = format!("the snapshot for member {id} is withheld");
-        status.node.peers.iter().any(|peer| peer.id == id && peer.state == PeerState::Snapshot)
-            && status.troubles.iter().any(|line| line.contains(&trouble))
-    };
     let is_any_down = Configuration::of(status).voters.iter().any(|id| !running_voters.contains(id));
     let mut others = running_voters.iter().copied().filter(|id| *id != status.id).peekable();
-    is_any_down && others.peek().is_some() && others.all(is_waiting)
+    is_any_down && others.peek().is_some() && others.all(|id| withholds_snapshot(status, id))
 }
 
 pub async fn assess(

@@ -15,7 +15,8 @@ use seawall_replica::Error;
 use tokio::time::{sleep, timeout};
 
 use super::actions::{Action, remount};
-use super::assessment::{Assessment, assess, observe};
+use super::assessment::{Assessment, assess, observe, withholds_snapshot};
+use super::membership_calls::{Insistence, request};
 use super::runbooks;
 use super::server::{Server, share};
 use super::world::{World, with_replica};
@@ -23,7 +24,7 @@ use crate::application::{Cause, Handle, Process, clients};
 use crate::environment::network::{self, Death, Link, NetworkFaults};
 use crate::environment::{Conditions, Volume};
 use crate::kernel;
-use crate::oracle::Incarnation;
+use crate::oracle::{Change, Incarnation};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 use crate::scenario::Release;
@@ -264,7 +265,9 @@ async fn follow_advice_for(
         return must_restart;
     }
     if process.replicas.runs(group) {
-        return leave_abandoned_history(process, group).await || upgrade_if_asked(world, server, group).await;
+        return leave_abandoned_history(process, group).await
+            || upgrade_if_asked(world, server, group).await
+            || relieve_diverged_only_voter(world, process, group).await.is_some();
     }
     let message = match process.replicas.error(group.group) {
         Some(Error::Removed { .. }) if !group.membership().newest().has(server.id) => return false,
@@ -303,6 +306,30 @@ async fn leave_abandoned_history(process: &'static Process, group: &'static Inca
     let is_stranded = group.history().is_stranded(process.id());
     let is_reported = is_stranded && says(process, group, "another cluster").await;
     is_reported && process.call(process.delete_replica(group.group)).await == Some(true)
+}
+
+/// Promotes a learner, or else restarts the voter, if that says that it withholds a snapshot.
+async fn relieve_diverged_only_voter(
+    world: &'static World,
+    process: &'static Process,
+    group: &'static Incarnation,
+) -> Option<()> {
+    let id = process.id();
+    let is_only_voter = group.membership().newest().voters.iter().eq([&id]);
+    (is_only_voter && group.placement().tainted.contains(&id)).then_some(())?;
+    let status = observe(world, group, &[id].into()).await.remove(&id)?.status;
+    status.members.iter().find(|member| withholds_snapshot(&status, member.id))?;
+    let mut learners = status.members.iter().filter(|member| !member.votes);
+    match learners.find(|it| it.lacks == Some(0) && it.is_active == Some(true) && it.diverged_at.is_none()) {
+        Some(learner) => {
+            let promotion = Change::Promote(learner.id);
+            request(world, group, promotion, Insistence::Checked, &mut Random::new(kernel::now().as_secs()))
+                .await
+                .then_some(())?;
+        }
+        None => world.restart(world.server(id)),
+    }
+    Some(())
 }
 
 /// Upgrades a host if a status of its group asks for that.
