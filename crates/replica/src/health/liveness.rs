@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use seawall::raft::{Node, PeerState};
+use seawall::raft::{Node, NodeStatus, PeerState};
 
 use crate::balance::Balancer;
 use crate::wire::host_report::Availability;
@@ -96,20 +96,28 @@ impl Liveness {
         self.loads(now).any(|(peer, load)| peer == id && load.lag > HANGING_AFTER)
     }
 
-    /// The best next leader among the voters heard since `tick`: one that is not drained, then the
-    /// one with the least apply lag, because clients wait for the leader to apply their commands,
-    /// and then with the longest log.
+    /// The best next leader among the voters heard since `tick` that need no snapshot: one that
+    /// does not hang, then one that is not drained, then the one with the least apply lag, because
+    /// clients wait for the leader to apply their commands, and then with the longest log.
     pub(crate) fn successor(&self, node: &Node, balancer: &Balancer, tick: u64, now: u64) -> Option<u64> {
         let voters = node.conf_state().voters;
-        let peers = node.status().peers;
+        let NodeStatus { peers, first, .. } = node.status();
         let lag =
             |id| self.loads(now).find(|(peer, _)| *peer == id).map_or(Duration::ZERO, |(_, load)| load.lag);
         let candidates =
             peers.iter().filter(|peer| voters.contains(&peer.id) && self.was_heard_since(peer.id, tick));
-        let ready = candidates.filter(|peer| peer.state != PeerState::Snapshot);
+        // Between two attempts to send a snapshot, its receiver is being probed.
+        let ready = candidates.filter(|peer| peer.state != PeerState::Snapshot && peer.next >= first);
         let is_drained = |id| balancer.availability(id) == Availability::Drained;
         ready
-            .min_by_key(|peer| (is_drained(peer.id), lag(peer.id), std::cmp::Reverse(peer.matched)))
+            .min_by_key(|peer| {
+                (
+                    self.is_hanging(peer.id, now),
+                    is_drained(peer.id),
+                    lag(peer.id),
+                    std::cmp::Reverse(peer.matched),
+                )
+            })
             .map(|peer| peer.id)
     }
 }

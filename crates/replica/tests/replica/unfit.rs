@@ -190,6 +190,28 @@ async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_diverged_leader_prefers_a_drained_successor_to_one_that_needs_its_snapshot() {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
+    let mesh = Mesh::default();
+    let faulty = Sum { is_faulty: true, ..Sum::default() };
+    let members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
+    members[1].replica.propose(UNLUCKY).await.unwrap();
+    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    mesh.cut(&address(3));
+    members[1].replica.transfer_leader(2).await.unwrap();
+    for _ in 0..20 {
+        members[1].replica.propose(0).await.unwrap();
+    }
+    let (drained, _) = &members[1]._host;
+    drop(drained.drain().await);
+    mesh.heal();
+    mesh.cut(&address(2));
+    status_says(&members[0].replica, "the snapshot for member 3 is withheld").await;
+    mesh.heal();
+    assert_eq!(members[2].replica.read(|state| state.sum).await.unwrap(), UNLUCKY);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_resumes_when_its_disk_has_space_again() {
     let cluster = Cluster::of_three(1).await;
     cluster.settle().await;
