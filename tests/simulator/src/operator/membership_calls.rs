@@ -27,6 +27,7 @@ pub async fn request(
 ) -> bool {
     let Some(process) = world.pick_member(group, random) else { return false };
     let before = Before::of(world, group);
+    let is_contested = group.membership().is_contested(change);
     group.membership().begin_change(change);
     note(format_args!("{group}: {change:?} at host {}, {insistence:?}", process.id()));
     let result = with_replica(process, group, move |handle| async move {
@@ -53,8 +54,10 @@ pub async fn request(
     if is_confirmed && insistence == Insistence::Checked {
         before.check(world, group, change);
     }
-    if is_confirmed && !before.has_undecided_change {
+    if is_confirmed && !is_contested {
         group.membership().confirm(change, before.changes + 1);
+    }
+    if is_confirmed && !before.has_undecided_change {
         world.spawn(check_effect(process, group, change, before.changes + 1));
     }
     is_confirmed

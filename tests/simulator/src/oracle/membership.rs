@@ -80,6 +80,13 @@ pub enum Change {
     Remove(u64),
 }
 
+impl Change {
+    fn member(self) -> u64 {
+        let (Change::AddLearner(member) | Change::Promote(member) | Change::Remove(member)) = self;
+        member
+    }
+}
+
 #[derive(Default)]
 pub struct Membership {
     newest: Configuration,
@@ -188,6 +195,11 @@ impl Membership {
 
     pub fn has_undecided_change(&self) -> bool {
         !self.undecided.is_empty()
+    }
+
+    /// Whether an undecided change concerns the same member, and so might undo this one.
+    pub fn is_contested(&self, change: Change) -> bool {
+        self.undecided.iter().any(|other| other.member() == change.member())
     }
 
     pub fn begin_change(&mut self, change: Change) {
