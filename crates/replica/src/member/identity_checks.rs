@@ -224,8 +224,8 @@ impl Member {
                 }
             }
             (Registration::Announce(_) | Registration::AskMembership, _) => {
-                // Without a registry, only the cluster id shows that the asker means this group.
-                let is_same_group = sender.stamp.cluster_id.is_some_and(|id| Some(id) == self.metadata.cluster_id);
+                // The asker may have been removed before the group had a cluster id.
+                let is_same_group = sender.stamp.cluster_id.is_none_or(|id| Some(id) == self.metadata.cluster_id);
                 let may_answer = match credentials.electorate() {
                     Electorate::Registered => true,
                     Electorate::Founders => is_same_group && message == Registration::AskMembership,

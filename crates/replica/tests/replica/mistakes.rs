@@ -232,6 +232,26 @@ async fn a_member_learns_of_its_removal_before_the_first_registry() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_learns_of_its_removal_before_the_group_has_a_cluster_id() {
+    let mut cluster = Cluster::new(10, |_| HostOptions::new());
+    // The cluster id waits for member 5, which never starts.
+    for id in 1..=4 {
+        cluster.start(id, SimDisk::new(), How::Create(5)).await;
+    }
+    once(cluster.replica(4).clone(), 0).await.unwrap();
+    let disk = cluster.kill(4, CrashStyle::KeepAll);
+    cluster.replica(1).within(SOON).remove(4).await.unwrap();
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.start(4, disk, How::Open).await;
+    let why = timeout(SOON, cluster.replica(4).ended()).await;
+    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+    assert_eq!(cluster.replica(1).status().await.unwrap().cluster_id, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removal_does_not_count_on_a_member_that_is_still_catching_up() {
     let mut cluster = Cluster::of_three(11).await;
     cluster.settle().await;
