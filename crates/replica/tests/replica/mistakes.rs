@@ -54,6 +54,10 @@ async fn a_replaced_disk_that_was_missing_once_does_not_count_on_its_return() {
     for _ in ["replaced", "missing"] {
         unmounted.push(cluster.kill(3, CrashStyle::KeepAll));
         cluster.start(3, SimDisk::new(), How::Join).await;
+        // The elections keep the group from being idle, which another test covers.
+        for leader in [2, 1] {
+            cluster.replica(1).within(SOON).transfer_leader(leader).await.unwrap();
+        }
         cluster.settle().await;
     }
     assert_older_disk_does_not_count(cluster, unmounted.pop().unwrap()).await;
@@ -137,6 +141,7 @@ async fn two_members_return_after_a_run_on_empty_directories() {
 #[tokio::test(start_paused = true)]
 async fn a_group_is_deleted_everywhere_and_created_again() {
     let mut cluster = Cluster::of_three(6).await;
+    (1..=3).for_each(|id| cluster.mesh.set_latency(&address(id), Duration::from_millis(40)));
     for command in 0..5 {
         cluster.settle().await;
         for server in cluster.servers.values() {
@@ -179,6 +184,8 @@ async fn a_clone_that_has_run_briefly_does_not_lock_the_member_out() {
     clone.start(2, cluster.servers[&2].disk.crash(CrashStyle::KeepAll), How::Open).await;
     sleep(Duration::from_secs(3)).await;
     drop(clone);
+    // Only a new connection can be refused.
+    cluster.mesh.disconnect_all();
     cluster.kill(3, CrashStyle::LoseAll);
     once(cluster.replica(2).clone(), 1).await.unwrap();
 }
