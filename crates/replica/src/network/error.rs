@@ -63,6 +63,8 @@ pub(crate) enum Refusal {
          one remains. Otherwise check the addresses"
     )]
     OtherClusterId { group: u64, peer: u64, ours: ClusterId, theirs: ClusterId },
+    #[error("member {own} cannot store the id of its new directory: check its disk")]
+    UnstoredDirectory { own: u64 },
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[cfg(feature = "tls")]

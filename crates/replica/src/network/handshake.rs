@@ -62,6 +62,17 @@ async fn try_to_sync(network: &Network) {
     drop(timeout(SYNC_PATIENCE, network.context().sync_identity()).await);
 }
 
+/// Peers must not record an id that a restart would replace, or they would conclude that this
+/// member has lost its data. A host that has entries to serve connects even so.
+async fn check_stored_id(network: &Network) -> Result<(), Refusal> {
+    let context = network.context();
+    if context.directories.has_stored_id() || !network.is_blank() {
+        return Ok(());
+    }
+    try_to_sync(network).await;
+    context.directories.has_stored_id().then_some(()).ok_or(Refusal::UnstoredDirectory { own: context.id })
+}
+
 fn introduce(network: &Network, peer: u64) -> Introduction {
     let context = network.context();
     let has_starts = context.settings.max_protocol.includes(Protocol::V3);
@@ -228,6 +239,7 @@ async fn call(
     if mutant!(is_replaced, AnyReplica => false, AnyCluster => false) {
         ours.lost_groups = network.unprotected_groups_with(peer);
     }
+    check_stored_id(network).await?;
     // The introduction is sent even to a host that is refused, so that the refused host's status
     // shows the problem too.
     send(stream, &ours.encode()).await?;
@@ -304,6 +316,7 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, C
     {
         look_up(network, from).await;
     }
+    let hello = check_stored_id(network).await.and(hello);
     let Hello { from, purpose, run, .. } = match hello.and_then(|hello| check_hello(network, hello)) {
         Ok(hello) => hello,
         Err(why) => {

@@ -334,3 +334,26 @@ async fn a_group_is_not_created_before_the_directory_has_stored_its_id() {
     disk.plan(FaultPlan::none());
     host.create(GROUP, [1, 2], Journal::default()).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn peers_do_not_learn_a_directory_id_that_a_restart_would_lose() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new());
+    let disk = SimDisk::new();
+    let (log, syncing) = cluster::log(Some(1), &disk);
+    disk.plan(
+        FaultPlan::none().with(Trigger::From(Call::Rename, 0), Fault::Error(std::io::ErrorKind::Other)),
+    );
+    let options = HostOptions::new().transport(cluster.mesh.listen(&cluster::address(1)));
+    let host = options.start(log, cluster.addresses.clone()).await.unwrap();
+    for id in 2..=3 {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+    status_says(cluster.replica(2), "cannot store the id of its new directory").await;
+    let disk = disk.crash(CrashStyle::KeepAll);
+    drop((host, syncing));
+    cluster.kill(3, CrashStyle::KeepAll);
+    sleep(Duration::from_secs(5)).await;
+    cluster.start(1, disk, How::Create(3)).await;
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+}
