@@ -248,10 +248,10 @@ async fn a_member_learns_of_its_removal_before_the_group_has_a_cluster_id() {
     once(cluster.replica(4).clone(), 0).await.unwrap();
     let disk = cluster.kill(4, CrashStyle::KeepAll);
     cluster.replica(1).within(SOON).remove(4).await.unwrap();
+    fill(cluster.replica(1), 1).await;
     for id in 1..=3 {
         cluster.restart(id).await;
     }
-    once(cluster.replica(1).clone(), 1).await.unwrap();
     cluster.start(4, disk, How::Open).await;
     let why = timeout(SOON, cluster.replica(4).ended()).await;
     assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
