@@ -211,8 +211,8 @@ async fn a_diverged_leader_prefers_a_drained_successor_to_one_that_needs_its_sna
     assert_eq!(members[2].replica.read(|state| state.sum).await.unwrap(), UNLUCKY);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_replica_resumes_when_its_disk_has_space_again() {
+/// Member 1 leads, and has committed 40 commands that do not fit on the disk of member 3.
+async fn cluster_with_a_full_disk() -> Cluster {
     let cluster = Cluster::of_three(1).await;
     cluster.settle().await;
     cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
@@ -221,6 +221,13 @@ async fn a_replica_resumes_when_its_disk_has_space_again() {
     for command in 0..40 {
         cluster.replica(1).propose(Note(command, 50_000)).await.unwrap();
     }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_resumes_when_its_disk_has_space_again() {
+    let cluster = cluster_with_a_full_disk().await;
+    let disk = &cluster.servers[&3].disk;
     let behind = cluster.replica(3).read_within(Duration::MAX, |journal| journal.0.len()).await;
     assert!(behind.unwrap() < 40, "the disk was not full");
     disk.set_space(None);
@@ -230,14 +237,8 @@ async fn a_replica_resumes_when_its_disk_has_space_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_with_a_full_disk_does_not_fill_the_other_logs_with_its_command() {
-    let cluster = Cluster::of_three(1).await;
-    cluster.settle().await;
-    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    let cluster = cluster_with_a_full_disk().await;
     let disk = &cluster.servers[&3].disk;
-    disk.set_space(Some(0));
-    for command in 0..40 {
-        cluster.replica(1).propose(Note(command, 50_000)).await.unwrap();
-    }
     let before = cluster.replica(1).status().await.unwrap().node.last;
     let proposing = tokio::spawn(once(cluster.replica(3).clone(), 40));
     sleep(Duration::from_secs(30)).await;
