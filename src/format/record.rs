@@ -235,8 +235,9 @@ fn encode(
         out.extend_from_slice(part);
     }
     let end = align_up((out.len() - start) as u64, RECORD_ALIGN as u64);
+    out.extend_from_slice(&[0; RECORD_ALIGN]);
     #[allow(clippy::cast_possible_truncation)] // a length of bytes in memory
-    out.resize(start + end as usize, 0);
+    out.truncate(start + end as usize);
     // The header's checksum comes last. Its wide loads would stall on the narrow stores of the
     // header's fields, if those had just been issued.
     let (crc, covered) = out.split_at_mut(start).1.split_at_mut(4);

@@ -122,6 +122,7 @@ impl Kind {
 }
 
 /// The label of a record about a group.
+#[inline]
 pub(super) fn label(kind: Kind, group: u64, at: Position) -> Label {
     Label { kind: kind.to_u8(), stream: group, sequence: at.index, extra: at.term }
 }

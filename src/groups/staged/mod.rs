@@ -165,7 +165,7 @@ impl Staged {
     /// Adds an existing group in its current state.
     pub(in crate::groups) fn add_existing(&mut self, group: Arc<SharedGroup>) -> usize {
         let (seen, at) = look_at(&group);
-        self.add(InBatch::of(group, seen), at)
+        self.add(|| InBatch::of(group, seen), at)
     }
 
     /// Like [`Staged::add_existing`], if the previous batch had this group and it still exists.
@@ -175,7 +175,7 @@ impl Staged {
         let group = self.previous.get_mut(slot)?.take_if(|group| group.id == id)?;
         let (seen, at) = look_at(&group);
         // The id of a removed group may belong to a new one by now.
-        (!seen.gone).then(|| self.add(InBatch::of(group, seen), at))
+        (!seen.gone).then(|| self.add(|| InBatch::of(group, seen), at))
     }
 
     /// Drops the references to the groups of the previous batch.
@@ -186,17 +186,19 @@ impl Staged {
     /// Adds a group that the batch creates.
     pub(in crate::groups) fn create(&mut self, group: u64, root: &Root, replaces: Replaces) -> usize {
         self.add(
-            InBatch::created(group, root, replaces),
+            || InBatch::created(group, root, replaces),
             GroupAddresses { id: group, ..GroupAddresses::default() },
         )
     }
 
     #[inline(always)]
-    fn add(&mut self, in_batch: InBatch, at: GroupAddresses) -> usize {
+    fn add(&mut self, in_batch: impl FnOnce() -> InBatch, at: GroupAddresses) -> usize {
         self.highest = self.highest.max(Some(at.id));
         self.ahead.note(at);
         prefetch_spare(&self.groups, 1);
-        self.groups.push(in_batch);
+        // This builds the item in its place. `push` would copy it from the stack, with wide loads
+        // that stall on the narrow stores of its fields.
+        self.groups.extend(std::iter::once_with(in_batch));
         self.groups.len() - 1
     }
 
@@ -205,6 +207,7 @@ impl Staged {
         self.groups.get(nth).ok_or_else(no_such_number)
     }
 
+    #[inline]
     pub(in crate::groups) fn at_mut(&mut self, nth: usize) -> Result<&mut InBatch> {
         self.groups.get_mut(nth).ok_or_else(no_such_number)
     }

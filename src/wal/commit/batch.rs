@@ -168,10 +168,10 @@ impl Batch {
 
     /// Lends this empty batch the thread's spare memory, which saves an allocation for each append.
     #[inline]
-    pub(crate) fn with_scratch<T>(mut self, use_batch: impl FnOnce(&mut Batch) -> T) -> T {
+    pub(crate) fn with_scratch<T>(&mut self, use_batch: impl FnOnce(&mut Batch) -> T) -> T {
         thread_local!(static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) });
         self.body = SCRATCH.try_with(Cell::take).unwrap_or_default();
-        let result = use_batch(&mut self);
+        let result = use_batch(self);
         if self.body.capacity() <= MAX_SCRATCH {
             self.body.clear();
             // A thread that is ending has no use for the memory.
@@ -318,10 +318,14 @@ impl Batch {
     /// reserves for alignment.
     #[inline(always)]
     fn try_reserve(&mut self, size: usize) -> bool {
+        let needed = size.saturating_add(RECORD_ALIGN);
+        if self.body.capacity() - self.body.len() >= needed {
+            return true;
+        }
         // A small first allocation is left to the code that frames the record, which makes it
         // faster.
         let is_small_first = self.body.capacity() == 0 && size <= 64 << 10;
-        is_small_first || self.body.try_reserve(size.saturating_add(RECORD_ALIGN)).is_ok()
+        is_small_first || self.body.try_reserve(needed).is_ok()
     }
 
     /// Number of records.
