@@ -131,7 +131,17 @@ impl Drop for RoleGuard {
 pub(crate) struct CloseScope<'a>(&'a Opener);
 
 impl Drop for CloseScope<'_> {
+    #[inline]
     fn drop(&mut self) {
+        if with_local(|local| !local.deferred_closes.is_empty()) == Some(true) {
+            self.run_deferred_close();
+        }
+    }
+}
+
+impl CloseScope<'_> {
+    #[cold]
+    fn run_deferred_close(&self) {
         let id = self.0.id();
         let close = with_local(|local| {
             let at = local.deferred_closes.iter().position(|(of, _)| *of == id)?;

@@ -103,7 +103,7 @@ impl CallTracker {
     }
 
     /// Records the start of a call. Dropping the guard records its end.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn begin(&self, op: &'static str, file: &Path, now: Instant) -> CallGuard<'_> {
         let mut state = self.call.lock();
         // Compared as bytes: comparing path components would take longer than everything else here.
@@ -121,13 +121,19 @@ impl CallTracker {
 
     #[inline]
     fn end(&self, state: &mut CallState) {
-        if std::mem::take(&mut state.reported)
-            && let Some(call) = state.in_progress()
-        {
+        if state.reported {
+            self.end_stalled(state);
+        }
+        state.since = None;
+    }
+
+    #[cold]
+    fn end_stalled(&self, state: &mut CallState) {
+        state.reported = false;
+        if let Some(call) = state.in_progress() {
             state.returned.push(call);
             self.returned.store(true, Ordering::Release);
         }
-        state.since = None;
     }
 
     /// Returns the call if it has stalled and is unreported. The caller must then report it.

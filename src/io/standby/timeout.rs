@@ -499,6 +499,27 @@ impl TimedFile {
         let file = Arc::clone(&self.file);
         self.calls.run(bytes, move || call(&*file))
     }
+
+    // This and the next function are not inlined, so that a log without a standby pays only a jump.
+    #[inline(never)]
+    fn timed_write(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
+        let len = buf.len() as u64;
+        self.unsynced.fetch_add(len, Ordering::Relaxed);
+        if let Some(watchdog) = Watchdog::of_this_thread() {
+            return self.calls.run_watched(&watchdog, len, || self.file.write_at(buf, offset));
+        }
+        let bytes = buf.to_vec();
+        self.call(len, move |file| file.write_at(&bytes, offset))
+    }
+
+    #[inline(never)]
+    fn timed_sync(&self) -> io::Result<()> {
+        let bytes = self.unsynced.swap(0, Ordering::Relaxed);
+        match Watchdog::of_this_thread() {
+            Some(watchdog) => self.calls.run_watched(&watchdog, bytes, || self.file.sync_data()),
+            None => self.call(bytes, |file| file.sync_data()),
+        }
+    }
 }
 
 impl File for TimedFile {
@@ -507,16 +528,7 @@ impl File for TimedFile {
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        if !self.calls.are_enabled() {
-            return self.file.write_at(buf, offset);
-        }
-        let len = buf.len() as u64;
-        self.unsynced.fetch_add(len, Ordering::Relaxed);
-        if let Some(watchdog) = Watchdog::of_this_thread() {
-            return self.calls.run_watched(&watchdog, len, || self.file.write_at(buf, offset));
-        }
-        let bytes = buf.to_vec();
-        self.call(len, move |file| file.write_at(&bytes, offset))
+        if self.calls.are_enabled() { self.timed_write(buf, offset) } else { self.file.write_at(buf, offset) }
     }
 
     fn mark_filled(&self) {
@@ -532,14 +544,7 @@ impl File for TimedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if !self.calls.are_enabled() {
-            return self.file.sync_data();
-        }
-        let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        match Watchdog::of_this_thread() {
-            Some(watchdog) => self.calls.run_watched(&watchdog, bytes, || self.file.sync_data()),
-            None => self.call(bytes, |file| file.sync_data()),
-        }
+        if self.calls.are_enabled() { self.timed_sync() } else { self.file.sync_data() }
     }
 
     fn sync_all(&self) -> io::Result<()> {

@@ -48,6 +48,7 @@ impl Buffer {
     }
 
     /// Appends `more` and returns the appended range.
+    #[inline]
     pub(super) fn append(&mut self, more: &[u8]) -> &mut [u8] {
         let at = self.end;
         self.end += more.len();
@@ -67,6 +68,7 @@ impl Buffer {
     }
 
     /// Writes the header, and pads the block to `len` bytes.
+    #[inline]
     pub(super) fn finish(&mut self, header: &[u8; BLOCK_HEADER], len: usize) {
         assert!(len >= self.end, "{} bytes do not fit into {len}", self.end);
         self.bytes.split_at_mut(BLOCK_HEADER).0.copy_from_slice(header);

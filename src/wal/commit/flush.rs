@@ -25,8 +25,9 @@ pub(super) struct InFlightBlock {
     lsn: Lsn,
     kind: BlockKind,
     bytes: Arc<Buffer>,
-    /// The part of the block that is already in the file, written without sync.
-    prefix: Option<WrittenPrefix>,
+    /// The part of the block that is already in the file, written without sync. It is boxed
+    /// because most blocks have none.
+    prefix: Option<Box<WrittenPrefix>>,
     /// Failover has moved the block to another segment.
     is_moved: bool,
     records: u32,
@@ -47,7 +48,7 @@ impl InFlightBlock {
         let before = state.staging().tip();
         let block = state.begin_flush()?;
         block.stamp(now);
-        let prefix = WrittenPrefix::of(block, durable, before.digest);
+        let prefix = WrittenPrefix::of(block, durable, before.digest).map(Box::new);
         let digest = block.close(mutant!(durable, DurableInBlock => Lsn::ZERO), before.digest);
         let after = Tip { segment: Some(block.segment().id()), end: block.padded_end(), digest };
         Some(InFlightBlock { prefix, ..InFlightBlock::of(block, flusher, before, after) })
@@ -125,14 +126,14 @@ impl InFlightBlock {
 
     /// Writes `bytes`, the block's final encoding, and the segment's header page if the block is
     /// the first in its segment.
-    #[inline]
+    #[inline(always)]
     fn write_to_file(&self, bytes: &[u8]) -> Result<()> {
         let header =
             || if self.starts_segment() { write_header_page(&self.segment, self.before) } else { Ok(()) };
         if !self.is_moved {
             header()?;
         }
-        write_block(&self.segment, self.lsn, bytes, self.prefix.as_ref())?;
+        write_block(&self.segment, self.lsn, bytes, self.prefix.as_deref())?;
         // After a failover the header page goes last. It seals the old segment before this block,
         // so if the process were killed between the two writes, the only copy of the block would
         // lie beyond the sealed end and be ignored.
@@ -222,10 +223,8 @@ impl Pipeline {
         if !done.is_empty() {
             MutexGuard::unlocked(&mut state, || done.wake_durable_threads());
         }
-        let next_leader = match self.committer_should_lead(&state) {
-            true => None,
-            false => state.staging_mut().choose_leader(),
-        };
+        let needs_thread = state.staging().has_work() && !self.committer_should_lead(&state);
+        let next_leader = if needs_thread { state.staging_mut().choose_leader() } else { None };
         if next_leader.is_none() {
             mutant!(self.release_leadership(&mut state), HandOver => ());
         }
@@ -249,7 +248,7 @@ impl Pipeline {
     /// Whether the committer should lead even though threads are waiting. It leads under concurrent
     /// writers, so that it can linger until they submit again, and when the log has a standby,
     /// because only the committer can be replaced if the disk stalls.
-    #[inline]
+    #[inline(always)]
     pub(super) fn committer_should_lead(&self, state: &State) -> bool {
         self.options.threads
             && state.leader().committer() != CommitterState::InCallback
@@ -291,7 +290,7 @@ impl Pipeline {
         if state.status().is_poisoned() {
             return None;
         }
-        let block = InFlightBlock::begin(state, flusher, self.durable(), self.options.clock.now())?;
+        let mut block = InFlightBlock::begin(state, flusher, self.durable(), self.options.clock.now())?;
         self.count_submitted(&block);
         let woken = state.wake_queued(self.options.max_staged);
         if state.leader().committer() != CommitterState::Active {
@@ -301,7 +300,9 @@ impl Pipeline {
         if !woken.is_empty() {
             MutexGuard::unlocked(state, || UserCalls::wake(woken));
         }
-        self.flush_in_flight(state, block, write_guard, None, events)
+        // `block` shares a buffer that the flush recycles. It is dropped before the commit lock is
+        // released, so the next block reuses that buffer without a copy.
+        self.flush_in_flight(state, &mut block, write_guard, None, events)
     }
 
     /// Takes over the block in flight from a committer that has stalled, and fails over.
@@ -315,8 +316,8 @@ impl Pipeline {
         let staged = state.staging().in_flight().filter(|_| !state.status().is_poisoned())?;
         let timeout = std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk does not answer");
         let failure = Error::io("write and sync", &staged.segment().path, timeout);
-        let block = InFlightBlock::of(staged, flusher, state.staging().tip(), staged.tip());
-        self.flush_in_flight(state, block, None, Some(failure), events)
+        let mut block = InFlightBlock::of(staged, flusher, state.staging().tip(), staged.tip());
+        self.flush_in_flight(state, &mut block, None, Some(failure), events)
     }
 
     /// Makes the block in flight durable, or poisons the log. Fails over first if `failure` is set.
@@ -324,14 +325,14 @@ impl Pipeline {
     fn flush_in_flight<'a>(
         &'a self,
         state: &mut MutexGuard<'_, State>,
-        mut block: InFlightBlock,
+        block: &mut InFlightBlock,
         mut write_guard: Option<WriteGuard<'a>>,
         failure: Option<Error>,
         events: &mut Vec<Event>,
     ) -> Option<Waiters> {
         let written: Result<Option<Instant>> = MutexGuard::unlocked(state, || {
-            let Some(timing) = self.write(&mut block, &mut write_guard, failure)? else { return Ok(None) };
-            self.record_flush(&block, &timing, events);
+            let Some(timing) = self.write(block, &mut write_guard, failure)? else { return Ok(None) };
+            self.record_flush(block, &timing, events);
             Ok(Some(timing.durable_at))
         });
         Some(match written {
@@ -414,7 +415,9 @@ impl Pipeline {
         }
         let result = block.write_to_file(encoded);
         drop(watched);
-        result.or_else(|e| self.retry_on_full_disk(block, encoded, e))?;
+        if let Err(e) = result {
+            self.retry_on_full_disk(block, encoded, e)?;
+        }
         self.progress.publish_delivered(block.after.end);
         *write_guard = None;
         let written = Instant::now();
@@ -445,7 +448,7 @@ impl Pipeline {
 
     /// Puts this thread's disk calls under the watchdog (the thread that takes over when one times
     /// out), if this thread is the committer and a watchdog is running.
-    #[inline]
+    #[inline(always)]
     fn arm_watchdog(&self, block: &InFlightBlock) -> Option<Watched> {
         // A watched thread writes without the write lock, and relies on `Progress::delivered` to
         // hold back later writes. That does not work for a block moved by a failover: `delivered`
@@ -485,7 +488,7 @@ impl Pipeline {
     fn complete_flush(
         &self,
         state: &mut MutexGuard<'_, State>,
-        block: InFlightBlock,
+        block: &InFlightBlock,
         at: Instant,
     ) -> Waiters {
         self.progress.publish(block.after.end);
@@ -493,10 +496,7 @@ impl Pipeline {
             drop(self.poison_internal(state, "a flush completed, but no block was in flight"));
             return Waiters::default();
         };
-        self.update_concurrency(state, &done, &block);
-        // Drop the leader's reference to the block's buffer, so that the buffer can be reused
-        // without a copy.
-        drop(block.bytes);
+        self.update_concurrency(state, &done, block);
         state.staging_mut().recycle(buffer);
         state.request_deferred_segment(&*self.segments);
         self.monitor.note_oldest_write(state.oldest_write());
@@ -524,9 +524,13 @@ impl Pipeline {
         if timing.sync >= self.options.slow_sync {
             self.record_slow_sync(&block.segment, timing.sync, events);
         }
-        if !block.starts_segment() {
-            return;
+        if block.starts_segment() {
+            self.record_new_segment(block, events);
         }
+    }
+
+    #[cold]
+    fn record_new_segment(&self, block: &InFlightBlock, events: &mut Vec<Event>) {
         let _span = span!(DEBUG, "rotation", segment = block.segment.id().get());
         if block.before.segment.is_some() {
             self.counters.rotations.add(1);
@@ -535,6 +539,7 @@ impl Pipeline {
         self.segments.started(&block.segment, block.before);
     }
 
+    #[cold]
     fn record_slow_sync(&self, segment: &Segment, took: Duration, events: &mut Vec<Event>) {
         self.counters.slow_syncs.add(1);
         self.options.observed.keep(events, || Event::SlowSync(took));

@@ -223,7 +223,7 @@ impl Pipeline {
     }
 
     /// Rejects a batch that this log can never accept.
-    #[inline]
+    #[inline(always)]
     pub(super) fn check(&self, batch: &Batch) -> Result<()> {
         self.opener.check()?;
         let log = &self.options.encoder;
@@ -452,7 +452,7 @@ impl Pipeline {
         self.wait_staged(self.state.lock(), seq, end)
     }
 
-    #[inline]
+    #[inline(always)]
     fn wait_staged(&self, mut state: MutexGuard<'_, State>, seq: BlockSeq, end: Lsn) -> Result<()> {
         if self.durable() >= end {
             return Ok(());
@@ -464,6 +464,10 @@ impl Pipeline {
             state.leader_mut().acquire();
             return self.lead(state, end);
         }
+        self.wait_for_leader(state, seq, end)
+    }
+
+    fn wait_for_leader(&self, mut state: MutexGuard<'_, State>, seq: BlockSeq, end: Lsn) -> Result<()> {
         self.may_wait(&state)?;
         self.request_flush(&mut state);
         let Some(waiters) = state.staging_mut().waiters(seq) else {

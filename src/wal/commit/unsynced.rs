@@ -291,7 +291,7 @@ impl WrittenPrefix {
 
 /// Writes a closed block. If a prefix is in the file already, the writes are ordered so that the
 /// prefix stays valid wherever the process is killed.
-#[inline]
+#[inline(always)]
 pub(super) fn write_block(
     segment: &Segment,
     lsn: Lsn,
@@ -333,6 +333,7 @@ fn is_within_a_page(at: u64, len: usize) -> bool {
     at % PAGE as u64 + len as u64 <= PAGE as u64
 }
 
+#[inline]
 fn write_at(segment: &Segment, lsn: Lsn, bytes: &[u8]) -> Result<()> {
     write_all_at(&*segment.file, bytes, segment.offset(lsn)).map_err(Error::at("write", &segment.path))
 }

@@ -23,6 +23,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::task::Waker;
 
+use thin_vec::ThinVec;
+
 use crate::error::{Error, Result};
 use crate::lsn::Lsn;
 use crate::util::sync::{Futex, Mutex};
@@ -163,7 +165,7 @@ pub(crate) struct Waiters {
     gate: Option<Arc<Gate>>,
     /// The number of threads at the gate that have not been promoted to flush leader.
     threads: usize,
-    others: Vec<Waiter>,
+    others: ThinVec<Waiter>,
 }
 
 /// A waiter that is woken by running user code.

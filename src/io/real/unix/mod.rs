@@ -172,6 +172,7 @@ pub(crate) fn is_same_file(a: &dyn File, b: &dyn File) -> io::Result<bool> {
 }
 
 /// Fails in a forked child. This is a backstop: the public handles check first.
+#[inline]
 fn only_in(process: Process) -> io::Result<()> {
     if process.is_current() { Ok(()) } else { Err(io::Error::other("opened by the parent of this process")) }
 }

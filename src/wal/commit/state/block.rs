@@ -163,7 +163,7 @@ impl StagedBlock {
     ///
     /// The caller has checked [`StagedBlock::has_space`]. Returns `None` if the batch's record
     /// count does not match its contents; the block must not be written then.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append(&mut self, batch: &Batch) -> Option<Lsn> {
         let first = self.end();
         self.batches += 1;

@@ -124,7 +124,9 @@ impl State {
     /// further block with `len` bytes of records.
     #[inline]
     pub(crate) fn segment_for_new_block(&mut self, len: u64, pool: SpacePool) -> Option<Arc<Segment>> {
-        self.staging.close_open();
+        if self.staging.has_open() {
+            self.staging.close_open();
+        }
         self.rotation.current_with_space(self.staging.tail(), len, pool).cloned()
     }
 

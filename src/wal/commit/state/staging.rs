@@ -152,7 +152,7 @@ impl Staging {
     }
 
     /// Opens an empty block at the tail. No block may be open.
-    #[inline]
+    #[inline(always)]
     pub(super) fn open_block(&mut self, kind: BlockKind, segment: Arc<Segment>) {
         self.newest = self.newest.next();
         let buffer = self.buffers.pop().unwrap_or_default();
