@@ -15,7 +15,7 @@
 //! # Example without a protocol
 //!
 //! ```
-//! use seawall::groups::GroupLog;
+//! use seawall::groups::{EntryKind, GroupLog};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
@@ -29,8 +29,9 @@
 //! assert_eq!(indexes, 0..2);
 //! assert_eq!(orders.entries(0..2, u64::MAX)?[1].payload, "order 18");
 //!
-//! // Drop the consumed entries.
+//! // Append a payment at index 1 in term 0, and drop the consumed orders, atomically.
 //! let mut batch = log.batch();
+//! batch.append(2, 1)?.push(0, EntryKind::ZERO, &[b"payment 5"])?;
 //! batch.purge(1, orders.last()?.unwrap())?;
 //! log.commit(batch)?;
 //! log.purge()?;
