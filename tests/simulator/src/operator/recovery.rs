@@ -267,7 +267,7 @@ async fn follow_advice_for(
     if process.replicas.runs(group) {
         return leave_abandoned_history(process, group).await
             || upgrade_if_asked(world, server, group).await
-            || relieve_diverged_only_voter(world, process, group).await.is_some();
+            || relieve_diverged_last_copy(world, process, group).await.is_some();
     }
     let message = match process.replicas.error(group.group) {
         Some(Error::Removed { .. }) if !group.membership().newest().has(server.id) => return false,
@@ -308,18 +308,28 @@ async fn leave_abandoned_history(process: &'static Process, group: &'static Inca
     is_reported && process.call(process.delete_replica(group.group)).await == Some(true)
 }
 
-/// Promotes a learner, or else restarts the voter, if that says that it withholds a snapshot.
-async fn relieve_diverged_only_voter(
+/// Acts for a leader that says that it withholds a snapshot, if no other voter can ever send one:
+/// promotes a learner, or else restarts the leader.
+async fn relieve_diverged_last_copy(
     world: &'static World,
     process: &'static Process,
     group: &'static Incarnation,
 ) -> Option<()> {
     let id = process.id();
-    let is_only_voter = group.membership().newest().voters.iter().eq([&id]);
-    (is_only_voter && group.placement().tainted.contains(&id)).then_some(())?;
+    group.placement().tainted.contains(&id).then_some(())?;
+    let voters = group.membership().newest().voters.clone();
+    let is_only_voter = voters.iter().eq([&id]);
+    let has_lost_data = |voter: &u64| {
+        let volume = world.server(*voter).volume().id;
+        !group.membership().is_intact(*voter, volume)
+    };
+    (is_only_voter || voters.iter().any(has_lost_data)).then_some(())?;
     let status = observe(world, group, &[id].into()).await.remove(&id)?.status;
     status.members.iter().find(|member| withholds_snapshot(&status, member.id))?;
-    let mut learners = status.members.iter().filter(|member| !member.votes);
+    let mut others = voters.iter().filter(|voter| **voter != id);
+    others.all(|voter| has_lost_data(voter) || withholds_snapshot(&status, *voter)).then_some(())?;
+    // With other voters, a promotion would need their acknowledgements.
+    let mut learners = status.members.iter().filter(|member| is_only_voter && !member.votes);
     match learners.find(|it| it.lacks == Some(0) && it.is_active == Some(true) && it.diverged_at.is_none()) {
         Some(learner) => {
             let promotion = Change::Promote(learner.id);
