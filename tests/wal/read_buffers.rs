@@ -66,7 +66,9 @@ fn summary_survives_recycling() {
 #[cfg_attr(windows, ignore = "files are not mapped on Windows, so that a record holds no space")]
 fn space_pinned_by_buffers_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let wal = Options::new().segment_size(32 << 10).spare_segments(0).open(dir.path()).unwrap();
+    // A marker block after the first record would leave its segment no room for a second one.
+    let options = Options::new().idle_marker(Duration::from_secs(3600));
+    let wal = options.segment_size(32 << 10).spare_segments(0).open(dir.path()).unwrap();
     fill(&wal, 9);
     // Until its footer is written, the log itself may hold a segment.
     await_footers(&wal);
