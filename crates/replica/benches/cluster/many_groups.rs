@@ -11,6 +11,9 @@ use crate::{Failure, arguments};
 
 const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 
+/// The interval grows with the wait, which adds at most 5 % to a result.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The time between the last election and the measurement of idle groups.
 const SETTLING: Duration = Duration::from_secs(2);
 
@@ -20,17 +23,22 @@ pub(crate) fn await_leaders(servers: &mut [Server], groups: u64) -> Result<Vec<u
     let begun = Instant::now();
     let members = 1..=servers.len();
     loop {
-        let views = servers.iter_mut().map(|server| server.ask("leaders")).collect::<Result<Vec<_>, _>>()?;
-        let digits = views[0].bytes().map(|digit| usize::from(digit - b'0'));
+        let view = servers[0].ask("leaders")?;
+        let digits = view.bytes().map(|digit| usize::from(digit - b'0'));
         let leaders: Vec<usize> = digits.filter(|leader| members.contains(leader)).collect();
-        if views.iter().all(|view| *view == views[0]) && leaders.len() as u64 == groups {
+        // An answer visits every group, so the others are not asked in vain.
+        let mut is_agreed = leaders.len() as u64 == groups;
+        for server in &mut servers[1..] {
+            is_agreed = is_agreed && server.ask("leaders")? == view;
+        }
+        if is_agreed {
             return Ok(leaders);
         }
         if begun.elapsed() > GIVE_UP_AFTER {
             let known = leaders.len();
             return Err(format!("after {GIVE_UP_AFTER:?}, the first member knows {known} leaders").into());
         }
-        sleep(Duration::from_millis(100));
+        sleep(MIN_POLL_INTERVAL.max(begun.elapsed() / 20));
     }
 }
 
