@@ -21,13 +21,17 @@ impl LogUsage {
         GroupUsage { host: Arc::clone(self), bytes: 0 }
     }
 
+    pub(crate) fn groups(&self) -> u64 {
+        self.groups.load(Ordering::Relaxed)
+    }
+
     /// The bytes that a group may keep below its snapshot, and as many above it, so that the host
     /// stays within `limit`. While it does, a few busy groups may use what the others leave.
     pub(crate) fn allowance(&self, limit: u64) -> u64 {
         if self.bytes.load(Ordering::Relaxed) <= limit {
             return u64::MAX;
         }
-        limit / 2 / self.groups.load(Ordering::Relaxed).max(1)
+        limit / 2 / self.groups().max(1)
     }
 }
 

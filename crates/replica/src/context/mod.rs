@@ -33,6 +33,10 @@ use crate::rebuild::{Inventory, InventoryFile, SetAsideLogs};
 /// The pause before a failed write of the identity files is repeated.
 const IDENTITY_RETRY: Duration = Duration::from_secs(1);
 
+/// Sets the pause between background writes of the files that list every group. Without it, many
+/// new groups would have them encoded without a break, under locks that the drivers need.
+const GROUPS_PER_MILLISECOND: u64 = 32;
+
 /// The bounds of the time between two checks of the files beside the log, which are small.
 const MIN_FILE_SCRUB: Duration = Duration::from_secs(1);
 const MAX_FILE_SCRUB: Duration = Duration::from_secs(60);
@@ -136,6 +140,10 @@ impl Context {
             self.identity_changed.notified().await;
             if self.sync_identity().await.is_err() || self.sync_inventory().await.is_err() {
                 sleep(IDENTITY_RETRY).await;
+            }
+            let millis = self.log_usage.groups() / GROUPS_PER_MILLISECOND;
+            if millis > 0 {
+                sleep(Duration::from_millis(millis)).await;
             }
         }
     }
