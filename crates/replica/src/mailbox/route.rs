@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{NodeResult, NodeStatus, RepairMessage, SnapshotReceiving};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -166,12 +167,12 @@ impl Route {
         kind: EventKind,
         permit: Option<OwnedSemaphorePermit>,
     ) {
-        drop(
-            self.0
-                .driver
-                .send(Event { slot: self.0.slot, kind, sender: Some(sender), _permit: permit })
-                .await,
-        );
+        let event = Event { slot: self.0.slot, kind, sender: Some(sender), _permit: permit };
+        // tokio makes a task yield after 128 calls of `send`. On a busy runtime, a connection would
+        // then deliver fewer heartbeats than the drivers produce, and fall behind without end.
+        if let Err(TrySendError::Full(event)) = self.0.driver.try_send(event) {
+            drop(self.0.driver.send(event).await);
+        }
     }
 
     /// Drops the event if the driver's inbox is full.
@@ -221,5 +222,22 @@ impl EventKind {
     pub(crate) fn is_vote_request(&self) -> bool {
         let is_one = |kind| matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         matches!(self, EventKind::Raft(message) if is_one(message.get_msg_type()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_fills_the_inbox_before_it_yields() {
+        let (events, mut inbox) = mpsc::channel(1000);
+        let route = Route::new(events, 0);
+        let sender = FrameSender { member: 2, stamp: Stamp::default() };
+        let driver = tokio::spawn(async move { inbox.recv_many(&mut Vec::new(), 2000).await });
+        for _ in 0..2000 {
+            route.deliver(sender, EventKind::PlaceLeader, None).await;
+        }
+        assert_eq!(driver.await.unwrap(), 1000);
     }
 }
