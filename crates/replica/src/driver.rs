@@ -14,8 +14,10 @@
 //! instead of spending its time on heartbeats and elections that time out.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use seawall::Condition;
@@ -82,6 +84,9 @@ struct Driver {
     /// This host's member of each group, indexed by slot. A slot is never reused, so a late event
     /// cannot reach another group.
     slots: Vec<Option<Box<Member>>>,
+    /// By slot, whether the member was neither quiescent nor parked after its last turn. A sweep
+    /// thus does not touch the memory of the others.
+    awake: Vec<bool>,
     clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
@@ -109,6 +114,7 @@ impl DriverHandle {
             inbox,
             control,
             slots: Vec::new(),
+            awake: Vec::new(),
             clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
             sweep: None,
@@ -162,6 +168,11 @@ impl Driver {
                 _ = ticks.tick() => self.tick(),
                 () = &mut notices_due, if self.notices.next_check().is_some() => self.send_notices(),
                 () = std::future::ready(()), if is_sweeping => {}
+            }
+            // `select!` chooses at random. With long turns, a tick that waited for its choice would
+            // make this host look silent.
+            if poll_fn(|task| Poll::Ready(ticks.poll_tick(task))).await.is_ready() {
+                self.tick();
             }
             // Clients that were just answered are likely to propose again. Let them run first, so
             // that their proposals share one sync. A lone client would only pay for the system
@@ -231,7 +242,7 @@ impl Driver {
                 return;
             }
             if let Some(member) = member
-                && (sweep.checked.contains(&slot) || !(member.is_quiescent() || member.is_parked()))
+                && (sweep.checked.contains(&slot) || self.awake.get(slot) == Some(&true))
             {
                 member.set_clock(&self.clock);
                 member.tick(&mut self.clock);
@@ -284,6 +295,7 @@ impl Driver {
                     member.begin_stop();
                 }
                 self.slots.resize_with(self.slots.len().max(slot + 1), || None);
+                self.awake.resize(self.slots.len(), false);
                 self.put(member);
             }
             DriverCommand::Stop(reply) => {
@@ -297,7 +309,9 @@ impl Driver {
     }
 
     fn put(&mut self, member: Box<Member>) {
-        if let Some(slot) = self.slots.get_mut(member.mailbox().wakeup().slot()) {
+        let slot = member.mailbox().wakeup().slot();
+        if let (Some(slot), Some(is_awake)) = (self.slots.get_mut(slot), self.awake.get_mut(slot)) {
+            *is_awake = !(member.is_quiescent() || member.is_parked());
             *slot = Some(member);
         }
     }
