@@ -24,8 +24,12 @@ pub(crate) struct Limits {
     pub(crate) snapshot_seats: usize,
     /// The members that a driver ticks before it handles messages again.
     pub(crate) ticks_per_turn: usize,
+    /// The unanswered heartbeats that a driver repeats in a tick without backoff.
+    pub(crate) repeated_heartbeats: usize,
     /// The members of a driver that run an election, or wait for one with a running timer.
-    pub(crate) elections: usize,
+    pub(crate) max_elections: usize,
+    /// The same while elections are slow.
+    pub(crate) min_elections: usize,
 }
 
 impl Limits {
@@ -40,7 +44,9 @@ impl Limits {
         snapshot_transfers: 8,
         snapshot_seats: 32,
         ticks_per_turn: 128,
-        elections: 128,
+        repeated_heartbeats: 16,
+        max_elections: 128,
+        min_elections: 16,
     };
 
     /// Limits that a short simulation reaches.
@@ -56,6 +62,8 @@ impl Limits {
         snapshot_transfers: 1,
         snapshot_seats: 2,
         ticks_per_turn: 2,
-        elections: 4,
+        repeated_heartbeats: 1,
+        max_elections: 4,
+        min_elections: 2,
     };
 }

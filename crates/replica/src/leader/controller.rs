@@ -45,6 +45,10 @@ impl Controller {
         }
     }
 
+    pub(super) fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
     /// Whether the applied membership and metadata include every change in the log.
     pub(crate) fn is_settled(&self, group: &LedGroup<'_>) -> bool {
         group.applied >= self.last_change

@@ -127,6 +127,11 @@ impl Leader {
         !self.unapplied.is_empty()
     }
 
+    /// The index of the last change of the members or the metadata, or else of the term's start.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.controller.last_change()
+    }
+
     pub(crate) fn placement(&mut self) -> &mut Placement {
         &mut self.placement
     }

@@ -1,14 +1,20 @@
 //! A member's side of the [election queue](super::election_queue).
 
+use seawall::raft::PeerStatus;
+
 use super::Member;
 use super::driver_clock::DriverClock;
 use super::election_queue::{Parked, Ticket};
+use crate::health::failure_detector::FailureDetector;
 use crate::health::liveness::ACTIVE_TICKS;
 
 /// The ticks for which a ticket lasts: the longest election timeout before a campaign, and the
-/// shortest one after its start.
+/// shortest one after its start. A new leader's ticket is renewed with each of its own entries.
 const TIMER_TICKS: u64 = 2 * ACTIVE_TICKS;
 const CAMPAIGN_TICKS: u64 = ACTIVE_TICKS;
+
+/// Tickets that expired under congestion would admit groups faster than the hosts settle them.
+const CONGESTED_SETTLING_TICKS: u64 = 5 * ACTIVE_TICKS;
 
 #[derive(Default)]
 pub(super) enum Candidacy {
@@ -17,8 +23,29 @@ pub(super) enum Candidacy {
     Parked,
     Running {
         _ticket: Ticket,
-        ticks_left: u64,
+        stage: Stage,
+        /// The driver's tick at which the stage began.
+        since: u64,
+        /// The member's own ticks since, which are fewer while its driver is overloaded.
+        ticks: u64,
     },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The election timer runs.
+    Waiting,
+    Campaigning,
+    /// The member has won, and commits the entries that begin its term or set up its group.
+    Settling {
+        last_change: u64,
+    },
+}
+
+impl Candidacy {
+    fn running(ticket: Ticket, stage: Stage, since: u64) -> Candidacy {
+        Candidacy::Running { _ticket: ticket, stage, since, ticks: 0 }
+    }
 }
 
 impl Member {
@@ -40,9 +67,14 @@ impl Member {
     }
 
     pub(super) fn tick_candidacy(&mut self, clock: &mut DriverClock) {
-        if let Candidacy::Running { ticks_left, .. } = &mut self.candidacy {
-            *ticks_left -= 1;
-            if *ticks_left == 0 {
+        if let Candidacy::Running { stage, ticks, .. } = &mut self.candidacy {
+            *ticks += 1;
+            let lifetime = match stage {
+                Stage::Waiting => TIMER_TICKS,
+                Stage::Settling { .. } if clock.elections().is_congested() => CONGESTED_SETTLING_TICKS,
+                Stage::Campaigning | Stage::Settling { .. } => CAMPAIGN_TICKS,
+            };
+            if *ticks >= lifetime {
                 self.candidacy = Candidacy::None;
             }
         }
@@ -50,7 +82,7 @@ impl Member {
             return;
         }
         match clock.elections().free_ticket(self.now) {
-            Some(ticket) => self.candidacy = Candidacy::Running { _ticket: ticket, ticks_left: TIMER_TICKS },
+            Some(ticket) => self.candidacy = Candidacy::running(ticket, Stage::Waiting, self.now),
             None => {
                 // Parked members have no random timeout, so their ranks keep them apart.
                 let rank = self.rank(&self.mailbox.view().borrow().voters) as u64;
@@ -67,9 +99,7 @@ impl Member {
             Candidacy::None => clock.elections().free_ticket(self.now),
         };
         match ticket {
-            Some(ticket) => {
-                self.candidacy = Candidacy::Running { _ticket: ticket, ticks_left: CAMPAIGN_TICKS }
-            }
+            Some(ticket) => self.candidacy = Candidacy::running(ticket, Stage::Campaigning, self.now),
             None => self.park(clock, 0),
         }
         !self.is_parked()
@@ -83,18 +113,43 @@ impl Member {
         if unreachable > 0 && 2 * unreachable >= voters.len() {
             return self.park(clock, ACTIVE_TICKS);
         }
-        self.candidacy =
-            Candidacy::Running { _ticket: clock.elections().ticket(), ticks_left: CAMPAIGN_TICKS };
+        self.candidacy = Candidacy::running(clock.elections().ticket(), Stage::Campaigning, self.now);
         // A member that cannot campaign still needs its ticks.
         self.node.campaign().ok();
         self.mailbox.wakeup().wake_driver();
     }
 
-    /// Runs after every turn. A new leader keeps its ticket while it has work.
-    pub(super) fn review_candidacy(&mut self) {
-        let is_settling = self.leadership.is_own() && !self.quiescence.has_been_idle() && !self.is_parked();
-        if !matches!(self.candidacy, Candidacy::None) && self.node.leader().is_some() && !is_settling {
-            self.candidacy = Candidacy::None;
+    /// Whether a new leader's own entries have reached all live hosts, so that the slowest host
+    /// sets the pace. Its clients may keep it from ever being idle.
+    fn has_settled(&self, last_change: u64, hosts: &FailureDetector) -> bool {
+        let is_live = |peer: u64| hosts.epoch(peer).is_some();
+        let is_behind = |peer: &PeerStatus| peer.matched < last_change && is_live(peer.id);
+        // The setup of a new group ends with its registry, and needs all members.
+        let is_in_setup = self.metadata.registry.is_none()
+            && !self.quiescence.has_been_idle()
+            && self.peers.ids().iter().all(|peer| is_live(*peer));
+        !is_in_setup && self.queue.applied() >= last_change && !self.node.status().peers.iter().any(is_behind)
+    }
+
+    /// Runs after every turn.
+    pub(super) fn review_candidacy(&mut self, clock: &mut DriverClock) {
+        if matches!(self.candidacy, Candidacy::None) || self.node.leader().is_none() {
+            return;
         }
+        let Some(last_change) = self.leadership.own().map(|leader| leader.last_change()) else {
+            self.candidacy = Candidacy::None;
+            return;
+        };
+        let next = (!self.has_settled(last_change, clock.hosts())).then_some(Stage::Settling { last_change });
+        match self.candidacy {
+            Candidacy::Running { stage, .. } if Some(stage) == next => return,
+            // The election was a transfer, or its start is unknown.
+            Candidacy::Running { stage: Stage::Waiting, .. } | Candidacy::Parked | Candidacy::None => {}
+            Candidacy::Running { since, .. } => clock.elections().record_step(self.now - since),
+        }
+        self.candidacy = match next {
+            Some(stage) => Candidacy::running(clock.elections().ticket(), stage, self.now),
+            None => Candidacy::None,
+        };
     }
 }

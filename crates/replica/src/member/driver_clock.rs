@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::election_queue::ElectionQueue;
+use super::heartbeat_backoff::RepeatBudget;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
 use crate::util::mutant::mutant;
@@ -19,12 +20,14 @@ pub(crate) struct DriverClock {
     /// directory's incarnation.
     generations: [u64; 3],
     elections: ElectionQueue,
+    repeats: RepeatBudget,
 }
 
 impl DriverClock {
     pub(crate) fn new(network: Arc<Network>, driver: usize) -> DriverClock {
         DriverClock {
-            elections: ElectionQueue::new(network.context().settings.limits.elections),
+            elections: ElectionQueue::new(&network.context().settings.limits),
+            repeats: RepeatBudget::new(0),
             network,
             driver,
             now: 0,
@@ -37,8 +40,10 @@ impl DriverClock {
     /// Returns whether something has changed that concerns quiescent members.
     pub(crate) fn tick(&mut self) -> bool {
         self.now += 1;
+        self.elections.tick();
         self.own_silence = self.network.driver_ticked(self.driver);
         let context = self.network.context();
+        self.repeats = RepeatBudget::new(context.settings.limits.repeated_heartbeats);
         let generations =
             [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
         let received = mutant!(self.network.received_heartbeats(), NoFailureDetection => {
@@ -66,6 +71,10 @@ impl DriverClock {
 
     pub(super) fn elections(&mut self) -> &mut ElectionQueue {
         &mut self.elections
+    }
+
+    pub(super) fn repeats(&mut self) -> &mut RepeatBudget {
+        &mut self.repeats
     }
 
     /// The slot of the next parked member whose turn has come.

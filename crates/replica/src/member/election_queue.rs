@@ -4,9 +4,26 @@
 //! out and begin again without end. So a member needs a *ticket* to run its election timer and to
 //! campaign. The others are parked, and cost nothing but their answers to other members. A ticket
 //! is returned when the election is over, so elections begin at the rate at which they end.
+//!
+//! The number of tickets is a congestion window. Every awake group adds heartbeats to the queues
+//! between the hosts, so a number that suits fast hosts would make slow ones time out. The window
+//! shrinks with each slow step, and grows with each quick one. A *step* is an election, or the
+//! replication of one of the new leader's own entries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use crate::context::limits::Limits;
+
+/// A step is slow if it takes this many ticks, which is half of the shortest election timeout.
+const SLOW_STEP_TICKS: u64 = 5;
+
+/// The tickets that a slow step costs. It outweighs the group's other steps, which need only a
+/// majority and so hide a single slow host.
+const SLOW_STEP_COST: usize = 4;
+
+/// The hosts count as congested for this many ticks after a slow step.
+const CONGESTION_TICKS: u64 = 50;
 
 pub(super) struct Ticket {
     _counted: Arc<()>,
@@ -20,19 +37,55 @@ pub(super) struct Parked {
 }
 
 pub(super) struct ElectionQueue {
-    max_tickets: usize,
+    window: usize,
+    min_window: usize,
+    max_window: usize,
+    congested_ticks_left: u64,
     /// Each ticket is a clone.
     tickets: Arc<()>,
     parked: BTreeSet<Parked>,
 }
 
 impl ElectionQueue {
-    pub(super) fn new(max_tickets: usize) -> ElectionQueue {
-        ElectionQueue { max_tickets, tickets: Arc::default(), parked: BTreeSet::new() }
+    pub(super) fn new(limits: &Limits) -> ElectionQueue {
+        ElectionQueue {
+            window: limits.max_elections,
+            min_window: limits.min_elections,
+            max_window: limits.max_elections,
+            congested_ticks_left: 0,
+            tickets: Arc::default(),
+            parked: BTreeSet::new(),
+        }
+    }
+
+    /// Reopens the window after a storm.
+    pub(super) fn tick(&mut self) {
+        self.congested_ticks_left = self.congested_ticks_left.saturating_sub(1);
+        if !self.is_congested() {
+            self.grow();
+        }
+    }
+
+    pub(super) fn is_congested(&self) -> bool {
+        self.congested_ticks_left > 0
+    }
+
+    /// Takes a completed step. One that never completes shows an absent member, not congestion.
+    pub(super) fn record_step(&mut self, ticks: u64) {
+        if ticks < SLOW_STEP_TICKS {
+            self.grow();
+        } else {
+            self.window = self.min_window.max(self.window.saturating_sub(SLOW_STEP_COST));
+            self.congested_ticks_left = CONGESTION_TICKS;
+        }
+    }
+
+    fn grow(&mut self) {
+        self.window = self.max_window.min(self.window + 1);
     }
 
     fn has_ticket(&self) -> bool {
-        Arc::strong_count(&self.tickets) <= self.max_tickets
+        Arc::strong_count(&self.tickets) <= self.window
     }
 
     fn is_due(&self, now: u64) -> bool {
@@ -44,7 +97,7 @@ impl ElectionQueue {
         (self.has_ticket() && !self.is_due(now)).then(|| self.ticket())
     }
 
-    /// A ticket for the member that [`ElectionQueue::next_due`] has returned.
+    /// A ticket for the member that [`ElectionQueue::next_due`] has returned, or for a new leader.
     pub(super) fn ticket(&self) -> Ticket {
         Ticket { _counted: Arc::clone(&self.tickets) }
     }
@@ -56,5 +109,28 @@ impl ElectionQueue {
     /// The slot of the next member that may campaign. It may have found a leader meanwhile.
     pub(super) fn next_due(&mut self, now: u64) -> Option<usize> {
         (self.has_ticket() && self.is_due(now)).then(|| self.parked.pop_first())?.map(|parked| parked.slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn free_tickets(queue: &ElectionQueue) -> usize {
+        let held: Vec<Ticket> = std::iter::from_fn(|| queue.free_ticket(0)).collect();
+        held.len()
+    }
+
+    #[test]
+    fn slow_steps_narrow_the_window_until_the_congestion_is_over() {
+        let limits = Limits::DEFAULT;
+        let mut queue = ElectionQueue::new(&limits);
+        queue.record_step(SLOW_STEP_TICKS - 1);
+        assert_eq!(free_tickets(&queue), limits.max_elections);
+        (0..100).for_each(|_| queue.record_step(SLOW_STEP_TICKS));
+        (1..CONGESTION_TICKS).for_each(|_| queue.tick());
+        assert_eq!(free_tickets(&queue), limits.min_elections);
+        (0..limits.max_elections).for_each(|_| queue.tick());
+        assert_eq!(free_tickets(&queue), limits.max_elections);
     }
 }

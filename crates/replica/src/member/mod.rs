@@ -8,6 +8,7 @@ pub(crate) mod driver_clock;
 mod election_queue;
 mod gauges;
 mod handover;
+mod heartbeat_backoff;
 mod identity_checks;
 mod leadership;
 pub(crate) mod notice_timer;
@@ -33,6 +34,7 @@ use self::digests::Digests;
 use self::driver_clock::DriverClock;
 use self::gauges::Gauges;
 use self::handover::Occasion;
+use self::heartbeat_backoff::HeartbeatBackoff;
 use self::leadership::{LeaderChange, Leadership};
 use self::outbox::Outbox;
 use self::peers::Peers;
@@ -103,6 +105,7 @@ pub(crate) struct Member {
     peers: Peers,
     liveness: Liveness,
     quiescence: Quiescence,
+    backoff: HeartbeatBackoff,
     reads: Reads,
     loss: ReportedLoss,
     /// `None` if the state machine has no digest.
@@ -153,6 +156,7 @@ impl Member {
             peers: Peers::default(),
             liveness: Liveness::default(),
             quiescence: Quiescence::default(),
+            backoff: HeartbeatBackoff::default(),
             reads: Reads::default(),
             loss: ReportedLoss::default(),
             digests: has_digest.then(Digests::default),
@@ -240,6 +244,7 @@ impl Member {
         let Some(change) = self.leadership.update(&self.node, leader, limits, self.now) else { return };
         self.stake.set_leading(self.leadership.is_own());
         self.quiescence.reset(&self.outbox);
+        self.backoff = HeartbeatBackoff::default();
         if leader.is_some() {
             self.mailbox.leader_changed();
         }
@@ -406,8 +411,11 @@ impl Member {
 
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
         self.mailbox.wakeup().join_next_turn();
-        if sender.is_some_and(|sender| !self.admit(sender, &event)) {
-            return;
+        if let Some(sender) = sender {
+            self.backoff.record_answer(sender.member);
+            if !self.admit(sender, &event) {
+                return;
+            }
         }
         match event {
             EventKind::Registration(_) => {}

@@ -119,8 +119,13 @@ impl Outbox {
         self.awaited.insert(follower, index);
     }
 
+    /// Whether a follower has acknowledged an append since its last heartbeat was due.
+    pub(crate) fn has_acknowledged(&self, follower: u64) -> bool {
+        self.acknowledged.contains(&follower)
+    }
+
     pub(crate) fn record_acknowledgement(&mut self, follower: u64) {
-        if !self.acknowledged.contains(&follower) {
+        if !self.has_acknowledged(follower) {
             self.acknowledged.push(follower);
         }
     }

@@ -9,6 +9,7 @@ use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
 use crate::network::{SnapshotOrigin, send_snapshot};
 use crate::wire::frame::Body;
+use crate::wire::heartbeat::HeartbeatKind;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 use seawall::raft::{Apply, Output};
 use std::time::Duration;
@@ -168,7 +169,7 @@ impl Member {
             self.outbox.set_answered();
         }
         self.review_quiescence(clock.hosts());
-        self.review_candidacy();
+        self.review_candidacy(clock);
     }
 
     fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
@@ -188,6 +189,11 @@ impl Member {
         for message in messages {
             let to = message.to;
             let term = message.term;
+            let is_heartbeat = HeartbeatKind::of(&message) == Some(HeartbeatKind::Request);
+            // A heartbeat that the outbox leaves out gets no answer.
+            if is_heartbeat && !self.outbox.has_acknowledged(to) && !self.backoff.admit(to, clock.repeats()) {
+                continue;
+            }
             if !self.outbox.send_message(message, may_delay, || self.quiescence.kind_of_request(to, term)) {
                 self.report_unreachable(to);
             }

@@ -19,6 +19,7 @@ mod quiescence;
 mod rebuild;
 mod settings;
 mod snapshots;
+mod storms;
 mod telemetry;
 mod tls;
 mod unfit;
