@@ -57,11 +57,22 @@ impl Member {
         self.check(barred);
     }
 
-    /// Lets an only voter lead once it has listened for a leader of its group.
+    /// Lets an only voter lead once it has listened for a leader of its group, and asked for one.
     pub(super) fn check_probation(&mut self) {
         if self.identity.end_probation(self.now) {
             self.update_identity();
             self.campaign_if_first();
+        } else if self.identity.may_predate_removal()
+            && self.may_be_removed()
+            && self.removal.take_turn_to_ask_urgently(self.now)
+        {
+            self.ask_membership(self.network.peer_ids());
+        }
+    }
+
+    fn ask_membership(&self, hosts: impl IntoIterator<Item = u64>) {
+        for host in hosts {
+            self.outbox.send(host, Body::Registration(Registration::AskMembership));
         }
     }
 
@@ -273,9 +284,7 @@ impl Member {
         if self.leadership.is_own() || self.is_quiescent() {
             self.removal.heard_leader(self.now);
         } else if self.removal.take_turn_to_ask(self.now) && self.may_be_removed() {
-            let question = || Body::Registration(Registration::AskMembership);
-            let asked = self.peers.ids().iter().copied().chain(self.next_outsider());
-            asked.for_each(|peer| _ = self.outbox.send(peer, question()));
+            self.ask_membership(self.peers.ids().iter().copied().chain(self.next_outsider()));
         }
     }
 

@@ -14,6 +14,9 @@ use crate::mailbox::route::FrameSender;
 /// Ticks without a leader before a replica asks, and between its questions.
 const ASK_TICKS: u64 = 30;
 
+/// The same for a replica that has a reason for its doubt.
+const URGENT_ASK_TICKS: u64 = 3;
+
 const MAX_QUESTIONS: usize = 16;
 
 /// The asking side.
@@ -60,7 +63,14 @@ impl Removal {
 
     /// Whether it is time to ask, which this call counts as done.
     pub(super) fn take_turn_to_ask(&mut self, now: u64) -> bool {
-        let wait = if self.is_unconfirmed { ASK_TICKS / 10 } else { ASK_TICKS };
+        self.take_turn(now, if self.is_unconfirmed { URGENT_ASK_TICKS } else { ASK_TICKS })
+    }
+
+    pub(super) fn take_turn_to_ask_urgently(&mut self, now: u64) -> bool {
+        self.take_turn(now, URGENT_ASK_TICKS)
+    }
+
+    fn take_turn(&mut self, now: u64, wait: u64) -> bool {
         let is_due = now >= *self.quiet_since.get_or_insert(now) + wait;
         if is_due {
             self.quiet_since = Some(now);

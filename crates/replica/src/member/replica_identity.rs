@@ -124,6 +124,12 @@ impl ReplicaIdentity {
         is_eligible && !self.record.is_removed
     }
 
+    /// Whether this only voter is on probation with a backup, since which its group may have
+    /// removed it. No leader would call it then.
+    pub(super) fn may_predate_removal(&self) -> bool {
+        self.probation != Probation::Over && self.cluster_id.is_some() && !self.credentials.is_forced
+    }
+
     /// Takes a tick. Returns whether the probation has just ended.
     pub(super) fn end_probation(&mut self, now: u64) -> bool {
         let before = self.probation;

@@ -352,6 +352,21 @@ async fn a_founder_that_returns_as_the_only_voter_joins_its_grown_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn such_a_founder_that_was_removed_since_its_backup_does_not_lead() {
+    let (mut cluster, backup) = without_the_first_founder().await;
+    cluster.replica(2).within(SOON).remove(1).await.unwrap();
+    cluster.start(1, backup, How::Open).await;
+    let answer = cluster.replica(1).propose(Note(2, 0)).await;
+    assert!(matches!(answer, Err(Error::Removed { .. })), "{answer:?}");
+    sleep(SOON).await;
+    let disk = cluster.kill(1, CrashStyle::LoseAll);
+    cluster.start(1, disk, How::Open).await;
+    assert!(cluster.replica(1).propose(Note(3, 0)).await.is_err());
+    cluster.kill(1, CrashStyle::LoseAll);
+    assert_eq!(cluster.journal().await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn such_a_founder_that_was_cut_off_fails_when_it_meets_the_group() {
     for is_restored in [false, true] {
         let (mut cluster, backup) = without_the_first_founder().await;
