@@ -162,7 +162,9 @@ impl Step {
                 // The only voter takes its group back in time, which is consistent only if it has
                 // stayed the only one.
                 let membership = group.membership();
-                let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun());
+                // A change may have begun before the copy was taken, and ended after it.
+                let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun())
+                    && membership.newest().voters.iter().eq([&server.id]);
                 (is_unchanged && !membership.has_undecided_change() && !group.placement().is_poisoned)
                     .then_some(())?;
                 forks.push((group, replica.state.last_index));
