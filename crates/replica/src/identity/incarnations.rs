@@ -36,6 +36,13 @@ struct ShownStarts {
     is_final: bool,
 }
 
+/// Whether the log had a group before the call that starts its replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Opening {
+    Created,
+    Reopened,
+}
+
 /// The finalizer of `SplitMix64`. Replica ids are stored, so this function must never change.
 fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -203,18 +210,21 @@ impl Incarnations {
 
     /// Gives a replica that starts without entries another id than its predecessor had. Returns
     /// whether there was one; the file must then be synced before the replica starts.
-    pub(crate) fn start_empty(&self, group: u64) -> bool {
+    ///
+    /// A reopened replica still knows that it has met its group, or was removed from it. Otherwise
+    /// a restart would let a majority of such replicas found the group again.
+    pub(crate) fn start_empty(&self, group: u64, opening: Opening) -> bool {
         let Some(predecessor) = self.record(group) else { return false };
-        // Replicas whose entries a repair has all truncated must not found the group again.
-        let has_lost_all = predecessor.origin == Origin::RolledBack && predecessor.cluster_id.is_some();
-        let record = ReplicaRecord {
-            nonce: random_id(),
-            origin: if has_lost_all { Origin::RolledBack } else { Origin::New },
-            cluster_id: predecessor.cluster_id,
-            timeline: predecessor.timeline,
-            ..ReplicaRecord::default()
+        let record = match predecessor.origin {
+            // Any other origin is that of a replica with entries, and so of an earlier one.
+            Origin::New | Origin::Joining if opening == Opening::Reopened => predecessor,
+            // Replicas whose entries a repair has all truncated must not found the group again.
+            Origin::RolledBack if predecessor.cluster_id.is_some() => {
+                ReplicaRecord { is_removed: false, ..predecessor }
+            }
+            _ => ReplicaRecord { origin: Origin::New, is_removed: false, ..predecessor },
         };
-        self.set_record(group, record);
+        self.set_record(group, ReplicaRecord { nonce: random_id(), ..record });
         true
     }
 

@@ -195,9 +195,11 @@ impl Member {
     fn may_elect_founder(&self, candidate: FrameSender) -> bool {
         // A replica that waits to be added may have the id of a member that was removed.
         let is_founder = !self.mailbox.view().borrow().voters.is_empty();
-        // A group gets its cluster id only when all members have stored an entry.
-        let has_lost_entries = candidate.stamp.cluster_id.is_some() && self.node.last_index() == 0;
-        mutant!(is_founder && !has_lost_entries, AnyReplica => is_founder)
+        // A group gets its cluster id only when all members have stored an entry. A removal is an
+        // entry too.
+        let has_group_begun = candidate.stamp.cluster_id.is_some() || self.identity.is_removed();
+        let lacks_entries = has_group_begun && self.node.last_index() == 0;
+        mutant!(is_founder && !lacks_entries, AnyReplica => is_founder)
     }
 
     fn announce(&mut self, requester: FrameSender) {

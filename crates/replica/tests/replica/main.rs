@@ -6,6 +6,7 @@ mod cluster;
 mod commands;
 mod corruption;
 mod durable;
+mod empty_replicas;
 mod encryption;
 mod identity;
 mod membership;
