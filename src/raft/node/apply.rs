@@ -173,6 +173,16 @@ impl Configurations {
         self.history.iter().rev().find(|(from, _)| *from <= index).map(|(_, state)| state)
     }
 
+    /// The lowest known index from which all configurations list this member.
+    pub(super) fn member_since(&self, member: u64) -> Option<u64> {
+        let lists_member = |state: &ConfState| {
+            let lists = [state.get_voters(), state.get_learners(), state.get_voters_outgoing()];
+            lists.iter().any(|ids| ids.contains(&member))
+        };
+        let with_member = self.history.iter().rev().take_while(|(_, state)| lists_member(state));
+        with_member.last().map(|(index, _)| *index)
+    }
+
     /// The newest configuration, if it has not been written to the log yet.
     pub(super) fn unstored(&self) -> Option<(u64, &ConfState)> {
         self.history.back().filter(|(index, _)| *index > self.stored).map(|(index, state)| (*index, state))

@@ -2,6 +2,7 @@
 //! removal.
 
 use seawall::raft::Membership;
+use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use super::Member;
 use crate::error::Error;
@@ -150,6 +151,18 @@ impl Member {
         match stamp.last_heard {
             Some(replica) => replica != self.identity.credentials().id,
             None => stamp.to == Addressee::Founder && stamp.sender.is_some() && needs_proof,
+        }
+    }
+
+    /// Raises a joining member's request for a snapshot to the entry that has added it. An older
+    /// snapshot may list its predecessor as a voter, and only a registry tells the two apart.
+    pub(super) fn skip_earlier_memberships(&self, message: &mut Message) {
+        if message.request_snapshot != 0
+            && message.get_msg_type() == MessageType::MsgAppendResponse
+            && self.metadata.registry.is_none()
+            && let Some(added) = self.node.member_since(message.from)
+        {
+            message.request_snapshot = message.request_snapshot.max(added);
         }
     }
 

@@ -501,7 +501,7 @@ impl Member {
         }
     }
 
-    fn step(&mut self, message: Message) {
+    fn step(&mut self, mut message: Message) {
         let kind = message.get_msg_type();
         let term = message.term;
         // A read request keeps its original sender when it is forwarded, and any replica of a
@@ -529,6 +529,7 @@ impl Member {
         if kind == MessageType::MsgTimeoutNow {
             self.leadership.keep_handover(message.clone(), self.now);
         }
+        self.skip_earlier_memberships(&mut message);
         let stepped = self.node.step(message);
         let is_from_leader =
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);

@@ -364,3 +364,29 @@ async fn a_snapshot_file_that_a_received_one_replaces_is_removed_without_a_purge
     let files = cluster.servers[&away].disk.files();
     assert_eq!(files.iter().filter(|name| name.ends_with(".snap")).count(), 1, "{files:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_added_again_gets_no_snapshot_of_its_earlier_membership() {
+    for restarts_leader in [false, true] {
+        // Without a registry, nothing else tells the new replica that it is no longer the only voter.
+        let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(1));
+        cluster.start(1, SimDisk::new(), How::Create(1)).await;
+        cluster.start(2, SimDisk::new(), How::Join).await;
+        cluster.replica(1).add_learner(2).await.unwrap();
+        cluster.replica(1).promote(2).await.unwrap();
+        cluster.replica(2).remove(1).await.unwrap();
+        once(cluster.replica(2).clone(), 1).await.unwrap();
+        let removed_by = cluster.replica(2).status().await.unwrap().node.commit;
+        cluster.servers[&1].host.delete_group(GROUP).await.unwrap();
+        let disk = cluster.kill(1, CrashStyle::KeepAll);
+        cluster.replica(2).add_learner(1).await.unwrap();
+        if restarts_leader {
+            cluster.restart(2).await;
+        }
+
+        cluster.start(1, disk, How::Join).await;
+        let status = status_when(cluster.replica(1), |status| status.snapshots_received > 0).await;
+        assert!(status.node.first > removed_by, "{status}");
+        assert_eq!(cluster.journal().await, [1]);
+    }
+}

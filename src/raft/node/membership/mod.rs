@@ -58,6 +58,14 @@ impl Node {
         self.raft.prs().conf().to_conf_state()
     }
 
+    /// The index of the entry that has last added this member, or a later one if the node has
+    /// restarted or compacted since. `None` for a node that is no member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn member_since(&self, member: u64) -> Option<u64> {
+        self.configurations.member_since(member)
+    }
+
     /// The index of a snapshot that was received or is being written.
     pub(super) fn pending_snapshot_index(&self) -> Option<u64> {
         let snapshot = self.raft.raft_log.unstable_snapshot();
