@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::context::settings::Settings;
 use crate::context::telemetry::{Metrics, event};
 use crate::error::Error;
-use crate::identity::Opening;
+use crate::identity::GroupStart;
 use crate::mailbox::view::View;
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link, Source};
@@ -604,9 +604,9 @@ impl Host {
         let lock = runtime.lock_group(group).await;
         let starting = self.runtime.context().tasks.block(move || {
             let _lock = lock;
-            let opening = if log.group(group).is_some() { Opening::Reopened } else { Opening::Created };
+            let start = if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
             let storage = storage_of(&runtime, &log, group, if_missing)?;
-            let started = runtime.start_group(storage, opening, machine).inspect_err(|e| {
+            let started = runtime.start_group(storage, start, machine).inspect_err(|e| {
                 // Otherwise the group may be in use by a concurrent start, or by the application.
                 if matches!(e, Error::Failed { .. }) {
                     runtime.start_failed(group, e);

@@ -20,7 +20,7 @@ use crate::apply::replicated_state::ReplicatedState;
 use crate::context::Context;
 use crate::driver::DriverHandle;
 use crate::error::Error;
-use crate::identity::Opening;
+use crate::identity::GroupStart;
 use crate::mailbox::Mailbox;
 use crate::mailbox::route::{EventKind, Route};
 use crate::member::{Member, Parts};
@@ -105,7 +105,7 @@ impl RunningHost {
     pub(crate) fn start_group<M: StateMachine>(
         &self,
         storage: GroupStorage,
-        opening: Opening,
+        start: GroupStart,
         machine: M,
     ) -> Result<Started<M>, Error> {
         let context = self.context();
@@ -133,10 +133,9 @@ impl RunningHost {
         let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
+        let has_new_id = is_empty && context.incarnations.start_empty(group, start);
         // A directory that loses its id in a crash would count as having lost this replica's data.
-        if is_empty
-            && (context.incarnations.start_empty(group, opening) || !context.directories.has_stored_id())
-        {
+        if has_new_id || (is_empty && !context.directories.has_stored_id()) {
             context.sync_identity_blocking().map_err(|e| Error::failed(group, e))?;
         }
 

@@ -38,7 +38,7 @@ struct ShownStarts {
 
 /// Whether the log had a group before the call that starts its replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Opening {
+pub(crate) enum GroupStart {
     Created,
     Reopened,
 }
@@ -213,11 +213,11 @@ impl Incarnations {
     ///
     /// A reopened replica still knows that it has met its group, or was removed from it. Otherwise
     /// a restart would let a majority of such replicas found the group again.
-    pub(crate) fn start_empty(&self, group: u64, opening: Opening) -> bool {
+    pub(crate) fn start_empty(&self, group: u64, start: GroupStart) -> bool {
         let Some(predecessor) = self.record(group) else { return false };
         let record = match predecessor.origin {
             // Any other origin is that of a replica with entries, and so of an earlier one.
-            Origin::New | Origin::Joining if opening == Opening::Reopened => predecessor,
+            Origin::New | Origin::Joining if start == GroupStart::Reopened => predecessor,
             // Replicas whose entries a repair has all truncated must not found the group again.
             Origin::RolledBack if predecessor.cluster_id.is_some() => {
                 ReplicaRecord { is_removed: false, ..predecessor }

@@ -56,7 +56,7 @@ pub(crate) use self::directories::Directories;
 pub(crate) use self::dormant::{DormantIdentity, log_of_identity};
 pub(crate) use self::error::IdentityError;
 pub(crate) use self::identity_file::IdentityFile;
-pub(crate) use self::incarnations::{Incarnations, Opening};
+pub(crate) use self::incarnations::{GroupStart, Incarnations};
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::incarnations_file::{Origin, ReplicaRecord};
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

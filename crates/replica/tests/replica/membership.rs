@@ -368,7 +368,7 @@ async fn a_snapshot_file_that_a_received_one_replaces_is_removed_without_a_purge
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_added_again_gets_no_snapshot_of_its_earlier_membership() {
     for restarts_leader in [false, true] {
-        // Without a registry, nothing else tells the new replica that it is no longer the only voter.
+        // Without a registry, the new replica would take itself for the only voter.
         let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(1));
         cluster.start(1, SimDisk::new(), How::Create(1)).await;
         cluster.start(2, SimDisk::new(), How::Join).await;
