@@ -32,6 +32,8 @@ pub(super) struct CheckpointPolicy {
     /// count yet. Otherwise a member that restarts often would never reach the interval.
     unmeasured: Range<u64>,
     catching_up: Vec<CatchUp>,
+    /// The index to which the newest checkpoint would have compacted without `catching_up`.
+    deferred: Option<u64>,
     /// The index of the corrupt snapshot whose replacement was last asked for.
     replacing: Option<u64>,
 }
@@ -85,6 +87,7 @@ impl CheckpointPolicy {
             bytes: 0,
             unmeasured: first..applied + 1,
             catching_up: Vec::new(),
+            deferred: None,
             replacing: None,
         }
     }
@@ -116,6 +119,7 @@ impl CheckpointPolicy {
     /// arrives. Both are bounded, so a dead peer cannot fill the disk.
     pub(super) fn compaction_point(&mut self, raft: &Raft<SafeStorage>, index: u64, keep: u64) -> u64 {
         let wanted = index.saturating_sub(keep);
+        self.deferred = None;
         if raft.state != StateRole::Leader {
             self.catching_up.clear();
             return wanted;
@@ -131,10 +135,10 @@ impl CheckpointPolicy {
         }
         let previous = saved_index(raft.store().group());
         let compacted = raft.raft_log.first_index() - 1;
-        let limit = self.interval.max(self.snapshot_size).saturating_mul(HELD_INTERVALS);
-        let is_behind = |peer: &Progress| peer.state != ProgressState::Replicate || peer.matched < previous;
-        self.catching_up
-            .retain(|member| member.bytes <= limit && raft.prs().get(member.peer).is_some_and(is_behind));
+        self.forget_caught_up(raft, previous);
+        if !self.catching_up.is_empty() {
+            self.deferred = Some(wanted);
+        }
         let held = raft.prs().iter().filter_map(|(id, peer)| {
             let Some(member) = self.catching_up.iter().find(|member| member.peer == *id) else {
                 return Some(position(peer)).filter(|position| *position >= previous);
@@ -146,6 +150,32 @@ impl CheckpointPolicy {
             in_transit.into_iter().chain([position(peer)]).filter(|position| *position >= compacted).min()
         });
         held.fold(wanted, u64::min)
+    }
+
+    /// Stops holding entries for the members that have reached the checkpoint at `checkpoint`, have
+    /// left the group, or have exceeded the limit.
+    fn forget_caught_up(&mut self, raft: &Raft<SafeStorage>, checkpoint: u64) {
+        let limit = self.interval.max(self.snapshot_size).saturating_mul(HELD_INTERVALS);
+        let is_behind = |peer: &Progress| peer.state != ProgressState::Replicate || peer.matched < checkpoint;
+        self.catching_up
+            .retain(|member| member.bytes <= limit && raft.prs().get(member.peer).is_some_and(is_behind));
+    }
+
+    /// The last entry to compact now, if the newest checkpoint kept entries for members that no
+    /// longer need them. An idle group would otherwise keep them until its next checkpoint.
+    pub(super) fn take_deferred(&mut self, raft: &Raft<SafeStorage>) -> Option<u64> {
+        let deferred = self.deferred?;
+        let saved = saved_index(raft.store().group());
+        if raft.state != StateRole::Leader {
+            self.catching_up.clear();
+        }
+        self.forget_caught_up(raft, saved);
+        if !self.catching_up.is_empty() {
+            return None;
+        }
+        self.deferred = None;
+        // The checkpoint may have failed.
+        Some(deferred.min(saved))
     }
 
     /// Records a checkpoint that was asked for, saved or received.

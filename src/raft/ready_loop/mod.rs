@@ -357,6 +357,9 @@ impl ReadyLoop {
             }
             Some(Work::Checkpoint(_) | Work::Reads(_) | Work::Leader(_)) => {}
             None => {
+                if let Some(index) = self.checkpoints.take_deferred(&raw.raft) {
+                    self.compact(index)?;
+                }
                 let members_index = self.writer.configurations().newest_index();
                 if self.checkpoints.is_due(&raw.raft, self.applied, members_index)? {
                     self.checkpoints.note_checkpoint(self.applied);
@@ -514,6 +517,16 @@ impl ReadyLoop {
     fn finish_checkpoint(&mut self, index: u64) -> Result<()> {
         self.checkpoints.note_checkpoint(index);
         self.writer.configurations().forget_below(index);
+        self.purge_without_threads()
+    }
+
+    fn compact(&self, index: u64) -> Result<()> {
+        let storage = self.writer.storage();
+        drop(storage.submit_until_admitted(Flush::WithNext, |batch| batch.compact(storage.id(), index))?);
+        self.purge_without_threads()
+    }
+
+    fn purge_without_threads(&self) -> Result<()> {
         let shared = self.writer.storage().shared();
         if !shared.has_threads() {
             shared.log().purge()?;

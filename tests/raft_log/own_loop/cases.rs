@@ -405,7 +405,7 @@ fn the_entries_after_a_slow_snapshot_are_kept_within_a_bound() {
         assert_eq!(leader.storage().first_index().unwrap() == 3, is_within_bound);
         exchange(&mut leader, &mut joiner, 5);
         assert_eq!(joiner.state.len(), commands);
-        leader.commit(&[1; 1 << 10]);
+        // The leader is idle, so no further checkpoint frees the entries that it kept.
         assert!(leader.storage().first_index().unwrap() > commands as u64);
     }
 }

@@ -25,7 +25,8 @@ const GROUP: u64 = 7;
 const SEGMENT: u64 = 64 << 10;
 
 fn options(has_threads: bool) -> RaftOptions {
-    let wal = Options::new().segment_size(SEGMENT).threads(has_threads);
+    // By default a burst leaves up to 16 spare files for a minute, which is the whole space bound.
+    let wal = Options::new().segment_size(SEGMENT).spare_segments(2).threads(has_threads);
     RaftOptions::new().wal(wal)
 }
 
