@@ -13,7 +13,8 @@
 //! These answers are false, so the real error is recorded. The caller must check for it before it
 //! uses any of raft's output.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Wake, Waker};
 
 use ::raft::eraftpb::{Entry, Snapshot};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -54,13 +55,26 @@ use crate::util::mutant::mutant;
 pub struct SafeStorage {
     group: GroupStorage,
     error: Arc<OnceLock<Error>>,
+    /// The waker for background reads.
+    waker: Option<Arc<Waker>>,
+}
+
+/// The log holds a waker weakly. The waker may own the log, which would otherwise never close.
+struct WeakWaker(Weak<Waker>);
+
+impl Wake for WeakWaker {
+    fn wake(self: Arc<Self>) {
+        if let Some(waker) = self.0.upgrade() {
+            waker.wake_by_ref();
+        }
+    }
 }
 
 impl SafeStorage {
     /// Wraps a group for a new `RawNode`.
     #[must_use]
     pub fn new(group: GroupStorage) -> SafeStorage {
-        SafeStorage { group, error: Arc::default() }
+        SafeStorage { group, error: Arc::default(), waker: None }
     }
 
     /// The group.
@@ -75,9 +89,38 @@ impl SafeStorage {
         self.error.get()
     }
 
-    /// Lets a background thread read the cold entries that raft wants for a member.
-    pub(super) fn fetch_in_background(&mut self) {
-        self.group = self.group.fetching();
+    /// Lets a background thread read the old entries that raft wants for a lagging member, so that
+    /// a slow read cannot block raft's thread. Call it on `RawNode::mut_store`.
+    ///
+    /// Raft sends that member nothing until the read is done. `waker` is then woken, and you must
+    /// pass the result of [`SafeStorage::take_fetched`] to raft. A log without threads keeps
+    /// reading synchronously.
+    pub fn fetch_in_background(&mut self, waker: &Waker) {
+        let shared = self.group.shared();
+        if let Some(fetcher) = shared.fetcher().filter(|_| shared.is_here()) {
+            let waker = Arc::new(waker.clone());
+            let weak = Waker::from(Arc::new(WeakWaker(Arc::downgrade(&waker))));
+            if self.waker.replace(waker).is_none() {
+                // An earlier `RawNode` of this group may have left results behind.
+                fetcher.forget(self.group.id());
+            }
+            fetcher.set_waker(self.group.id(), &weak);
+            self.group = self.group.fetching();
+        }
+    }
+
+    /// The background reads that have finished since the last call. Pass each to
+    /// `RawNode::on_entries_fetched`, which then sends the entries.
+    ///
+    /// # Errors
+    /// [`Error::Log`] if a read has failed. Drop the `RawNode` then, as for
+    /// [`SafeStorage::error`].
+    pub fn take_fetched(&self) -> Result<Vec<GetEntriesContext>> {
+        let shared = self.group.shared();
+        shared.check_opener()?;
+        let Some(fetcher) = shared.fetcher() else { return Ok(Vec::new()) };
+        let answers = fetcher.answers(self.group.id());
+        answers.into_iter().map(|(context, outcome)| outcome.map(|()| context)).collect()
     }
 
     /// Records the error, and returns `answer` to raft instead.

@@ -230,13 +230,9 @@ impl ReadyLoop {
     /// From then on, old entries for a lagging member are read on a background thread, so that a
     /// slow read cannot delay the ticks of other groups.
     pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
-        let storage = self.writer.storage().clone();
-        if storage.shared().is_here() {
+        if self.writer.storage().shared().is_here() {
             self.writer.set_waker(waker);
-            if let Some(fetcher) = storage.shared().fetcher() {
-                fetcher.set_waker(storage.id(), waker);
-                raw.mut_store().fetch_in_background();
-            }
+            raw.mut_store().fetch_in_background(waker);
         }
     }
 
@@ -313,9 +309,7 @@ impl ReadyLoop {
         if let Some(cause) = wal.poisoned().or(wal.is_closed().then_some(crate::Error::Closed)) {
             return Err(cause.into());
         }
-        let fetched = storage.shared().fetcher().map(|fetcher| fetcher.answers(storage.id()));
-        for (context, outcome) in fetched.unwrap_or_default() {
-            outcome?;
+        for context in raw.store().take_fetched()? {
             raw.on_entries_fetched(context);
         }
         Ok(())

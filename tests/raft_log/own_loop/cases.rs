@@ -317,6 +317,56 @@ fn with_a_waker_old_entries_are_read_in_the_background() {
     assert!(fetches > 0 || wakes.0.load(Ordering::SeqCst) > 0);
 }
 
+/// Handles a Ready without `ReadyLoop`, and returns its messages.
+fn handle_by_hand(raw: &mut RawNode<SafeStorage>, log: &RaftLog) -> Vec<Message> {
+    let mut ready = raw.ready();
+    let mut batch = log.batch();
+    batch.ready(GROUP, &ready).unwrap();
+    log.commit(batch).unwrap();
+    let mut messages = [ready.take_messages(), ready.take_persisted_messages()].concat();
+    messages.extend(raw.advance(ready).take_messages());
+    messages
+}
+
+#[test]
+fn a_loop_of_ones_own_reads_old_entries_in_the_background() {
+    let log = options(true).open_on(Arc::new(SimDisk::new())).unwrap();
+    let storage = SafeStorage::new(log.create_group(GROUP, voter_and_learner()).unwrap());
+    let mut raw = RawNode::new(&Config::new(1), storage, &logger()).unwrap();
+    let mut learner = Member::new(2, &voter_and_learner());
+    raw.campaign().unwrap();
+    for _ in 0..20 {
+        raw.propose(vec![], vec![1; 16 << 10]).unwrap();
+        drop(handle_by_hand(&mut raw, &log));
+    }
+    let begun = Instant::now();
+    while log.wal().segments()[..2].iter().any(|segment| segment.footer_bytes == 0) {
+        assert!(begun.elapsed() < Duration::from_secs(60));
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    let wakes = Arc::new(Wakes::default());
+    raw.mut_store().fetch_in_background(&Waker::from(Arc::clone(&wakes)));
+    raw.ping();
+    let mut fetches = 0;
+    while learner.state.len() < 20 {
+        if !raw.has_ready() {
+            wakes.wait();
+            for context in raw.store().take_fetched().unwrap() {
+                fetches += 1;
+                raw.on_entries_fetched(context);
+            }
+        }
+        handle_by_hand(&mut raw, &log).into_iter().for_each(|message| learner.raw.step(message).unwrap());
+        learner.run();
+        learner.outbox.drain(..).for_each(|message| raw.step(message).unwrap());
+    }
+    assert!(fetches > 0);
+    drop(raw);
+    // The fetch thread may still be inside its last wake-up.
+    log.close().unwrap();
+    assert_eq!(Arc::strong_count(&wakes), 1, "the log keeps the waker");
+}
+
 #[tokio::test]
 async fn an_async_loop_awaits_its_writes() {
     fn is_send(_: &impl Send) {}
