@@ -2,11 +2,39 @@
 //! nonsense, and a wrong vote or term breaks Raft's safety.
 
 use protobuf::wire_format::WireType;
-use protobuf::{CodedInputStream, Message};
+use protobuf::{CodedInputStream, Message, ProtobufError};
 use raft::eraftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 
 use super::args::{HardStateFormat, TruncatedStateFormat};
 use crate::new_log::write_and_verify_groups::Boundary;
+
+/// Why a value is not of the expected format.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Invalid {
+    /// The text of protobuf's error, which can be neither cloned nor compared.
+    #[error("{0}")]
+    Protobuf(String),
+    #[error("a {message} has no field {number}")]
+    NoSuchField { message: &'static str, number: u32 },
+    #[error("it has a field {0}, or a value of it, that eraftpb does not have")]
+    UnknownField(u32),
+    #[error("field {0} is neither a number nor bytes")]
+    WireType(u32),
+    #[error("field {0} occurs twice")]
+    Repeated(u32),
+    #[error("it is not encoded like an eraftpb.HardState")]
+    NotCanonical,
+    #[error("index {index} with term {term}: either both or none must be 0")]
+    HalfZero { index: u64, term: u64 },
+    #[error("a snapshot needs an index and a term")]
+    SnapshotWithoutPosition,
+}
+
+impl From<ProtobufError> for Invalid {
+    fn from(error: ProtobufError) -> Invalid {
+        Invalid::Protobuf(error.to_string())
+    }
+}
 
 /// A HardState, and the last index stored with it, if any.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,7 +43,7 @@ pub(super) struct Stored {
     pub(super) last_index: Option<u64>,
 }
 
-pub(super) fn hard_state(format: HardStateFormat, bytes: &[u8]) -> Result<Stored, String> {
+pub(super) fn hard_state(format: HardStateFormat, bytes: &[u8]) -> Result<Stored, Invalid> {
     match format {
         HardStateFormat::Eraftpb => Ok(Stored { hard: eraftpb_hard_state(bytes)?, last_index: None }),
         HardStateFormat::RaftLocalState => {
@@ -25,7 +53,9 @@ pub(super) fn hard_state(format: HardStateFormat, bytes: &[u8]) -> Result<Stored
                 match field {
                     (1, Value::Bytes(hard)) => stored.hard = eraftpb_hard_state(hard)?,
                     (2, Value::Number(index)) => stored.last_index = Some(*index),
-                    (number, _) => return Err(format!("a RaftLocalState has no field {number}")),
+                    (number, _) => {
+                        return Err(Invalid::NoSuchField { message: "RaftLocalState", number: *number });
+                    }
                 }
             }
             Ok(stored)
@@ -37,7 +67,7 @@ pub(super) fn hard_state(format: HardStateFormat, bytes: &[u8]) -> Result<Stored
 pub(super) fn truncated_state(
     format: TruncatedStateFormat,
     bytes: &[u8],
-) -> Result<(Boundary, Option<ConfState>), String> {
+) -> Result<(Boundary, Option<ConfState>), Invalid> {
     let (boundary, members) = match format {
         TruncatedStateFormat::SnapshotMetadata => {
             let mut meta: SnapshotMetadata = message(bytes)?;
@@ -53,57 +83,56 @@ pub(super) fn truncated_state(
                 match field {
                     (1, Value::Number(index)) => boundary.index = *index,
                     (2, Value::Number(term)) => boundary.term = *term,
-                    (number, _) => return Err(format!("a RaftTruncatedState has no field {number}")),
+                    (number, _) => {
+                        return Err(Invalid::NoSuchField { message: "RaftTruncatedState", number: *number });
+                    }
                 }
             }
             (boundary, None)
         }
     };
     if (boundary.index == 0) != (boundary.term == 0) {
-        return Err(format!(
-            "index {} with term {}: either both or none must be 0",
-            boundary.index, boundary.term
-        ));
+        return Err(Invalid::HalfZero { index: boundary.index, term: boundary.term });
     }
     Ok((boundary, members.filter(|m| *m != ConfState::default())))
 }
 
 /// Decodes a snapshot. `None` for the empty one that some applications store before their first.
-pub(super) fn snapshot(bytes: &[u8]) -> Result<Option<Snapshot>, String> {
+pub(super) fn snapshot(bytes: &[u8]) -> Result<Option<Snapshot>, Invalid> {
     let snapshot: Snapshot = message(bytes)?;
     let metadata = snapshot.get_metadata();
     known(metadata)?;
     known(metadata.get_conf_state())?;
     match (metadata.index, metadata.term) {
         (0, 0) if snapshot.data.is_empty() => Ok(None),
-        (0, _) | (_, 0) => Err("a snapshot needs an index and a term".to_owned()),
+        (0, _) | (_, 0) => Err(Invalid::SnapshotWithoutPosition),
         _ => Ok(Some(snapshot)),
     }
 }
 
-pub(super) fn conf_state(bytes: &[u8]) -> Result<ConfState, String> {
+pub(super) fn conf_state(bytes: &[u8]) -> Result<ConfState, Invalid> {
     message(bytes)
 }
 
 /// A HardState has only one canonical encoding, so a value that does not round-trip must be another
 /// type of message.
-fn eraftpb_hard_state(bytes: &[u8]) -> Result<HardState, String> {
+fn eraftpb_hard_state(bytes: &[u8]) -> Result<HardState, Invalid> {
     let hard: HardState = message(bytes)?;
-    let again = hard.write_to_bytes().map_err(|e| e.to_string())?;
-    if again == bytes { Ok(hard) } else { Err("it is not encoded like an eraftpb.HardState".to_owned()) }
+    let again = hard.write_to_bytes()?;
+    if again == bytes { Ok(hard) } else { Err(Invalid::NotCanonical) }
 }
 
-fn message<M: Message>(bytes: &[u8]) -> Result<M, String> {
-    let message = M::parse_from_bytes(bytes).map_err(|e| e.to_string())?;
+fn message<M: Message>(bytes: &[u8]) -> Result<M, Invalid> {
+    let message = M::parse_from_bytes(bytes)?;
     known(&message)?;
     Ok(message)
 }
 
 /// Rejects unknown fields, which would be lost and which indicate another format.
-pub(super) fn known(message: &impl Message) -> Result<(), String> {
+pub(super) fn known(message: &impl Message) -> Result<(), Invalid> {
     let unknown = message.get_unknown_fields().fields.as_ref();
     match unknown.and_then(|fields| fields.keys().min()) {
-        Some(number) => Err(format!("it has a field {number}, or a value of it, that eraftpb does not have")),
+        Some(number) => Err(Invalid::UnknownField(*number)),
         None => Ok(()),
     }
 }
@@ -114,20 +143,20 @@ enum Value {
 }
 
 /// The fields of a message, each at most once.
-fn fields(bytes: &[u8]) -> Result<Vec<(u32, Value)>, String> {
+fn fields(bytes: &[u8]) -> Result<Vec<(u32, Value)>, Invalid> {
     let mut stream = CodedInputStream::from_bytes(bytes);
     let mut all: Vec<(u32, Value)> = Vec::new();
-    while !stream.eof().map_err(|e| e.to_string())? {
-        let (number, kind) = stream.read_tag_unpack().map_err(|e| e.to_string())?;
+    while !stream.eof()? {
+        let (number, kind) = stream.read_tag_unpack()?;
         let value = match kind {
             WireType::WireTypeVarint => stream.read_uint64().map(Value::Number),
             WireType::WireTypeLengthDelimited => stream.read_bytes().map(Value::Bytes),
-            _ => return Err(format!("field {number} is neither a number nor bytes")),
+            _ => return Err(Invalid::WireType(number)),
         };
         if all.iter().any(|(seen, _)| *seen == number) {
-            return Err(format!("field {number} occurs twice"));
+            return Err(Invalid::Repeated(number));
         }
-        all.push((number, value.map_err(|e| e.to_string())?));
+        all.push((number, value?));
     }
     Ok(all)
 }
@@ -208,7 +237,7 @@ mod tests {
         let format = TruncatedStateFormat::RaftTruncatedState;
         assert_eq!(truncated_state(format, &[0x08, 9, 0x10, 4]), Ok((at, None)));
         assert_eq!(truncated_state(format, &[]), Ok((Boundary::default(), None)));
-        truncated_state(format, &[0x08, 9]).unwrap_err();
-        truncated_state(format, &[0x08, 9, 0x08, 9]).unwrap_err();
+        assert_eq!(truncated_state(format, &[0x08, 9]), Err(Invalid::HalfZero { index: 9, term: 0 }));
+        assert_eq!(truncated_state(format, &[0x08, 9, 0x08, 9]), Err(Invalid::Repeated(1)));
     }
 }

@@ -1,5 +1,7 @@
 //! The reasons why a group cannot be imported, each with its remedy.
 
+use super::decode_raft_state::Invalid;
+
 use thiserror::Error;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -7,7 +9,7 @@ pub(super) enum Reason {
     #[error("it has nothing under the HardState's key; without its vote a node could vote twice in a term")]
     NoHardState,
     #[error("the value under the {what}'s key is not valid: {why}")]
-    Value { what: &'static str, why: String },
+    Value { what: &'static str, why: Invalid },
     #[error(
         "entry {index}: {why}; only entries of the raft crate (eraftpb.Entry of protobuf 2) can be imported"
     )]

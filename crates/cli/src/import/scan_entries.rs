@@ -61,7 +61,7 @@ impl Log {
     pub(super) fn push(&mut self, entry: &Entry) -> Result<(), Reason> {
         let index = entry.index;
         let term = entry.term;
-        known(entry).map_err(|why| Reason::NotEntry { index, why })?;
+        known(entry).map_err(|why| Reason::NotEntry { index, why: why.to_string() })?;
         let before = self.terms.last().map_or(0, |start| start.term);
         // Terms start at 1.
         if term < before.max(1) {
