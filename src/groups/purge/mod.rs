@@ -253,6 +253,14 @@ fn release(store: &Store) -> Result<Lsn> {
     Ok(to)
 }
 
+/// The bytes of segments that a pass over the log should put between two releases. A release visits
+/// every group and key, so one for each small segment would make the pass quadratic. The interval
+/// is less than a fifth of the live bytes, because each group and key has a record.
+fn release_interval(store: &Store) -> u64 {
+    const BYTES_PER_VISIT: u64 = 8;
+    store.groups.most_groups_and_keys() * BYTES_PER_VISIT
+}
+
 /// The number of bytes that one purge may relocate.
 struct Budget {
     /// The limit on all bytes that the purge relocates.
@@ -300,6 +308,7 @@ fn relocate_and_release(
     // release.
     let mut waiting = 0;
     let mut released_at = relocation.bytes();
+    let interval = release_interval(store);
     let mut usage = DiskUsage::default();
     let holders = LazyCell::new(|| account.holders_by_segment());
     let segments = account.segments.iter().zip(&live_by_segment);
@@ -334,7 +343,7 @@ fn relocate_and_release(
         }
         usage.note_freed(segment);
         waiting += segment.file_bytes.saturating_sub(segment.footer_bytes);
-        if relocation.bytes().saturating_sub(released_at) >= size / 2 {
+        if relocation.bytes().saturating_sub(released_at) >= size / 2 && waiting >= interval {
             relocation.flush()?;
             report.released_to = release(store)?;
             waiting = 0;

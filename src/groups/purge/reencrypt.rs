@@ -10,10 +10,11 @@
 
 use std::sync::atomic::Ordering;
 
+use super::disk_full::is_full;
 use super::relocate::{Policy, Relocation, earlier_times};
 use super::replace_corrupt_entry::seal;
 use super::space::account;
-use super::{release, restore_quarantined};
+use super::{release, release_interval, restore_quarantined};
 use crate::error::KeyId;
 use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
@@ -94,6 +95,8 @@ fn relocate_older_than(store: &Store, first_clean: SegmentId) -> Result<()> {
     drop(no_purges);
     let size = account.segments.last().map_or(0, |newest| newest.file_bytes);
     let segments = account.segments.iter().zip(account.live_by_segment()).zip(account.holders_by_segment());
+    let interval = release_interval(store);
+    let mut unreleased = 0;
     // One segment at a time, so that purges run in between and the log needs little extra space.
     for ((segment, live), groups) in segments.filter(|((s, _), _)| s.sealed && s.id < first_clean) {
         let _one_at_a_time = store.hold_purges();
@@ -108,10 +111,19 @@ fn relocate_older_than(store: &Store, first_clean: SegmentId) -> Result<()> {
         relocation.flush()?;
         let moved = relocation.finish();
         store.written.reencrypted.fetch_add(moved.bytes, Ordering::Relaxed);
-        release(store)?;
-        if let Some(unreadable) = moved.unreadable.filter(|_| !is_empty) {
+        let unreadable = moved.unreadable.filter(|_| !is_empty);
+        unreleased += segment.file_bytes;
+        if unreleased >= interval || unreadable.is_some() || is_full(store) {
+            release(store)?;
+            unreleased = 0;
+        }
+        if let Some(unreadable) = unreadable {
             return Err(unreadable.into());
         }
+    }
+    if unreleased > 0 {
+        let _one_at_a_time = store.hold_purges();
+        release(store)?;
     }
     Ok(())
 }

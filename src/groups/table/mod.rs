@@ -23,6 +23,7 @@ use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
+use crate::groups::key_types::counted_size;
 use crate::groups::stream_tag::{self, Role};
 use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::summary::{SegmentSummary, builder};
@@ -101,6 +102,11 @@ impl GroupTable {
 
     pub(in crate::groups) fn key_bytes(&self) -> u64 {
         self.key_bytes.load(Ordering::Relaxed)
+    }
+
+    /// An upper bound on the number of groups and keys.
+    pub(in crate::groups) fn most_groups_and_keys(&self) -> u64 {
+        self.by_id.read().len() as u64 + self.key_bytes() / counted_size(&[], &[])
     }
 
     /// Records that the size of one scope's keys has changed.
