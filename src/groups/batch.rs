@@ -549,15 +549,8 @@ impl WriteBatch {
             ReserveUse::All => return true,
         };
         is_eligible
-            && (self.size_in_log() >= DENSE || !mutant!(self.is_reserve_low(), ReserveHeadroom => false))
-    }
-
-    fn is_reserve_low(&self) -> bool {
-        let reserve = self.store.wal.reserve_space();
-        // The reserve grows only after keys are written, and cannot if they fill the disk. Small
-        // batches must be able to free space even then.
-        let for_keys = self.store.groups.reserve_for_keys().min(reserve.peak / 2);
-        reserve.is_below(self.store.groups.reserve_needed() + for_keys)
+            && (self.size_in_log() >= DENSE
+                || !mutant!(self.store.is_reserve_low(), ReserveHeadroom => false))
     }
 
     /// Whether the batch is small and frees space.

@@ -167,6 +167,16 @@ impl Store {
         Ok(())
     }
 
+    /// Whether the rest of the reserve is needed to free a segment, so that a full disk takes no
+    /// more small batches.
+    pub(super) fn is_reserve_low(&self) -> bool {
+        let reserve = self.wal.reserve_space();
+        // The reserve grows only after keys are written, and cannot if they fill the disk. Small
+        // batches must be able to free space even then.
+        let for_keys = self.groups.reserve_for_keys().min(reserve.peak / 2);
+        reserve.is_below(self.groups.reserve_needed() + for_keys)
+    }
+
     /// Blocks purges while the guard is held.
     pub(super) fn hold_purges(&self) -> MutexGuard<'_, ()> {
         self.purging.lock()

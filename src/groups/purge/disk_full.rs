@@ -36,6 +36,20 @@ pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, 
     })
 }
 
+/// Whether a full disk refuses small deletes of keys, and relocating these segments, given with
+/// their live bytes, would refill the reserve. The deletes have used it up, a block each. Their
+/// dead blocks are the newest, so they are freed only after all live records before them.
+pub(super) fn refills_reserve<'a>(
+    store: &Store,
+    segments: impl Iterator<Item = (&'a SegmentInfo, &'a u64)>,
+) -> bool {
+    if store.groups.reserve_for_keys() == 0 || !store.is_reserve_low() {
+        return false;
+    }
+    let dead: u64 = segments.map(|(segment, live)| span(segment).saturating_sub(*live)).sum();
+    dead >= store.wal.reserve_space().peak / 4
+}
+
 /// The effect that some planned purges would have on the oldest segment.
 #[derive(Debug)]
 pub(crate) struct Forecast {

@@ -59,7 +59,7 @@ use super::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};
-use disk_full::{fits_in_reserve, frees_enough, is_full};
+use disk_full::{fits_in_reserve, frees_enough, is_full, refills_reserve};
 use disk_usage::DiskUsage;
 use relocate::{Policy, Relocation, earlier_times};
 use space::{Account, GroupSpace, account, disk_bytes, span};
@@ -324,7 +324,8 @@ fn relocate_and_release(
         let is_cheap = *live <= span(segment) / CHEAP || store.groups.corrupt.should_free(segment.first_lsn);
         let is_full = is_full(store);
         let is_urgent = usage.get(&store.wal, waiting, relocation.bytes()) > aim
-            || (is_full && frees_enough(segments.clone().skip(n)));
+            || (is_full && frees_enough(segments.clone().skip(n)))
+            || (is_full && refills_reserve(store, segments.clone().skip(n)));
         if !is_cheap && !is_urgent {
             break;
         }
