@@ -12,7 +12,7 @@ use super::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use super::codec::{Kind, StateKind, label};
 use super::error::{Error, Result, StreamProblem};
 use super::field::Field;
-use super::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN};
+use super::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use super::position::Position;
 use super::staged::draft::{Draft, Ends, check_start};
 use super::staged::stream_rewind::StreamRewind;
@@ -287,7 +287,8 @@ impl WriteBatch {
     /// [`MAX_TOTAL_KEY_BYTES`](super::MAX_TOTAL_KEY_BYTES).
     ///
     /// # Errors
-    /// [`Error::NoSuchGroup`]; [`Error::KeyLimit`] above [`MAX_KEY_LEN`] or [`MAX_VALUE_LEN`].
+    /// [`Error::NoSuchGroup`]; [`Error::KeyLimit`] above [`MAX_KEY_LEN`] or [`MAX_VALUE_LEN`], or
+    /// if the key and its value do not fit into a segment.
     pub fn put(&mut self, scope: impl Into<KeyScope>, key: &[u8], value: &[u8]) -> Result<()> {
         self.write_key(scope.into(), KeyRecord { key, value: Some(value) })
     }
@@ -306,6 +307,10 @@ impl WriteBatch {
         }
         if let Some(value) = content.value.filter(|value| value.len() > MAX_VALUE_LEN) {
             return Err(Error::KeyLimit { limit: KeyLimit::Value, size: value.len() as u64 });
+        }
+        let size = counted_size(content.key, content.value.unwrap_or_default());
+        if size > self.store.wal.max_batch_size() {
+            return Err(Error::KeyLimit { limit: KeyLimit::Segment, size });
         }
         let nth = match scope {
             KeyScope::Group(group) => Some(self.existing(group)?),

@@ -15,8 +15,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// An error from a [`GroupLog`](super::GroupLog).
 ///
 /// All variants except [`Error::Log`], [`Error::Content`], [`Error::Incomplete`],
-/// [`Error::CorruptKey`] and [`Error::NotReencrypted`] reject an operation before anything is
-/// staged, so the log is unchanged.
+/// [`Error::CorruptKey`], [`Error::KeyNotRelocated`] and [`Error::NotReencrypted`] reject an
+/// operation before anything is staged, so the log is unchanged.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -170,6 +170,22 @@ pub enum Error {
         limit: KeyLimit,
         /// The size in bytes that was refused.
         size: u64,
+    },
+
+    /// A purge or a re-encryption met a key that exceeds the log's present size limits. The key is
+    /// unchanged, and pins its segment.
+    #[error(
+        "the key \"{}\" of {scope} cannot be relocated, so its segment cannot be freed. Reopen the log with the \
+         `segment_size` and `max_record_size` that it was written with, or delete the key. The cause: {source}",
+        key.escape_ascii()
+    )]
+    KeyNotRelocated {
+        /// The owner of the key.
+        scope: KeyScope,
+        /// The key.
+        key: Vec<u8>,
+        /// The limit that its record exceeds.
+        source: Box<crate::Error>,
     },
 
     /// The log was not opened, because the record of a key fails its checksum and no footer has a

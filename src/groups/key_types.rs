@@ -72,6 +72,10 @@ pub enum KeyLimit {
     Key,
     /// [`MAX_VALUE_LEN`].
     Value,
+    /// A key and its value, with [`KEY_OVERHEAD`], must fit into one batch
+    /// ([`Wal::max_batch_size`](crate::Wal::max_batch_size)). They can then be relocated even after
+    /// the log has been encrypted.
+    Segment,
     /// [`MAX_TOTAL_KEY_BYTES`].
     Total,
 }
@@ -85,6 +89,10 @@ impl KeyLimit {
             }
             KeyLimit::Value => format!(
                 "a value of {size} bytes exceeds the limit of {MAX_VALUE_LEN}: split it, or store it in an entry"
+            ),
+            KeyLimit::Segment => format!(
+                "a key and value that take {size} bytes do not fit into a segment: split the value, or raise \
+                 `segment_size`"
             ),
             KeyLimit::Total => format!(
                 "the batch would raise the size of the log's keys to {size} bytes, above the limit of \

@@ -566,6 +566,18 @@ pub enum Error {
         size: u64,
     },
 
+    /// A purge or a re-encryption met a key that exceeds the log's present size limits. The key is
+    /// unchanged, and pins its segment.
+    #[error("{}", Below::KeyNotRelocated { scope: *scope, key: key.clone(), source: source.clone() })]
+    KeyNotRelocated {
+        /// The owner of the key.
+        scope: groups::KeyScope,
+        /// The key.
+        key: Vec<u8>,
+        /// The limit that its record exceeds.
+        source: Box<crate::Error>,
+    },
+
     /// The log was not opened, because the record of a key fails its checksum and no footer has a
     /// copy of it.
     #[error("{}", Below::CorruptKey { scope: *scope, key: key.clone(), source: source.clone() })]
@@ -708,6 +720,7 @@ impl From<Below> for Error {
             Below::WrongReplacement { group, index, why } => Error::WrongReplacement { group, index, why },
             Below::NotReencrypted { group, index, source } => Error::NotReencrypted { group, index, source },
             Below::KeyLimit { limit, size } => Error::KeyLimit { limit, size },
+            Below::KeyNotRelocated { scope, key, source } => Error::KeyNotRelocated { scope, key, source },
             Below::CorruptKey { scope, key, source } => {
                 Error::CorruptKey { scope, key, source: Box::new(source.with_remedy(Remedy::ReplaceMember)) }
             }

@@ -30,6 +30,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     wrong_replacement,
     keys_above_limits,
     corrupt_key,
+    key_above_a_lowered_limit,
     newer_snapshot_format,
     missing_snapshot,
     failing_disk,
@@ -184,6 +185,29 @@ fn corrupt_key() -> Vec<Met> {
     let Error::CorruptKey { source, .. } = &e else { panic!("{e}") };
     let expected = format!(
         "the record of the key \"peer/2\" of group 7 is corrupt, and no peer has a copy of a key. The cause: {source}"
+    );
+    vec![met(e, expected)]
+}
+
+fn key_above_a_lowered_limit() -> Vec<Met> {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftOptions::new().open(&dir).unwrap();
+    log.create_group(7, conf(&[1])).unwrap();
+    let mut batch = log.batch();
+    batch.put(7, b"peers", &[1; 100_000]).unwrap();
+    log.commit(batch).unwrap();
+    drop(log);
+    let e = seawall::groups::GroupOptions::new()
+        .wal(Options::new().segment_size(64 << 10))
+        .open(&dir)
+        .unwrap()
+        .erase()
+        .unwrap_err();
+    let e = Error::from(e);
+    let Error::KeyNotRelocated { source, .. } = &e else { panic!("{e}") };
+    let expected = format!(
+        "the key \"peers\" of group 7 cannot be relocated, so its segment cannot be freed. Reopen the log with the \
+         `segment_size` and `max_record_size` that it was written with, or delete the key. The cause: {source}"
     );
     vec![met(e, expected)]
 }

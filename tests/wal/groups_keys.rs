@@ -134,6 +134,35 @@ fn a_key_or_value_above_its_limit_is_refused() {
 }
 
 #[test]
+fn the_largest_value_of_a_plain_log_can_be_encrypted() {
+    let disk = SimDisk::new();
+    let log = open(&disk);
+    let value = vec![1; usize::try_from(log.wal().max_batch_size() - KEY_OVERHEAD).unwrap()];
+    let refused = log.batch().put(KeyScope::Log, b"k", &value);
+    assert!(matches!(refused, Err(Error::KeyLimit { limit: KeyLimit::Segment, .. })), "{refused:?}");
+    put(&log, KeyScope::Log, "k", &value[1..]);
+    drop(log);
+    let log = GroupOptions::new().wal(wal().encryption(with_keys(&[1]))).open_on(on(&disk)).unwrap();
+    assert!(!log.reencrypt().unwrap().has_plain_text);
+    assert!(log.get(KeyScope::Log, b"k").unwrap().unwrap() == value[1..]);
+}
+
+#[test]
+fn a_key_that_exceeds_a_lowered_limit_is_named() {
+    let disk = SimDisk::new();
+    let log = GroupOptions::new().wal(wal().segment_size(4 * SEGMENT)).open_on(on(&disk)).unwrap();
+    put(&with_groups(log), GROUP, "large", [1; 100_000]);
+    let log = open(&disk);
+    let refused = log.erase().unwrap_err();
+    assert!(
+        matches!(&refused, Error::KeyNotRelocated { scope: GROUP, key, .. } if key == b"large"),
+        "{refused}"
+    );
+    commit(&log, |batch| batch.delete(GROUP, b"large")).unwrap();
+    log.erase().unwrap();
+}
+
+#[test]
 fn keys_conflict_only_with_the_removal_of_their_group() {
     let log = with_groups(open(&SimDisk::new()));
     let staged = |value: &[u8]| {

@@ -449,7 +449,10 @@ impl<'a> Relocation<'a> {
             Err(e) => return Err(e),
         };
         let others = pieces.len() + states.len();
-        if !keys.is_empty() && others + keys.len() > 1 {
+        if let ([key], 0) = (keys, others) {
+            return refused.map_or(Ok(()), |source| Err(key.not_relocated(source)));
+        }
+        if !keys.is_empty() {
             // The first part has all other records and at most half of the keys, so both parts are
             // strictly smaller.
             let (keys, other_keys) = keys.split_at(keys.len() / 2);

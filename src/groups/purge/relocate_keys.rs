@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::groups::codec::key_record::{KeyAction, KeyRecord};
+use crate::groups::error::Error;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::key_types::KeyScope;
 use crate::groups::staged::push_key;
@@ -50,6 +51,11 @@ impl LiveKey {
     /// The size of the key's present record.
     pub(super) fn bytes(&self) -> u64 {
         self.from.bytes.into()
+    }
+
+    /// The error for a key whose record the log has refused as too large.
+    pub(super) fn not_relocated(&self, source: crate::Error) -> Error {
+        Error::KeyNotRelocated { scope: self.scope, key: self.key.to_vec(), source: Box::new(source) }
     }
 
     /// Frames the key, unless it has been rewritten or deleted since it was listed.
