@@ -3,7 +3,8 @@
 //! differences.
 //!
 //! A region is a group, and an entry is stored as its protobuf encoding with term 0. Like
-//! raft-engine, this does not check Raft's rules; `seawall::raft::RaftLog` does.
+//! raft-engine, this does not check Raft's rules; `seawall::raft::RaftLog` does. The file needs
+//! the crate `thiserror`.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as Slot;
@@ -25,6 +26,8 @@ pub enum Error {
     EntryCompacted,
     #[error("the entry does not exist")]
     EntryNotFound,
+    #[error("group {0} was written by `RaftLog`, an import or another program; open the log with that")]
+    ForeignGroup(u64),
     #[error(transparent)]
     Protobuf(#[from] ProtobufError),
     #[error(transparent)]
@@ -101,7 +104,13 @@ pub struct Engine {
 
 impl Engine {
     pub fn open(dir: &Path, options: GroupOptions) -> Result<Engine> {
-        Ok(Engine { log: options.open(dir)? })
+        let log = options.open(dir)?;
+        // The layers above `GroupLog` store a state in each group, and other bytes in its entries.
+        let has_state = |id: &u64| log.group(*id).is_some_and(|g| g.state().is_ok_and(|s| !s.is_empty()));
+        match log.groups().into_iter().find(has_state) {
+            Some(group) => Err(Error::ForeignGroup(group)),
+            None => Ok(Engine { log }),
+        }
     }
 
     /// Writes the batch and empties it. Without `sync` the write survives a crash of the process,

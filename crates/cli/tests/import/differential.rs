@@ -336,3 +336,12 @@ fn the_example_refuses_what_the_guide_says() {
     assert!(matches!(long_key, Err(engine::Error::Log(GroupError::KeyLimit { .. }))));
     assert_eq!(both.ours().compact_to(1, 100).unwrap(), 1);
 }
+
+#[test]
+fn the_example_refuses_the_directory_of_a_raft_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let members = raft::eraftpb::ConfState::from((vec![1], vec![]));
+    seawall::raft::RaftLog::open(dir.path()).unwrap().create_group(7, members).unwrap();
+    let refused = engine::Engine::open(dir.path(), seawall::groups::GroupOptions::new());
+    assert!(matches!(refused, Err(engine::Error::ForeignGroup(7))), "{refused:?}");
+}
