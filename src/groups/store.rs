@@ -49,7 +49,9 @@ pub(super) struct BytesWritten {
     pub(super) reencrypted: AtomicU64,
     /// The number of relocation batches that copied an entry as it was stored, under its old key.
     pub(super) stored_form_batches: AtomicU64,
-    /// Bytes appended as of the last purge.
+    /// Bytes of padding that purges are known to have caused.
+    pub(super) purge_padding: AtomicU64,
+    /// Bytes appended as of the last purge, without `purge_padding`.
     pub(super) at_last_purge: AtomicU64,
 }
 
@@ -128,6 +130,7 @@ impl Store {
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),
             reencrypted: AtomicU64::new(0),
             stored_form_batches: AtomicU64::new(0),
+            purge_padding: AtomicU64::new(0),
             at_last_purge: AtomicU64::new(0),
         };
         let memory = BatchMemory::default();

@@ -51,16 +51,18 @@ fn file_size(segment: &SegmentReader) -> u64 {
     segment.capacity() + SEGMENT_HEADERS
 }
 
-/// One purge relocates a limited amount, so this repeats it for as long as it makes progress.
+/// One purge relocates a limited amount, so this repeats it for as long as the log shrinks.
 fn repeat<E>(mut purge: impl FnMut() -> Result<PurgeReport, E>) -> Result<Purged, E> {
     let mut purged = Purged { segments: 0, bytes: 0, last: PurgeReport::default() };
+    let mut smallest = u64::MAX;
     loop {
         purged.last = purge()?;
         purged.segments += purged.last.segments_freed;
         purged.bytes += purged.last.bytes_freed;
-        if purged.last.segments_freed == 0 {
+        if purged.last.segments_freed == 0 || purged.last.disk_bytes >= smallest {
             return Ok(purged);
         }
+        smallest = purged.last.disk_bytes;
     }
 }
 

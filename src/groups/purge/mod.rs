@@ -156,6 +156,18 @@ pub(super) struct Purged {
 pub(super) fn purge(store: &Store) -> Result<Purged> {
     let _one_at_a_time = store.hold_purges();
     let _span = span!(INFO, "purge");
+    let batches = store.groups.applied();
+    let appended = store.appended();
+    let purged = relocate_and_describe(store);
+    // Appended bytes earn later purges their budget. If a purge's own padding counted, a log that
+    // cannot be stored more densely would be rewritten for ever.
+    if store.groups.applied() == batches {
+        store.written.purge_padding.fetch_add(store.appended().saturating_sub(appended), Ordering::Relaxed);
+    }
+    purged
+}
+
+fn relocate_and_describe(store: &Store) -> Result<Purged> {
     let wal = &store.wal;
     let before = wal.segments();
     let earlier = earlier_times(wal, &before);
@@ -274,7 +286,7 @@ struct Budget {
 impl Budget {
     fn new(store: &Store, live: u64) -> Budget {
         let written = &store.written;
-        let appended = store.appended();
+        let appended = store.appended().saturating_sub(written.purge_padding.load(Ordering::Relaxed));
         let before = written.at_last_purge.swap(appended, Ordering::Relaxed);
         let limit = store.limits.relocate;
         let recent = appended.saturating_sub(before);

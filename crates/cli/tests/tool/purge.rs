@@ -97,3 +97,21 @@ fn inspect_and_purge_agree_with_du() {
     assert_eq!(kib(&purged["allocated_bytes_before"]), before);
     assert_eq!(kib(&purged["files"]["total"]["allocated_bytes"]), du());
 }
+
+/// Each entry fills just over half a segment, so the log exceeds twice its live bytes however often
+/// it is rewritten.
+#[test]
+fn a_log_that_cannot_shrink_is_not_rewritten_for_ever() {
+    let dir = TempDir::new().unwrap();
+    let options =
+        seawall::groups::GroupOptions::new().wal(Options::new().segment_size(16 << 10).threads(false));
+    let log = options.open(dir.path()).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    for _ in 0..20 {
+        group.append(&[[1; 5000]]).unwrap().1.wait().unwrap();
+    }
+    let relocated: Vec<usize> = (0..8).map(|_| log.purge().unwrap().entries_relocated).collect();
+    assert_eq!(relocated[6..], [0, 0], "{relocated:?}");
+    log.close().unwrap();
+    assert!(seawall(&["purge", dir.path().to_str().unwrap()]).status.success());
+}
