@@ -87,11 +87,34 @@ fn allocated(metadata: &Metadata) -> u64 {
     metadata.len()
 }
 
+/// The device and inode of a file that has several names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LinkedFile {
+    device: u64,
+    inode: u64,
+}
+
+impl LinkedFile {
+    #[cfg(unix)]
+    fn of(metadata: &Metadata) -> Option<LinkedFile> {
+        use std::os::unix::fs::MetadataExt as _;
+        let is_linked = !metadata.is_dir() && metadata.nlink() > 1;
+        is_linked.then(|| LinkedFile { device: metadata.dev(), inode: metadata.ino() })
+    }
+
+    #[cfg(not(unix))]
+    fn of(_: &Metadata) -> Option<LinkedFile> {
+        None
+    }
+}
+
 /// The files in a log's directory and its standby's. Symbolic links in them are not followed.
 #[derive(Debug, Default)]
 pub(crate) struct DiskUsage {
     by_purpose: BTreeMap<Purpose, Sum>,
     total: Sum,
+    /// The files with several names that are counted already.
+    linked: BTreeSet<LinkedFile>,
     unreadable: Vec<PathBuf>,
 }
 
@@ -135,8 +158,10 @@ impl DiskUsage {
     /// Counts a file or a directory itself, and returns a directory's entries.
     fn add(&mut self, path: &Path, purpose: Purpose) -> Vec<PathBuf> {
         let entries = path.symlink_metadata().and_then(|metadata| {
-            self.total.add(&metadata);
-            self.by_purpose.entry(purpose).or_default().add(&metadata);
+            if LinkedFile::of(&metadata).is_none_or(|file| self.linked.insert(file)) {
+                self.total.add(&metadata);
+                self.by_purpose.entry(purpose).or_default().add(&metadata);
+            }
             if !metadata.is_dir() {
                 return Ok(Vec::new());
             }

@@ -77,6 +77,7 @@ fn inspect_and_purge_agree_with_du() {
     log.close().unwrap();
     std::fs::create_dir_all(dir.path().join("repair-1/snapshots")).unwrap();
     std::fs::write(dir.path().join("repair-1/snapshots/copy"), [1; 20_000]).unwrap();
+    std::fs::hard_link(dir.path().join("repair-1/snapshots/copy"), dir.path().join("link")).unwrap();
     let du = || {
         let output = text(&std::process::Command::new("du").args(["-sk", path]).output().unwrap());
         output.split_whitespace().next().unwrap().parse::<u64>().unwrap()
