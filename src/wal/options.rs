@@ -398,7 +398,8 @@ impl Options {
     }
 
     /// How long an I/O call may take before the log fails over. Large writes are allowed somewhat
-    /// longer. 100 ms by default.
+    /// longer. 100 ms by default. Zero turns the timeout off, and any other time below 1 ms counts
+    /// as 1 ms.
     #[must_use]
     pub const fn failover_after(mut self, time: Duration) -> Self {
         self.failover_after = time;
@@ -501,7 +502,11 @@ impl Options {
     }
 
     pub(crate) fn failover(&self) -> Failover {
-        Failover { after: self.failover_after, back_after: self.return_after }
+        // Handing a call to another thread takes longer than that, so no call would be in time.
+        const SHORTEST: Duration = Duration::from_millis(1);
+        let after =
+            if self.failover_after.is_zero() { Duration::ZERO } else { self.failover_after.max(SHORTEST) };
+        Failover { after, back_after: self.return_after }
     }
 
     pub(crate) fn lock_timeout(&self) -> Duration {

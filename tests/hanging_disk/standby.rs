@@ -418,13 +418,22 @@ fn copied_log_does_not_use_original_standby() {
 /// Both disks are slower than the failover timeout.
 #[test]
 fn two_slow_disks_make_progress() {
+    append_on_two_slow_disks(Duration::from_millis(50));
+}
+
+#[test]
+fn two_slow_disks_make_progress_with_a_very_short_timeout() {
+    append_on_two_slow_disks(Duration::from_millis(1));
+}
+
+fn append_on_two_slow_disks(after: Duration) {
     let disks = Disks::new();
     let slow = |dir: &Path| {
         let (disk, gate) = HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
         gate.slow_down(Duration::from_millis(80));
         disk
     };
-    let failover = Failover { after: Duration::from_millis(50), back_after: Duration::ZERO };
+    let failover = Failover { after, back_after: Duration::ZERO };
     let pair = Pair::new(slow(&disks.first()), slow(&disks.second()), failover);
     let wal = Arc::new(Disks::options().open_on(Arc::new(pair)).unwrap());
     let (done, is_done) = std::sync::mpsc::channel();

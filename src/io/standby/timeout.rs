@@ -47,8 +47,12 @@ const NANOS_PER_BYTE: u64 = 20;
 /// The timeout is multiplied by this for a call that no commit waits for.
 const BACKGROUND_FACTOR: u32 = 10;
 
-/// The largest factor by which timeouts are extended when both disks are slow.
+/// When both disks are slow, timeouts are extended by up to this factor, or up to
+/// `MAX_EXTENDED_TIMEOUT` if that is longer. A short timeout would otherwise stay below the disks'
+/// latency, and no call would ever complete.
 const MAX_EXTENSION: u32 = 64;
+const MAX_EXTENDED_TIMEOUT: Duration = Duration::from_millis(6400);
+
 /// How long a disk keeps its extended timeouts after one of its calls exceeded the normal timeout.
 const EXTENSION_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -81,7 +85,7 @@ impl Drop for Urgent {
 /// Doubles this thread's timeouts after both disks have timed out. Otherwise every call would be
 /// abandoned, and the log could make no progress on disks that are merely slow.
 pub(crate) fn extend_timeouts() {
-    EXTENSION.with(|factor| factor.set((2 * factor.get()).min(MAX_EXTENSION)));
+    EXTENSION.with(|factor| factor.set(factor.get().saturating_mul(2)));
 }
 
 /// Undoes [`extend_timeouts`] once the operation that needed it is complete.
@@ -273,9 +277,8 @@ impl TimedCalls {
             // Recompute the urgency on every iteration: a commit may start to wait for this call,
             // or for a lock that this thread holds.
             let is_urgent = IS_URGENT.with(Cell::get) || is_awaited() || self.state.lock().abandoned > 0;
-            let factor =
-                EXTENSION.with(Cell::get).max(slowdown) * if is_urgent { 1 } else { BACKGROUND_FACTOR };
-            let deadline = begun + self.timeout * factor + writing;
+            let timeout = self.extended_timeout(slowdown);
+            let deadline = begun + timeout * if is_urgent { 1 } else { BACKGROUND_FACTOR } + writing;
             if has_passed(deadline) && self.try_abandon() {
                 *outcome = Outcome::Abandoned;
                 return Err(stalled());
@@ -302,7 +305,7 @@ impl TimedCalls {
         drop(state);
         let begun = Instant::now();
         let writing = time_to_write(bytes);
-        let deadline = begun + self.timeout * EXTENSION.with(Cell::get).max(slowdown) + writing;
+        let deadline = begun + self.extended_timeout(slowdown) + writing;
         let number =
             watchdog.begin_call(Arc::clone(self) as Arc<dyn Abandon>, deadline).ok_or_else(stalled)?;
         let result = call();
@@ -314,13 +317,21 @@ impl TimedCalls {
         Err(stalled())
     }
 
+    /// The timeout of this thread's next urgent call, on a disk that was recently slow by the factor
+    /// `slowdown`.
+    fn extended_timeout(&self, slowdown: u32) -> Duration {
+        let factor = EXTENSION.with(Cell::get).max(slowdown);
+        let longest = (self.timeout * MAX_EXTENSION).max(MAX_EXTENDED_TIMEOUT);
+        self.timeout.saturating_mul(factor).min(longest)
+    }
+
     /// Records the duration of a completed call. If the call ran with an extended timeout and took
     /// longer than the normal `timeout`, the ratio of `took` to `timeout` becomes the factor by
     /// which this disk's next timeouts are extended.
     fn record_duration(&self, took: Duration, timeout: Duration, slowdown: u32) {
         if EXTENSION.with(Cell::get).max(slowdown) > 1 && took > timeout {
             let factor = took.as_nanos() / timeout.as_nanos().max(1) + 1;
-            let factor = u32::try_from(factor).map_or(MAX_EXTENSION, |factor| factor.min(MAX_EXTENSION));
+            let factor = u32::try_from(factor).unwrap_or(u32::MAX);
             self.state.lock().slow = Some((factor, Instant::now()));
         }
     }
