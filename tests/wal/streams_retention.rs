@@ -259,3 +259,23 @@ fn the_expired_messages_of_a_quiet_stream_can_be_erased() {
     days.fetch_add(3, Ordering::Relaxed);
     assert_eq!(trim(), 1);
 }
+
+#[test]
+fn a_held_segment_is_erased_by_the_first_trim_after_its_hold() {
+    use seawall_test_support::encryption::files_with;
+
+    let dir = tempfile::tempdir().unwrap();
+    let options = seawall::Options::new().segment_size(64 << 10).threads(false);
+    let log = seawall::groups::GroupOptions::new().wal(options).open(dir.path()).unwrap();
+    let streams = seawall::streams::Streams::of(log.clone()).unwrap();
+    streams.stream("patients").unwrap().append("an expired message").unwrap();
+    let hold = log.wal().hold(log.wal().first_lsn()).unwrap();
+    streams.remove("patients").unwrap();
+    let remaining = log.erase().unwrap().remaining;
+    assert!(!remaining.is_empty() && !files_with(dir.path(), b"an expired message").is_empty());
+
+    drop(hold);
+    streams.trim(|_| Keep::all()).unwrap();
+    assert!(remaining.iter().all(|path| !path.exists()), "{remaining:?}");
+    assert_eq!(files_with(dir.path(), b"an expired message"), [""; 0]);
+}

@@ -28,7 +28,7 @@ pub(super) enum NotAKey {
 impl fmt::Display for NotAKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotAKey::Empty => f.write_str("it is empty")?,
+            NotAKey::Empty => f.write_str("it is empty, or has only zeros, spaces and comments")?,
             NotAKey::Binary { bytes } => write!(
                 f,
                 "it has {bytes} bytes that are not text. A shell may have added a line break or changed the \

@@ -54,8 +54,10 @@ fn objections_of_log(args: &Args, dir: &Path, key: KeyId) -> Result<Vec<String>,
     let name = dir.display();
     let mut objections = Vec::new();
     if needs.usage.keys.contains(&key) {
-        objections
-            .push(format!("{name} needs it. Reload the key file in the application, and call `reencrypt`"));
+        objections.push(format!(
+            "{name} needs it. Reload the key file in the application, and call `reencrypt`. If it is a backup, \
+             replace it with a newer one"
+        ));
     }
     if !needs.has_checked_snapshots {
         objections.push(format!(
@@ -72,7 +74,8 @@ fn objections_of_log(args: &Args, dir: &Path, key: KeyId) -> Result<Vec<String>,
     }
     if dir.join("archiver").is_dir() && args.archive.is_empty() {
         objections.push(format!(
-            "{name} has been archived, and its archive may need it. Add --archive, or use --force if it is gone"
+            "{name} has been archived, and its archive may need it. Add --archive. If the archive is gone and \
+             this is the only objection, use --force"
         ));
     }
     Ok(objections)
