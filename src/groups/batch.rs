@@ -267,6 +267,10 @@ impl WriteBatch {
 
     /// Stages a new value of a field of the group's state.
     ///
+    /// A purge rewrites all fields of a group as one record, so together they must fit into a
+    /// segment. Otherwise it fails with [`Error::StateNotRelocated`]. Larger metadata belongs in
+    /// [keys](WriteBatch::put).
+    ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Stream`] if it would change a stream's name.
     pub fn set(&mut self, group: u64, field: Field, at: Position, bytes: &[u8]) -> Result<()> {

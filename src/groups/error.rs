@@ -15,8 +15,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// An error from a [`GroupLog`](super::GroupLog).
 ///
 /// All variants except [`Error::Log`], [`Error::Content`], [`Error::Incomplete`],
-/// [`Error::CorruptKey`], [`Error::KeyNotRelocated`] and [`Error::NotReencrypted`] reject an
-/// operation before anything is staged, so the log is unchanged.
+/// [`Error::CorruptKey`], [`Error::KeyNotRelocated`], [`Error::StateNotRelocated`] and
+/// [`Error::NotReencrypted`] reject an operation before anything is staged, so the log is
+/// unchanged.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -185,6 +186,19 @@ pub enum Error {
         /// The key.
         key: Vec<u8>,
         /// The limit that its record exceeds.
+        source: Box<crate::Error>,
+    },
+
+    /// A purge or a re-encryption met a group whose state does not fit into a segment. The state is
+    /// unchanged, and pins its segment.
+    #[error(
+        "the state of group {group} cannot be relocated, so its segment cannot be freed. Reopen the log with a \
+         larger `segment_size`, or shorten the group's fields. The cause: {source}"
+    )]
+    StateNotRelocated {
+        /// The group.
+        group: u64,
+        /// The limit that the state's record exceeds.
         source: Box<crate::Error>,
     },
 

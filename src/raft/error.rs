@@ -578,6 +578,16 @@ pub enum Error {
         source: Box<crate::Error>,
     },
 
+    /// A purge or a re-encryption met a group whose state does not fit into a segment. The state is
+    /// unchanged, and pins its segment.
+    #[error("{}", Below::StateNotRelocated { group: *group, source: source.clone() })]
+    StateNotRelocated {
+        /// The group.
+        group: u64,
+        /// The limit that the state's record exceeds.
+        source: Box<crate::Error>,
+    },
+
     /// The log was not opened, because the record of a key fails its checksum and no footer has a
     /// copy of it.
     #[error("{}", Below::CorruptKey { scope: *scope, key: key.clone(), source: source.clone() })]
@@ -721,6 +731,7 @@ impl From<Below> for Error {
             Below::NotReencrypted { group, index, source } => Error::NotReencrypted { group, index, source },
             Below::KeyLimit { limit, size } => Error::KeyLimit { limit, size },
             Below::KeyNotRelocated { scope, key, source } => Error::KeyNotRelocated { scope, key, source },
+            Below::StateNotRelocated { group, source } => Error::StateNotRelocated { group, source },
             Below::CorruptKey { scope, key, source } => {
                 Error::CorruptKey { scope, key, source: Box::new(source.with_remedy(Remedy::ReplaceMember)) }
             }

@@ -31,6 +31,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     keys_above_limits,
     corrupt_key,
     key_above_a_lowered_limit,
+    state_above_a_segment,
     newer_snapshot_format,
     missing_snapshot,
     failing_disk,
@@ -208,6 +209,25 @@ fn key_above_a_lowered_limit() -> Vec<Met> {
     let expected = format!(
         "the key \"peers\" of group 7 cannot be relocated, so its segment cannot be freed. Reopen the log with the \
          `segment_size` and `max_record_size` that it was written with, or delete the key. The cause: {source}"
+    );
+    vec![met(e, expected)]
+}
+
+fn state_above_a_segment() -> Vec<Met> {
+    use seawall::groups::{Field, GroupOptions, Position};
+    let options = GroupOptions::new().wal(Options::new().segment_size(16 << 10));
+    let log = options.open_on(Arc::new(SimDisk::new())).unwrap();
+    log.create_group(7, None).unwrap();
+    for field in &Field::ALL[..2] {
+        let mut batch = log.batch();
+        batch.set(7, *field, Position::default(), &[1; 5000]).unwrap();
+        log.commit(batch).unwrap();
+    }
+    let e = Error::from(log.erase().unwrap_err());
+    let Error::StateNotRelocated { source, .. } = &e else { panic!("{e}") };
+    let expected = format!(
+        "the state of group 7 cannot be relocated, so its segment cannot be freed. Reopen the log with a larger \
+         `segment_size`, or shorten the group's fields. The cause: {source}"
     );
     vec![met(e, expected)]
 }

@@ -452,6 +452,10 @@ impl<'a> Relocation<'a> {
         if let ([key], 0) = (keys, others) {
             return refused.map_or(Ok(()), |source| Err(key.not_relocated(source)));
         }
+        if let ([(group, _)], 1, []) = (states, others, keys) {
+            let not_relocated = |e| Error::StateNotRelocated { group: group.id, source: Box::new(e) };
+            return refused.map_or(Ok(()), |source| Err(not_relocated(source)));
+        }
         if !keys.is_empty() {
             // The first part has all other records and at most half of the keys, so both parts are
             // strictly smaller.
