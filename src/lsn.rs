@@ -114,6 +114,11 @@ pub struct Label {
     pub extra: u64,
 }
 
+impl Label {
+    /// The lowest of the kinds that the layer above reserves for keys.
+    pub(crate) const FIRST_KEY_KIND: u8 = 0xf0;
+}
+
 /// The sequence numbers of one stream that corruption affects, as far as intact record headers show
 /// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +134,14 @@ pub struct StreamRange {
 }
 
 impl StreamRange {
+    /// The range of the one record with this label. `None` for the record of a key, which has no
+    /// sequence number and would be reported as entry 0.
+    pub(crate) fn of(label: Label) -> Option<StreamRange> {
+        let Label { kind, stream, sequence, extra } = label;
+        let is_of_key = kind >= Label::FIRST_KEY_KIND && sequence == 0 && extra == 0;
+        (!is_of_key).then_some(StreamRange { stream, first: sequence, last: sequence })
+    }
+
     /// Adds a sequence number to a list of ranges, by extending the last range if it is adjacent.
     pub(crate) fn extend(ranges: &mut Vec<StreamRange>, stream: u64, sequence: u64) {
         match ranges.last_mut() {

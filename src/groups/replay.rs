@@ -75,11 +75,7 @@ pub(super) fn replay(log: &FoundLog, groups: &GroupTable, cores: Cores) -> Resul
 fn check_keys(log: &FoundLog) -> Result<()> {
     for record in log.corrupt_blocks().iter().flat_map(|block| &block.records) {
         let Some(Kind::Key(kind)) = Kind::of(record.label) else { continue };
-        let Err(mut source) = log.read(record.lsn) else { continue };
-        if let crate::Error::Corruption(corruption) = &mut source {
-            // A key's label has no index, so it would be shown as entry 0.
-            corruption.hit.clear();
-        }
+        let Err(source) = log.read(record.lsn) else { continue };
         let segment = log.segments().iter().rfind(|segment| segment.first_lsn() <= record.lsn);
         let start = segment.and_then(|s| s.unverified_payload(record.lsn, KEY_HEADER + MAX_KEY_LEN));
         let found = start.as_ref().and_then(|start| KeyRecord::decode(KeyAction::Put, start).ok());

@@ -74,10 +74,8 @@ impl LossCounter {
                 Ok(head) => {
                     self.loss.records += 1;
                     self.loss.bytes += u64::from(head.payload_len);
-                    let Some(label) = head.label else { continue };
-                    let one =
-                        StreamRange { stream: label.stream, first: label.sequence, last: label.sequence };
-                    let range = self.streams.entry(label.stream).or_insert(one);
+                    let Some(one) = head.label.and_then(StreamRange::of) else { continue };
+                    let range = self.streams.entry(one.stream).or_insert(one);
                     range.first = range.first.min(one.first);
                     range.last = range.last.max(one.last);
                 }

@@ -494,6 +494,7 @@ fn a_corrupt_key_without_a_footer_is_an_error_that_names_it() {
     file[at] ^= 1;
     let disk = disk_of(&files);
     let refused = try_open(&disk).unwrap_err();
+    assert!(!refused.to_string().contains("affects stream"), "a key is taken for an entry: {refused}");
     let Error::CorruptKey { scope: KeyScope::Log, key: Some(key), .. } = &refused else {
         panic!("{refused}")
     };

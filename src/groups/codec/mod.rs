@@ -50,7 +50,7 @@ const RESTATED: u8 = 0xe0;
 const CREATED: u8 = 0xe1;
 const RESET: u8 = 0xe2;
 const REMOVED: u8 = 0xe3;
-const KEY: u8 = 0xf0;
+const KEY: u8 = Label::FIRST_KEY_KIND;
 /// The bit that marks a key of no group.
 const OF_LOG: u8 = 4;
 

@@ -137,7 +137,7 @@ impl Walker<'_> {
 
     /// Reports a record with a valid header and a corrupt payload or padding.
     fn record(&mut self, lsn: Lsn, record: &RecordHeader, at: Lsn, reason: CorruptionReason) {
-        let hit = record.label.map(|l| StreamRange { stream: l.stream, first: l.sequence, last: l.sequence });
+        let hit = record.label.and_then(StreamRange::of);
         let mut damage = self.segment.damage(lsn, lsn.plus(record.padded_len()), reason);
         damage.offset = self.segment.offset(at);
         self.add(damage.hitting(hit.into_iter().collect()));

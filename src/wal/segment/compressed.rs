@@ -17,13 +17,13 @@ use bytes::Bytes;
 
 use super::block_lookup::Located;
 use super::record_types::is_intact;
-use super::{RecordHead, Segment, StoredRecord, verify_blocks};
+use super::{RecordHead, Segment, StoredRecord};
 use crate::error::{CorruptionReason, Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::format::compressed::{Piece, TABLE, TableHead, add_checksum};
 use crate::format::record::{LABELLED_HEADER, RecordHeader};
 use crate::format::{WITH_COMPRESSION, align_up};
-use crate::lsn::Lsn;
+use crate::lsn::{Lsn, StreamRange};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::util::sync::thread_local;
@@ -85,7 +85,7 @@ impl Segment {
         let start = header.header_len();
         let payload = record.get(start..start + header.payload_len as usize);
         if payload.is_none_or(|payload| !is_intact(payload, &header)) {
-            let hit = header.label.map(verify_blocks::stream_of).into_iter().collect();
+            let hit = header.label.and_then(StreamRange::of).into_iter().collect();
             let damage = self.damage(lsn, lsn.plus(header.padded_len()), CorruptionReason::Payload);
             return Err(damage.hitting(hit).into());
         }

@@ -1,11 +1,11 @@
 //! Examines a record that cannot be read, to find the parts of it that survive.
 
 use super::block_lookup::Located;
-use super::{Segment, SegmentReader, StoredRecord, verify_blocks};
+use super::{Segment, SegmentReader, StoredRecord};
 use crate::error::{Corruption, CorruptionReason};
 use crate::format::record::{DATE, LABELLED_HEADER, RECORD_ALIGN, RecordHeader};
 use crate::io::{File as _, read_full_at};
-use crate::lsn::{Label, Lsn};
+use crate::lsn::{Label, Lsn, StreamRange};
 use crate::util::size_conversions::in_memory;
 
 /// The size of the reads that test a segment file for I/O errors.
@@ -112,7 +112,7 @@ impl Segment {
 
     #[cold]
     pub(super) fn tombstone_error(&self, lsn: Lsn, label: Option<Label>) -> Corruption {
-        let hit = label.map(verify_blocks::stream_of).into_iter().collect();
+        let hit = label.and_then(StreamRange::of).into_iter().collect();
         self.damage(lsn, lsn, CorruptionReason::Tombstone).hitting(hit)
     }
 }

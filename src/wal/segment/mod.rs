@@ -58,7 +58,7 @@ use crate::format::{DATA_START, Identity, Invalid, crc32};
 use crate::io::file_cache::CachedFile;
 use crate::io::mapping::{Mapping, UseCount, Watch};
 use crate::io::{File, read_full_at};
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{Lsn, SegmentId, StreamRange};
 use crate::util::size_conversions::{at_most, in_header, in_memory};
 use crate::util::trace::event;
 use crate::wal::codec::{Decoder, Refused};
@@ -473,7 +473,7 @@ impl Segment {
         }
         let payload = self.fetch(start, len)?;
         if payload.len() != len || !is_intact(&payload, header) {
-            let hit = header.label.map(verify_blocks::stream_of).into_iter().collect();
+            let hit = header.label.and_then(StreamRange::of).into_iter().collect();
             let end = lsn.plus(header.padded_len());
             return Err(self.damage(start, end, CorruptionReason::Payload).hitting(hit).into());
         }

@@ -14,7 +14,7 @@ use crate::format::record::{LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, RecordH
 use crate::format::segment::Generation;
 use crate::format::{DATA_START, Identity, Invalid, align_up, crc32, is_zero, trim_zeros};
 use crate::io::{File, read_full_at};
-use crate::lsn::{Label, Lsn, StreamRange};
+use crate::lsn::{Lsn, StreamRange};
 use crate::util::size_conversions::{at_most, in_memory};
 
 /// A sliding view of a file, filled by large reads.
@@ -371,10 +371,6 @@ fn search_chunk(
     }
 }
 
-pub(crate) fn stream_of(label: Label) -> StreamRange {
-    StreamRange { stream: label.stream, first: label.sequence, last: label.sequence }
-}
-
 /// The valid record headers at any position in `bytes`, which begin at `lsn`, with their LSNs.
 fn records_in<'a>(
     bytes: &'a [u8],
@@ -408,9 +404,8 @@ pub(crate) fn records_end(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option
 pub(crate) fn find_streams(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Vec<StreamRange> {
     let mut found: std::collections::BTreeMap<u64, StreamRange> = std::collections::BTreeMap::new();
     let mut add = |bytes: &[u8], lsn| {
-        for label in records_in(bytes, identity, lsn).filter_map(|(_, record)| record.label) {
-            let one = stream_of(label);
-            let range = found.entry(label.stream).or_insert(one);
+        for one in records_in(bytes, identity, lsn).filter_map(|(_, record)| StreamRange::of(record.label?)) {
+            let range = found.entry(one.stream).or_insert(one);
             range.first = range.first.min(one.first);
             range.last = range.last.max(one.last);
         }
