@@ -259,6 +259,18 @@ impl fmt::Display for NodeStatus {
 }
 
 impl Node {
+    /// Whether committed entries remain that the state machine can apply without a peer's snapshot.
+    /// Cheaper than [`Node::status`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_entries_to_apply(&self) -> bool {
+        self.applying.applied < self.raft.raft_log.committed && !self.awaits_snapshot()
+    }
+
+    fn awaits_snapshot(&self) -> bool {
+        self.raft.lacks_state() && !self.is_adopting()
+    }
+
     /// The present state of the node. Works on a failed node, too. In a process that did not open
     /// the log, values read from the log are 0.
     #[must_use]
@@ -304,7 +316,7 @@ impl Node {
             peers,
             diverged: self.diverged,
             corrupt: self.corrupt_entries(),
-            awaits_snapshot: raft.lacks_state() && !self.is_adopting(),
+            awaits_snapshot: self.awaits_snapshot(),
             repaired: self.healing.repaired,
         }
     }

@@ -153,7 +153,9 @@ impl Node {
     }
 
     /// This node's membership under the configuration currently in effect on it.
-    pub(super) fn membership(&self) -> Membership {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn membership(&self) -> Membership {
         let raft = &self.raft;
         match raft.prs().get(self.config.id) {
             None => Membership::None,
