@@ -81,7 +81,7 @@ use crate::groups::summary::changes::{Change, Changes};
 use crate::groups::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::wal::segment::LastBlock;
+use crate::wal::segment::BlockTimes;
 use crate::{
     Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
     SubmitOptions, Ticket, Wal,
@@ -249,7 +249,7 @@ impl<'a> Relocation<'a> {
         let reader = self.store.wal.segment_reader(segment.id)?;
         let earlier = self.earlier.get(&segment.id).copied().unwrap_or(0);
         let present = self.store.wal.present();
-        let mut last = LastBlock::after(earlier);
+        let mut times = BlockTimes::after(earlier);
         // An upper bound on the time of an entry that was appended in this segment.
         let last_time = Some(reader.last_time()).filter(|time| *time > 0).map_or(0, |time| time.max(earlier));
         let mut entries = EntryReader::new(self.store, &reader);
@@ -265,7 +265,7 @@ impl<'a> Relocation<'a> {
             for LiveEntry { index, term, lsn: from } in yielding(live_entries(group, &lsns)) {
                 let (kind, date, content) = match entries.read(group.id, Position { index, term }, from)? {
                     Read::Intact(kind, record) => {
-                        let date = reader.date_of(&record, &mut last);
+                        let date = reader.date_of(&record, &mut times);
                         (kind, date, self.content_of(&reader, record, group.id, index)?)
                     }
                     Read::Unreadable(error, kind, new) => {
@@ -373,7 +373,7 @@ impl<'a> Relocation<'a> {
                 };
                 let Some(term) = group.contents.read().term(index) else { continue };
                 let Some(kind) = entry_kind(record.label(), group.id, index, term) else { continue };
-                let date = Some(reader.date_of(&record, &mut LastBlock::default())).filter(|date| *date > 0);
+                let date = Some(reader.date_of(&record, &mut BlockTimes::default())).filter(|date| *date > 0);
                 let date = wal.present().map(|present| date.unwrap_or(present));
                 let content = Content::Stored(record);
                 self.reserve(content.likely_bytes(), u64::MAX)?;

@@ -4,9 +4,8 @@
 //! block at or after a time can therefore be found by binary search. The search can start at any
 //! position, because a block's checksum is masked with its LSN.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-
-use std::ops::Range;
 
 use super::block_lookup::{Located, MAX_UNREADABLE};
 use super::{Segment, SegmentReader, StoredRecord};
@@ -19,20 +18,32 @@ use crate::util::mutant::mutant;
 /// Below this many bytes, the search scans blocks sequentially.
 const NEAR: u64 = 64 << 10;
 
-/// A cache of the last block's timestamp, for records that are read in order.
+/// The timestamps of the blocks of one segment that have been looked up. Finding a record's block
+/// takes several reads, and the records of many groups share each block.
 #[derive(Debug, Default)]
-pub(crate) struct LastBlock {
-    lsns: Range<Lsn>,
-    time: u32,
+pub(crate) struct BlockTimes {
+    /// By the LSN of the block.
+    known: BTreeMap<Lsn, BlockTime>,
     /// A lower bound for the timestamps that are reported.
     earliest: u32,
 }
 
-impl LastBlock {
+#[derive(Clone, Copy, Debug)]
+struct BlockTime {
+    end: Lsn,
+    time: u32,
+}
+
+impl BlockTimes {
     /// An empty cache that reports no timestamp before `earliest`, in seconds since 1970.
     #[must_use]
     pub(crate) fn after(earliest: u32) -> Self {
-        LastBlock { earliest, ..LastBlock::default() }
+        BlockTimes { earliest, ..BlockTimes::default() }
+    }
+
+    fn get(&self, lsn: Lsn) -> Option<u32> {
+        let (_, block) = self.known.range(..=lsn).next_back()?;
+        (lsn < block.end).then_some(block.time)
     }
 }
 
@@ -46,19 +57,16 @@ impl SegmentReader {
 
     /// When a record of this segment was first written, in seconds since 1970; 0 if that is not
     /// known.
-    pub(crate) fn date_of(&self, record: &StoredRecord, last: &mut LastBlock) -> u32 {
-        if record.date.is_none() && !last.lsns.contains(&record.lsn) {
-            // The record itself is intact, so a corrupt block header is no error here: it only
-            // makes the record's time unknown.
-            (last.lsns, last.time) = match self.segment.locate_block(record.lsn) {
-                Ok(Located::Block(block)) => (block.lsn..block.end(self.block_align()), block.time),
-                Ok(Located::Unknown(_)) | Err(_) => Default::default(),
-            };
-            if last.time != 0 {
-                last.time = last.time.max(last.earliest);
-            }
+    pub(crate) fn date_of(&self, record: &StoredRecord, times: &mut BlockTimes) -> u32 {
+        if let Some(time) = record.date.or_else(|| times.get(record.lsn)) {
+            return time;
         }
-        record.date.unwrap_or(last.time)
+        // The record itself is intact, so a corrupt block header is no error here: it only makes
+        // the record's time unknown.
+        let Ok(Located::Block(block)) = self.segment.locate_block(record.lsn) else { return 0 };
+        let time = if block.time == 0 { 0 } else { block.time.max(times.earliest) };
+        times.known.insert(block.lsn, BlockTime { end: block.end(self.block_align()), time });
+        time
     }
 }
 

@@ -64,7 +64,7 @@ use crate::util::trace::event;
 use crate::wal::codec::{Decoder, Refused};
 use block_lookup::SpanCache;
 
-pub(crate) use block_times::LastBlock;
+pub(crate) use block_times::BlockTimes;
 pub(crate) use commit_progress::Progress;
 pub(crate) use corrupt_record::Remains;
 pub(crate) use footer_io::{SealInput, clear_footer, is_footer_space_pinned, load_footer, seal};
