@@ -3,9 +3,9 @@
 //!
 //! The table is the only source of reads and of relocation, so neither can meet a corrupt record.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::key_map::KeyMap;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::key_types::{KeyValue, ScanOrder, counted_size};
 use crate::groups::summary::keys::KeyChange;
@@ -19,7 +19,7 @@ pub(in crate::groups) struct KeyTable(
 
 #[derive(Clone, Debug, Default)]
 struct Keys {
-    by_key: BTreeMap<Box<[u8]>, StoredValue>,
+    by_key: KeyMap<StoredValue>,
     /// The sum of [`counted_size`] over all keys.
     size: u64,
 }
@@ -53,7 +53,7 @@ impl KeyTable {
         let keys = self.0.get_or_insert_default();
         keys.size += counted_size(key, value);
         let Some(stored) = keys.by_key.get_mut(key) else {
-            keys.by_key.insert(key.into(), StoredValue { value: value.into(), record });
+            keys.by_key.insert_new(key, StoredValue { value: value.into(), record });
             return;
         };
         keys.size -= counted_size(key, &stored.value);
@@ -91,18 +91,7 @@ impl KeyTable {
         start: Bound<&[u8]>,
         end: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], &'a StoredValue)> + use<'a> {
-        // `BTreeMap::range` panics if the start is above the end.
-        let is_valid = match (start, end) {
-            (Bound::Unbounded, _) | (_, Bound::Unbounded) => true,
-            (Bound::Included(start), Bound::Included(end)) => start <= end,
-            (
-                Bound::Included(start) | Bound::Excluded(start),
-                Bound::Included(end) | Bound::Excluded(end),
-            ) => start < end,
-        };
-        let keys = self.0.as_ref().filter(|_| is_valid);
-        let range = keys.map(|keys| keys.by_key.range::<[u8], _>((start, end)));
-        range.unwrap_or_default().map(|(key, stored)| (&**key, stored))
+        self.0.as_ref().map(|keys| keys.by_key.range(start, end)).into_iter().flatten()
     }
 
     /// All keys, ascending.

@@ -5,6 +5,7 @@
 //! and a segment is sealed only after all its batches were assigned. So the groups already reflect
 //! everything in a summary when it arrives.
 
+mod key_map;
 pub(super) mod keys;
 pub(super) mod known_corruption;
 mod names;
