@@ -32,7 +32,8 @@ pub fn regions(plan: &Plan) -> Vec<Row> {
     let setting = format!(
         "{GROUPS} groups, skewed, {GROUPS_PER_BATCH} x ({ENTRIES} entries of {DATA} B and a key) a batch"
     );
-    let mut rate = Row::new("n", setting, "k entries/s", true);
+    let mut rate = Row::new("n", format!("{setting}, another thread purges"), "k entries/s", true);
+    let mut inline_rate = Row::new("n", format!("{setting}, the writer purges"), "k entries/s", true);
     let mut memory =
         Row::new("n", format!("{GROUPS} groups with 3 keys each"), "heap bytes for a key", false);
     for _ in 0..plan.rounds {
@@ -43,12 +44,14 @@ pub fn regions(plan: &Plan) -> Vec<Row> {
             memory.add(subject.name, traffic.heap_per_key());
             for _ in 0..if plan.quick { 1 } else { WARM_PERIODS } {
                 traffic.period();
+                store.purge();
             }
-            rate.add(subject.name, traffic.rate(plan.span));
+            inline_rate.add(subject.name, traffic.rate(plan.span, || store.purge()));
+            rate.add(subject.name, traffic.rate_beside_purges(plan.span));
             store.close();
         }
     }
-    vec![rate, memory]
+    vec![rate, inline_rate, memory]
 }
 
 struct Traffic<'a> {
@@ -102,7 +105,7 @@ impl<'a> Traffic<'a> {
         heap::in_use().saturating_sub(before) as f64 / (3 * GROUPS) as f64
     }
 
-    /// Writes `PERIOD` batches, compacts the groups that have grown, and purges.
+    /// Writes `PERIOD` batches, and compacts the groups that have grown.
     fn period(&mut self) {
         for _ in 0..PERIOD {
             let mut groups = BTreeSet::new();
@@ -119,15 +122,29 @@ impl<'a> Traffic<'a> {
             }
         }
         self.store.compact_each(&compactions);
-        self.store.purge();
     }
 
-    /// Thousands of entries per second, with compaction and purges.
-    fn rate(&mut self, span: Duration) -> f64 {
+    /// Like [`Traffic::rate`], with the purges on a thread of their own, as in TiKV. The writer waits
+    /// if that thread falls a period behind.
+    fn rate_beside_purges(&mut self, span: Duration) -> f64 {
+        let store = self.store;
+        let (purge, requests) = std::sync::mpsc::sync_channel(0);
+        std::thread::scope(|scope| {
+            scope.spawn(move || requests.into_iter().for_each(|()| store.purge()));
+            // The first period has no purge beside it, so it is not timed.
+            self.period();
+            purge.send(()).expect("the purge thread runs");
+            self.rate(span, move || purge.send(()).expect("the purge thread runs"))
+        })
+    }
+
+    /// Thousands of entries per second, with a call of `purge` after each period.
+    fn rate(&mut self, span: Duration, purge: impl Fn()) -> f64 {
         let start = Instant::now();
         let mut entries = 0;
         while start.elapsed() < span {
             self.period();
+            purge();
             entries += (PERIOD * GROUPS_PER_BATCH) as u64 * ENTRIES;
         }
         entries as f64 / start.elapsed().as_secs_f64() / 1000.0
