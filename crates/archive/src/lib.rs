@@ -28,8 +28,8 @@
 //! # }
 //! ```
 //!
-//! The guide's chapter on [archives](seawall::guide::archive) covers buckets, monitoring, trial
-//! restores and Raft. `docs/FORMAT.md` specifies the objects.
+//! The guide's chapter on [archives](seawall::guide::archive) covers monitoring, and leads to
+//! those on buckets, trial restores and Raft. `docs/FORMAT.md` specifies the objects.
 //!
 //! # Invariants
 //!

@@ -61,7 +61,7 @@ struct Options {
     /// archive, to the same time
     ///
     /// Its members vote at once. Without this option they wait until the other members have brought
-    /// them up to date. The guide's chapter on archives has the steps.
+    /// them up to date. The guide's chapter on restoring Raft members has the steps.
     #[arg(long, value_name = "NODE", requires = "dir")]
     whole_cluster: Option<u64>,
     /// Restore even if --below splits a batch, or a Raft group lacks its snapshot

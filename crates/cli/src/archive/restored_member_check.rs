@@ -42,7 +42,7 @@ pub(super) fn prepare(dir: &Path, is_raft: Option<bool>, cluster: Option<u64>) -
             Some(_) => Err(Failure::Undone(
                 "--whole-cluster must read the Raft groups, and lacks their key, their codec or the Raft \
                  layer. For an encrypted log, add --key-file. Otherwise restore from the application, as the \
-                 guide's chapter on archives shows"
+                 guide's chapter on restoring Raft members shows"
                     .to_owned(),
             )),
         };
