@@ -4,10 +4,10 @@
 //! | task | chapters |
 //! |---|---|
 //! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`keys`], [`codec`], [`encryption`], [`testing`] |
-//! | a replicated service | [`replica`], [`cluster`], [`partitions`] |
+//! | a replicated service | [`replica`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
 //! | your own Raft server | [`raw_node`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
-//! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`] |
-//! | recovery | [`recovery`], [`healing`], [`repair`], [`lost_data`], [`lost_quorum`] |
+//! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
+//! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
 //! | reference | [`options`], [`errors`], [`cli`], [`systems`], [`compatibility`], [`glossary`] |
 //!
 //! Each module is a chapter, included from `docs/guide`, and its code is compiled with the tests.
@@ -19,7 +19,7 @@
 #[rustfmt::skip]
 macro_rules! links { () => { "
 [a full disk]: operating#a-full-disk
-[a host's disk space]: cluster#disk-space
+[a host's disk space]: cluster_resources#disk-space
 [a member that lost data]: lost_data
 [a partitioned service]: partitions
 [after a crash]: durability#after-a-crash
@@ -28,9 +28,9 @@ macro_rules! links { () => { "
 [backups]: operating#backups
 [by time and by size]: streams#by-time-and-by-size
 [CLI]: cli
-[cluster members]: cluster#members
+[cluster members]: cluster_members#members
 [codecs]: codec
-[command that fails on every member]: cluster#a-command-that-fails-on-every-member
+[command that fails on every member]: cluster_faults#a-command-that-fails-on-every-member
 [commands and errors]: replica#commands-and-errors
 [compatibility]: compatibility
 [corruption]: recovery#corruption
@@ -45,10 +45,10 @@ macro_rules! links { () => { "
 [from its peers]: healing
 [glossary]: glossary
 [health]: observing#health
-[identity]: cluster#identity
+[identity]: cluster_identity
 [rebuilds]: healing#a-log-that-does-not-open
 [its log's metrics]: observing#metrics
-[leaders]: cluster#leaders
+[leaders]: cluster_members#leaders
 [legacy format]: from_another_store#from-the-legacy-format
 [lost quorums]: lost_quorum
 [members]: membership
@@ -78,11 +78,31 @@ macro_rules! links { () => { "
 [the first start]: mod@raft#the-first-start
 [the promises]: durability#the-promises
 [the whole cluster]: lost_quorum#from-backups
-[TLS]: cluster#tls
-[upgrading the application]: cluster#upgrading-the-application
-[upgrading the library]: cluster#upgrading-the-library
+[TLS]: cluster_network#tls
+[upgrading the application]: cluster_upgrades#upgrading-the-application
+[upgrading the library]: cluster_upgrades#upgrading-the-library
 [when a write fails]: durability#when-a-write-fails
 [written now, synced soon]: durability#written-now-synced-soon
+[cluster commands]: cluster_commands
+[members and leaders]: cluster_members
+[resources]: cluster_resources
+[upgrades]: cluster_upgrades
+[state machine faults]: cluster_faults
+[the network]: cluster_network
+[cluster monitoring]: cluster_monitoring
+[restarting a host]: cluster_commands#restarting-a-host
+[retiring a host]: cluster_commands#retiring-a-host
+[cluster status]: cluster_commands#status
+[the admin endpoint]: cluster_commands#the-admin-endpoint
+[from three voters to five]: cluster_members#from-three-voters-to-five
+[a diverged member]: cluster_faults#a-diverged-member
+[when deleted data leaves the disk]: operating#when-deleted-data-leaves-the-disk
+[the log's own buffers]: operating#memory-after-a-burst
+[buckets]: archive_buckets
+[restoring a log]: archive_restore
+[restoring Raft members]: archive_raft
+[timelines]: archive_restore#timelines
+[erasing expired data]: streams#erasing-expired-data
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
@@ -121,11 +141,43 @@ pub mod testing {}
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replica.md"))]
 pub mod replica {}
 
-/// Operating a replicated service: identity, members, overload, upgrades, TLS and metrics.
+/// Operating a replicated service: starting, stopping and backing up a host.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
 pub mod cluster {}
 
-/// A service with a group for each partition, and `seawall cluster`.
+/// `seawall cluster`: the status, and restarting, adding, replacing and retiring hosts.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_commands.md"))]
+pub mod cluster_commands {}
+
+/// Changing the members and leaders of a replicated service from a program.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_members.md"))]
+pub mod cluster_members {}
+
+/// How a replicated service handles lost disks, restores and other mistakes.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_identity.md"))]
+pub mod cluster_identity {}
+
+/// The disk space and memory of a host, and overload.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_resources.md"))]
+pub mod cluster_resources {}
+
+/// TLS, DNS names and distant regions.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_network.md"))]
+pub mod cluster_network {}
+
+/// Upgrading the application and the library in a running cluster.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_upgrades.md"))]
+pub mod cluster_upgrades {}
+
+/// The metrics and traces of a replicated service.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_monitoring.md"))]
+pub mod cluster_monitoring {}
+
+/// A diverged member, and a command that fails on every member.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_faults.md"))]
+pub mod cluster_faults {}
+
+/// A service with a group for each partition.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/partitions.md"))]
 pub mod partitions {}
 
@@ -177,9 +229,21 @@ pub mod slow_disk {}
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/second_disk.md"))]
 pub mod second_disk {}
 
-/// Point-in-time recovery of a log, a member or a cluster.
+/// Archiving a log for point-in-time recovery, and monitoring the archive.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive.md"))]
 pub mod archive {}
+
+/// Archiving to S3, Google Cloud Storage or Azure.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive_buckets.md"))]
+pub mod archive_buckets {}
+
+/// Restoring a log from an archive; timelines and wrong clocks.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive_restore.md"))]
+pub mod archive_restore {}
+
+/// Restoring one Raft member, or a whole cluster, from archives.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/archive_raft.md"))]
+pub mod archive_raft {}
 
 /// The first steps after a failure, by symptom and layer; the remedies for corruption.
 #[cfg_attr(doc, doc = "", doc = links!(), doc = include_str!("../docs/guide/recovery.md"))]

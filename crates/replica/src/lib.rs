@@ -48,8 +48,8 @@
 //! and of every snapshot.
 //!
 //! The [guide](mod@guide) builds a three-process service and explains the errors. [Running a
-//! cluster](mod@cluster) covers identity, membership, leaders, disk space, overload, upgrades, TLS
-//! and monitoring.
+//! cluster](mod@cluster) covers starting and stopping, and leads to the chapters on identity,
+//! membership, leaders, disk space, overload, upgrades, TLS and monitoring.
 
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
@@ -58,17 +58,20 @@
 /// [a member that lost data]: seawall::guide::lost_data
 /// [a partitioned service]: seawall::guide::partitions
 /// [archives]: seawall::guide::archive
-/// [compatibility]: seawall::guide::compatibility
+/// [cluster commands]: seawall::guide::cluster_commands
+/// [cluster monitoring]: seawall::guide::cluster_monitoring
 /// [corruption]: seawall::guide::recovery#corruption
-/// [freeing space]: seawall::guide::operating#freeing-space
 /// [from its peers]: seawall::guide::healing
-/// [its log's metrics]: seawall::guide::observing#metrics
-/// [lost quorums]: seawall::guide::lost_quorum
-/// [options]: seawall::guide::options
+/// [identity]: seawall::guide::cluster_identity
+/// [members and leaders]: seawall::guide::cluster_members
 /// [recovery]: seawall::guide::recovery
-/// [rebuilds]: seawall::guide::healing#a-log-that-does-not-open
 /// [replicated service]: crate::guide
+/// [resources]: seawall::guide::cluster_resources
+/// [restarting a host]: seawall::guide::cluster_commands#restarting-a-host
+/// [state machine faults]: seawall::guide::cluster_faults
+/// [the network]: seawall::guide::cluster_network
 /// [the whole cluster]: seawall::guide::lost_quorum#from-backups
+/// [upgrades]: seawall::guide::cluster_upgrades
 ///
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
@@ -78,6 +81,8 @@ pub mod cluster {}
 /// [options]: seawall::guide::options
 /// [running a cluster]: crate::cluster
 /// [state machines]: seawall::guide::state_machine
+/// [the network]: seawall::guide::cluster_network
+/// [upgrading the application]: seawall::guide::cluster_upgrades#upgrading-the-application
 ///
 #[doc = include_str!("../guide.md")]
 pub mod guide {}
@@ -133,3 +138,13 @@ struct Readme;
 #[cfg(all(doctest, feature = "admin", feature = "tls"))]
 #[doc = include_str!("../partitions.md")]
 struct PartitionsChapter;
+
+/// So is that of the chapter on members and leaders.
+#[cfg(doctest)]
+#[doc = include_str!("../cluster_members.md")]
+struct MembersChapter;
+
+/// So is that of the chapter on TLS and the network.
+#[cfg(doctest)]
+#[doc = include_str!("../cluster_network.md")]
+struct NetworkChapter;
