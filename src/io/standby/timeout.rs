@@ -317,8 +317,8 @@ impl TimedCalls {
         Err(stalled())
     }
 
-    /// The timeout of this thread's next urgent call, on a disk that was recently slow by the factor
-    /// `slowdown`.
+    /// The timeout of this thread's next urgent call, on a disk that was recently slow by the
+    /// factor `slowdown`.
     fn extended_timeout(&self, slowdown: u32) -> Duration {
         let factor = EXTENSION.with(Cell::get).max(slowdown);
         let longest = (self.timeout * MAX_EXTENSION).max(MAX_EXTENDED_TIMEOUT);

@@ -124,8 +124,8 @@ impl<'a> Traffic<'a> {
         self.store.compact_each(&compactions);
     }
 
-    /// Like [`Traffic::rate`], with the purges on a thread of their own, as in TiKV. The writer waits
-    /// if that thread falls a period behind.
+    /// Like [`Traffic::rate`], with the purges on a thread of their own, as in TiKV. The writer
+    /// waits if that thread falls a period behind.
     fn rate_beside_purges(&mut self, span: Duration) -> f64 {
         let store = self.store;
         let (purge, requests) = std::sync::mpsc::sync_channel(0);
