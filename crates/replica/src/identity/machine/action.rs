@@ -1,0 +1,99 @@
+//! The outputs of [`Identity::step`](super::Identity::step).
+
+use super::timer::IdentityTimer;
+use crate::identity::record::ReplicaRecord;
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::registration::Registration;
+use crate::wire::registry::RegistryChange;
+use crate::wire::stamp::FrameSender;
+
+/// The actions of one step must be carried out in their order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Pass the event's frame to Raft.
+    Deliver,
+    /// Write the record, and report `RecordSynced` when it is durable.
+    Store(ReplicaRecord),
+    /// Stamp all further frames with the new `Identity::stamps`, and bar Raft from leading unless
+    /// `Identity::may_lead`.
+    Publish,
+    /// Start or restart the timer.
+    Start(IdentityTimer),
+    Answer {
+        to: FrameSender,
+        message: Registration,
+    },
+    /// Make Raft forget how much of the log this member has.
+    ResetPeer(u64),
+    /// Move Raft to a term that no copy of the group has used, and campaign.
+    SkipTerms,
+    /// Campaign without waiting for the election timeout.
+    CampaignIfFirst,
+    /// Ask the peers whether this member is still in the group. Also ask one of the other listed
+    /// hosts, in turn, because the group may have moved to them.
+    AskPeers,
+    /// Ask all listed hosts the same.
+    AskAllHosts,
+    /// Ask all listed hosts whether they have the group without this member. Without a cluster id,
+    /// any group with this group id counts.
+    Inquire {
+        cluster_id: Option<ClusterId>,
+    },
+    /// Pass a read barrier, and then report `MembersConfirmed`.
+    ConfirmMembers {
+        asker: FrameSender,
+    },
+    /// Show in the status that an unregistered replica answers for this member.
+    NoteUnregistered(u64),
+    /// Append an empty entry, and report `FenceAppended`.
+    AppendFence,
+    Propose(RegistryChange),
+    Report(IdentityTrouble),
+    /// End the replica, because its member was removed.
+    EndAsRemoved,
+    Fail(IdentityFailure),
+}
+
+/// A problem that does not end the replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum IdentityTrouble {
+    #[error(
+        "this replica is not the one that its peers know: it has lost its data, and does not vote until a leader \
+         has registered it"
+    )]
+    Displaced,
+    #[error(
+        "member {of_later} has created this group anew, and member {of_earlier} still has the earlier one. If that \
+         was to be deleted, call `Host::delete_group` and `Host::join` on member {of_earlier}"
+    )]
+    TwoGroups { of_earlier: u64, of_later: u64 },
+    #[error(
+        "host {host} leads another history of this group, from a backup or a new directory, and is ignored. If \
+         that is a mistake, stop its replica. If the group was restored there on purpose, keep a copy of this \
+         directory, then call `Host::delete_group` and `Host::join` here"
+    )]
+    OtherHistory { host: u64 },
+}
+
+/// A reason to end the replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum IdentityFailure {
+    #[error(
+        "this member is the only voter of the group here, but member {leader} leads another group with this id, \
+         which also lists this member. If this member's directory was replaced or restored, keep a copy of it, \
+         then call `Host::delete_group` and `Host::join`"
+    )]
+    Rivalled { leader: u64 },
+    #[error(
+        "member {leader} leads the group from a restored backup, or has created it anew, and this replica may \
+         have entries that the group lacks. Keep a copy of its directory, then call `Host::delete_group` and \
+         `Host::join`"
+    )]
+    OtherTimeline { leader: u64 },
+    #[error(
+        "this member has led the group alone on a replaced or restored directory, but the group runs on other \
+         hosts, and has removed this member. The group lacks the commands that were acknowledged here. Keep a \
+         copy of this directory, then call `Host::delete_group`"
+    )]
+    LedAfterRemoval,
+}

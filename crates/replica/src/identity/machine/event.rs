@@ -1,0 +1,145 @@
+//! The inputs of [`Identity::step`](super::Identity::step).
+
+use super::timer::IdentityTimer;
+use crate::identity::credentials::MessageClass;
+use crate::identity::record::ReplicaRecord;
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::registration::Registration;
+use crate::wire::registry::Registry;
+use crate::wire::stamp::FrameSender;
+
+/// What a replica finds in its directory when it starts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Boot {
+    pub(crate) member: u64,
+    pub(crate) group: u64,
+    pub(crate) incarnation: u64,
+    pub(crate) record: ReplicaRecord,
+    pub(crate) last_index: u64,
+    pub(crate) is_only_voter: bool,
+    /// A peer has remembered another directory of this member.
+    pub(crate) is_known_as_another: bool,
+    pub(crate) forced: Option<ForcedMembers>,
+    /// A random number, from which the replica derives all others.
+    pub(crate) seed: u64,
+}
+
+/// The last recovery from a lost quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ForcedMembers {
+    pub(crate) index: u64,
+    /// The number of voters that it left.
+    pub(crate) voters: usize,
+}
+
+/// The state of the replica's Raft node at the time of an event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RaftFacts {
+    pub(crate) last_index: u64,
+    pub(crate) applied: u64,
+    pub(crate) has_entries_to_apply: bool,
+    pub(crate) leader: Option<u64>,
+    pub(crate) is_quiescent: bool,
+}
+
+/// The part that a frame plays in Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FrameKind {
+    /// An append, a heartbeat, a snapshot, or a request to take over.
+    LeaderRequest,
+    VoteRequest,
+    GrantedPreVote,
+    /// Any other message that counts towards a quorum.
+    Response,
+    Registration(Registration),
+    Other,
+}
+
+impl FrameKind {
+    pub(super) fn class(self) -> MessageClass {
+        match self {
+            FrameKind::LeaderRequest | FrameKind::VoteRequest => MessageClass::Request,
+            FrameKind::GrantedPreVote | FrameKind::Response => MessageClass::Response,
+            FrameKind::Registration(_) | FrameKind::Other => MessageClass::Other,
+        }
+    }
+}
+
+/// A leader's knowledge of another member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerFacts {
+    pub(crate) member: u64,
+    pub(crate) is_voter: bool,
+    pub(crate) matched: u64,
+    pub(crate) is_active: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum IdentityEvent<'a> {
+    /// The state machine has applied new metadata. Raft may already have the `voters` of a snapshot
+    /// that is not loaded yet.
+    Metadata {
+        cluster_id: Option<ClusterId>,
+        registry: Option<&'a Registry>,
+        voters: &'a [u64],
+    },
+    /// The state machine has applied a change of the members.
+    Members {
+        voters: &'a [u64],
+        learners: &'a [u64],
+    },
+    /// Raft has applied the removal of this member. The next `Tick` decides whether it is history.
+    RemovalApplied,
+    /// A peer's frame has arrived. It is dropped unless the actions include `Deliver`.
+    Frame {
+        sender: FrameSender,
+        kind: FrameKind,
+    },
+    /// Raft is given an append with this commit index.
+    Append {
+        commit: u64,
+    },
+    /// Raft has accepted a message of a leader.
+    LeaderHeard,
+    /// Raft has sent its answers to all requests so far.
+    Answered,
+    /// A leader's heartbeat has arrived for this group id, but with another cluster id. The
+    /// leader's host is either in this host's address list, or remembers another directory of this
+    /// member.
+    Rival {
+        leader: u64,
+        is_listed: bool,
+    },
+    /// The read barrier of `Action::ConfirmMembers` has been passed.
+    MembersConfirmed {
+        asker: FrameSender,
+    },
+    /// A host has answered `Action::Inquire`: it has the group, and this member is not in it.
+    Disowned,
+    /// The last stored record is durable.
+    RecordSynced,
+    /// The directory has found itself rolled back, and has begun this incarnation.
+    RolledBack {
+        incarnation: u64,
+    },
+    /// The leader or its term has changed.
+    LeaderChanged,
+    /// The protocol that all members speak has changed.
+    ProtocolChanged,
+    /// This leader has no change in flight. `may_found` says that all members speak protocol 3.
+    MayPropose {
+        peers: &'a [PeerFacts],
+        may_found: bool,
+    },
+    /// The entry of `Action::AppendFence` has this index.
+    FenceAppended {
+        index: u64,
+    },
+    Timeout(IdentityTimer),
+    /// The periodic chance to ask questions. `is_listed` says whether Raft counts this member as a
+    /// voter or a learner.
+    Tick {
+        is_listed: bool,
+        is_known_as_another: bool,
+    },
+}
