@@ -1,0 +1,381 @@
+//! The decisions of a running replica about identity, as a state machine: a state and an event go
+//! in, and actions come out.
+//!
+//! The machine has no Raft node, file, clock or source of randomness. `Member` carries its actions
+//! out on a real host, and the model checker on an abstract Raft. A restart is a new machine on the
+//! record that the last one has stored. [`record`](super::record) shows the states.
+//!
+//! | module | decides |
+//! |---|---|
+//! | `frames` | which frames reach Raft |
+//! | `registration` | when a replica announces itself, and what it makes of the answers |
+//! | `registrar` | the leader's changes to the registry |
+//! | `removal` | when a replica believes that its member was removed |
+//! | `only_voter` | when a sole voter may lead, and when it must stop |
+
+pub(super) mod action;
+mod event;
+mod frames;
+mod only_voter;
+mod registrar;
+mod registration;
+mod removal;
+mod stamps;
+mod timer;
+
+use self::only_voter::OnlyVoter;
+use self::registrar::Registrar;
+use self::removal::Removal;
+use self::stamps::LastHeard;
+use self::timer::RunningTimers;
+use super::credentials::{Credentials, Electorate};
+use super::record::{ReplicaRecord, Standing, mix};
+use crate::util::mutant::mutant;
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::registry::Registry;
+use crate::wire::stamp::Stamp;
+
+pub(crate) use self::action::Action;
+pub(crate) use self::event::{Boot, ForcedMembers, FrameKind, IdentityEvent, PeerFacts, RaftFacts};
+pub(crate) use self::stamps::Stamps;
+pub(crate) use self::timer::IdentityTimer;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Identity {
+    group: u64,
+    /// The directory's incarnation from which the replica's id was derived.
+    incarnation: u64,
+    /// The state of the generator of nonces and timelines.
+    seed: u64,
+    record: ReplicaRecord,
+    is_record_synced: bool,
+    credentials: Credentials,
+    /// The cluster id in the applied metadata.
+    cluster_id: Option<ClusterId>,
+    /// The voters and learners that the state machine has applied.
+    members: Vec<u64>,
+    forced: Option<ForcedMembers>,
+    /// Another replica was found registered for this member, and this one has not replaced it yet.
+    is_displaced: bool,
+    has_left_old_terms: bool,
+    /// The number of ticks in which a request for another replica has arrived, up to a limit.
+    misaddressed_ticks: u8,
+    only_voter: OnlyVoter,
+    removal: Removal,
+    last_heard: LastHeard,
+    /// `None` unless this replica leads.
+    registrar: Option<Registrar>,
+    timers: RunningTimers,
+}
+
+/// The facts and the actions of one call of [`Identity::step`].
+struct Step<'a> {
+    raft: RaftFacts,
+    actions: &'a mut Vec<Action>,
+}
+
+impl Step<'_> {
+    fn push(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    fn is_log_empty(&self) -> bool {
+        self.raft.last_index == 0
+    }
+}
+
+impl Identity {
+    /// Starts a replica. It may not lead before it has been told its `Metadata` and its `Members`.
+    pub(crate) fn start(boot: Boot, actions: &mut Vec<Action>) -> Identity {
+        let mut record = boot.record;
+        if record.standing == Standing::Joining && boot.last_index == 0 {
+            record.standing = Standing::Waiting;
+        }
+        let mut identity = Identity {
+            group: boot.group,
+            incarnation: boot.incarnation,
+            seed: boot.seed,
+            record,
+            is_record_synced: true,
+            credentials: Credentials {
+                member: boot.member,
+                id: record.replica_id(boot.incarnation, boot.group),
+                standing: record.standing,
+                registry: None,
+                recovered_index: boot.last_index,
+                is_only_voter: false,
+                is_forced: false,
+            },
+            cluster_id: None,
+            members: Vec::new(),
+            forced: boot.forced,
+            is_displaced: record.standing == Standing::Rejoining,
+            has_left_old_terms: false,
+            misaddressed_ticks: 0,
+            only_voter: OnlyVoter::at(&boot),
+            removal: Removal::default(),
+            last_heard: LastHeard::default(),
+            registrar: None,
+            timers: RunningTimers::default(),
+        };
+        let timers = [
+            Some(IdentityTimer::Question),
+            Some(IdentityTimer::UrgentQuestion),
+            (record.standing == Standing::Waiting).then_some(IdentityTimer::GroupSilence),
+            (identity.only_voter == OnlyVoter::OnProbation).then_some(IdentityTimer::Probation),
+        ];
+        for timer in timers.into_iter().flatten() {
+            identity.timers.insert(timer);
+            actions.push(Action::Start(timer));
+        }
+        identity
+    }
+
+    /// Takes an event, and appends the resulting actions to `actions`.
+    pub(crate) fn step(&mut self, event: IdentityEvent<'_>, raft: RaftFacts, actions: &mut Vec<Action>) {
+        let step = &mut Step { raft, actions };
+        match event {
+            IdentityEvent::Metadata { cluster_id, registry, voters } => {
+                self.cluster_id = cluster_id;
+                self.set_registry(registry, step);
+                self.review(voters, step);
+            }
+            IdentityEvent::Members { voters, learners } => {
+                self.members = [voters, learners].concat();
+                self.review(voters, step);
+            }
+            IdentityEvent::RemovalApplied => self.removal.note_applied(),
+            IdentityEvent::Frame { sender, kind } => self.receive(sender, kind, step),
+            IdentityEvent::Append { commit } => self.removal.note_commit(commit),
+            IdentityEvent::LeaderHeard => self.hear_leader(step),
+            IdentityEvent::Answered => self.last_heard.set_answered(),
+            IdentityEvent::Rival { leader, is_listed } => {
+                // A host of another cluster that merely has a wrong address must not disturb a
+                // group whose directory has its history.
+                if is_listed || self.only_voter != OnlyVoter::No {
+                    self.hear_rival(leader, step);
+                }
+            }
+            IdentityEvent::MembersConfirmed { asker } => self.answer_question(asker, step),
+            IdentityEvent::Disowned => self.accept_inquiry_answer(step),
+            IdentityEvent::RecordSynced => self.is_record_synced = true,
+            IdentityEvent::RolledBack { incarnation } => self.roll_back(incarnation, step),
+            IdentityEvent::LeaderChanged => self.registrar = self.leads(step).then(Registrar::default),
+            IdentityEvent::ProtocolChanged => self.registrar.iter_mut().for_each(Registrar::forget_responses),
+            IdentityEvent::MayPropose { peers, may_found } => self.propose(peers, may_found, step),
+            IdentityEvent::FenceAppended { index } => {
+                self.registrar.iter_mut().for_each(|registrar| registrar.set_fence(index));
+            }
+            IdentityEvent::Timeout(timer) => self.expire(timer, step),
+            IdentityEvent::Tick { is_listed, is_known_as_another } => {
+                self.question_own_group(is_known_as_another, step);
+                self.check_removal(is_listed, step);
+            }
+        }
+        self.assert_invariants();
+    }
+
+    fn assert_invariants(&self) {
+        let standing = self.record.standing;
+        debug_assert_eq!(self.credentials.standing, standing);
+        debug_assert_eq!(self.credentials.id, self.record.replica_id(self.incarnation, self.group));
+        debug_assert!(
+            self.credentials.electorate() != Electorate::Registered
+                || (standing == Standing::Registered && !self.is_displaced),
+            "the registry names a replica that is {standing:?}"
+        );
+        debug_assert!(
+            standing != Standing::Waiting || self.credentials.registry.is_none(),
+            "a waiting replica has applied a registry"
+        );
+        debug_assert!(
+            self.only_voter != OnlyVoter::OnProbation
+                || !self.may_lead()
+                || mutant!(false, AnyReplica => true)
+        );
+    }
+
+    fn expire(&mut self, timer: IdentityTimer, step: &mut Step<'_>) {
+        self.timers.remove(timer);
+        match (timer, &mut self.registrar) {
+            (IdentityTimer::Probation, _) => self.end_probation(step),
+            (IdentityTimer::Announced(member), Some(registrar)) => registrar.forget_announcement(member),
+            _ => {}
+        }
+    }
+
+    fn start_timer(&mut self, timer: IdentityTimer, step: &mut Step<'_>) {
+        self.timers.insert(timer);
+        step.push(Action::Start(timer));
+    }
+
+    fn draw_random(&mut self) -> u64 {
+        self.seed = self.seed.wrapping_add(1);
+        mix(self.seed).max(1)
+    }
+
+    fn store(&mut self, record: ReplicaRecord, step: &mut Step<'_>) {
+        if std::mem::replace(&mut self.record, record).stored() != record.stored() {
+            self.is_record_synced = false;
+            step.push(Action::Store(record.stored()));
+        }
+        self.credentials.standing = record.standing;
+        self.credentials.id = record.replica_id(self.incarnation, self.group);
+    }
+
+    fn set_standing(&mut self, standing: Standing, step: &mut Step<'_>) {
+        self.store(ReplicaRecord { standing, ..self.record }, step);
+    }
+
+    fn set_removed(&mut self, is_removed: bool, step: &mut Step<'_>) {
+        self.store(ReplicaRecord { is_removed, ..self.record }, step);
+    }
+
+    /// Must follow every change that may affect the stamps, or whether the replica may lead.
+    fn publish(&mut self, step: &mut Step<'_>) {
+        step.push(Action::Publish);
+        if self.credentials.is_only_voter && self.may_lead() {
+            self.leave_old_terms(step);
+        }
+    }
+
+    /// Raft takes entries with equal indexes and terms for equal. The old timeline may have used
+    /// the next terms, so a restored replica skips them, once, before it is elected. A forced
+    /// recovery has skipped them already. Returns whether the replica skips them now.
+    fn leave_old_terms(&mut self, step: &mut Step<'_>) -> bool {
+        let is_restored =
+            self.credentials.electorate() == Electorate::Restored && !self.credentials.is_forced;
+        if !is_restored || self.has_left_old_terms {
+            return false;
+        }
+        self.has_left_old_terms = true;
+        step.push(Action::SkipTerms);
+        true
+    }
+
+    fn set_registry(&mut self, registry: Option<&Registry>, step: &mut Step<'_>) {
+        let before = std::mem::replace(&mut self.credentials.registry, registry.cloned());
+        let Some(before) = before.filter(|_| self.leads(step)) else { return };
+        // The leader's progress belongs to the replica that was registered before.
+        let is_replaced = |peer: &u64| before.replica_of(*peer) != self.credentials.registered(*peer);
+        step.actions.extend(self.peers().filter(is_replaced).map(Action::ResetPeer));
+    }
+
+    /// Follows a change of the metadata or the members.
+    fn review(&mut self, voters: &[u64], step: &mut Step<'_>) {
+        self.credentials.is_only_voter = voters == [self.credentials.member];
+        if !self.credentials.is_only_voter {
+            self.only_voter = OnlyVoter::No;
+        }
+        let registry = self.credentials.registry.as_ref();
+        let timeline = registry.map(Registry::timeline);
+        let registry_index = registry.map_or(0, Registry::index);
+        self.credentials.is_forced =
+            self.forced.is_some_and(|forced| forced.index > registry_index && forced.voters == voters.len());
+        if self.credentials.is_forced {
+            // A forced recovery discards the history in which this member was removed.
+            self.set_removed(false, step);
+        }
+        if self.credentials.electorate() == Electorate::Registered {
+            self.is_displaced = false;
+            self.last_heard = LastHeard::default();
+            self.registrar.iter_mut().for_each(Registrar::forget_founding);
+            let standing = Standing::Registered;
+            self.store(
+                ReplicaRecord { standing, cluster_id: self.cluster_id, timeline, ..self.record },
+                step,
+            );
+        }
+        self.publish(step);
+    }
+
+    fn roll_back(&mut self, incarnation: u64, step: &mut Step<'_>) {
+        let standing = if self.has_met_registry() { Standing::RolledBack } else { self.record.standing };
+        self.incarnation = incarnation;
+        self.set_standing(standing, step);
+        self.publish(step);
+    }
+
+    fn leads(&self, step: &Step<'_>) -> bool {
+        step.raft.leader == Some(self.credentials.member)
+    }
+
+    /// The other voters and learners.
+    fn peers(&self) -> impl Iterator<Item = u64> {
+        self.members.iter().copied().filter(|member| *member != self.credentials.member)
+    }
+
+    fn is_peer(&self, member: u64) -> bool {
+        member != self.credentials.member && self.members.contains(&member)
+    }
+
+    /// The stamp of a frame to no replica in particular.
+    fn stamp(&self) -> Stamp {
+        let is_bound = !matches!(self.record.standing, Standing::New | Standing::Waiting);
+        let met = self.record.cluster_id.filter(|_| is_bound);
+        // No member has the id 0.
+        Stamp {
+            cluster_id: self.cluster_id.or(met),
+            sender: Some(self.credentials.id),
+            to: self.credentials.addressee(0),
+            last_heard: None,
+        }
+    }
+}
+
+/// Queries.
+impl Identity {
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    pub(crate) fn stamps(&self) -> Stamps {
+        Stamps::new(self.stamp(), &self.credentials, &self.last_heard)
+    }
+
+    pub(crate) fn may_lead(&self) -> bool {
+        let is_eligible =
+            self.credentials.electorate() != Electorate::None && self.only_voter != OnlyVoter::OnProbation;
+        !self.members.is_empty() && !self.record.is_removed && mutant!(is_eligible, AnyReplica => true)
+    }
+
+    pub(crate) fn is_displaced(&self) -> bool {
+        self.is_displaced
+    }
+
+    /// Whether the replica waits to be registered.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.is_displaced || self.credentials.electorate() == Electorate::None
+    }
+
+    /// Whether the replica has met a registry, which then decides whether it counts.
+    pub(crate) fn has_met_registry(&self) -> bool {
+        self.credentials.registry.is_some()
+            || self.stamp().cluster_id.is_some_and(|id| Some(id) == self.record.cluster_id)
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        self.record.is_removed
+    }
+
+    pub(crate) fn is_record_synced(&self) -> bool {
+        self.is_record_synced
+    }
+
+    /// Whether the event `Answered` would change anything.
+    pub(crate) fn has_unanswered(&self) -> bool {
+        self.last_heard.has_unanswered()
+    }
+
+    /// Whether the replica needs its ticks, so that its group must not become quiescent.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_waiting()
+            || self.removal.is_unconfirmed()
+            || self.only_voter == OnlyVoter::OnProbation
+            || self.has_announcements()
+    }
+}

@@ -1,0 +1,127 @@
+//! The leader's changes to the registry.
+
+use std::collections::BTreeMap;
+
+use super::{Action, Identity, PeerFacts, Step};
+use crate::identity::credentials::Electorate;
+use crate::wire::registry::{RegistryChange, Timeline};
+use crate::wire::stamp::{FrameSender, ReplicaId};
+
+/// What a leader has learned in its term.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Registrar {
+    /// The members that have responded, with their replica ids if they speak protocol 3. Only a
+    /// leader that is not registered needs them.
+    responders: BTreeMap<u64, Option<ReplicaId>>,
+    /// By member, the unregistered replica that answers at its address.
+    announced: BTreeMap<u64, ReplicaId>,
+    /// The index of the entry that the first registry waits for.
+    fence: Option<u64>,
+}
+
+impl Registrar {
+    /// Counts only the responses from now on.
+    pub(super) fn forget_responses(&mut self) {
+        self.responders.clear();
+    }
+
+    pub(super) fn forget_founding(&mut self) {
+        self.forget_responses();
+        self.fence = None;
+    }
+
+    pub(super) fn set_fence(&mut self, index: u64) {
+        self.fence = Some(index);
+    }
+
+    pub(super) fn record_announcement(&mut self, member: u64, replica: ReplicaId) {
+        self.announced.insert(member, replica);
+    }
+
+    pub(super) fn forget_announcement(&mut self, member: u64) {
+        self.announced.remove(&member);
+    }
+}
+
+/// Whether the leader and the voters among `peers` that count are a majority.
+fn is_majority(peers: &[PeerFacts], counts: impl Fn(&PeerFacts) -> bool) -> bool {
+    let voters = peers.iter().filter(|peer| peer.is_voter);
+    2 * (1 + voters.clone().filter(|peer| counts(peer)).count()) > 1 + voters.count()
+}
+
+impl Identity {
+    /// Whether this leader has had a response from every other member.
+    pub(crate) fn have_all_responded(&self) -> bool {
+        let Some(registrar) = &self.registrar else { return false };
+        self.peers().all(|peer| registrar.responders.contains_key(&peer))
+    }
+
+    pub(crate) fn has_announcements(&self) -> bool {
+        self.registrar.as_ref().is_some_and(|registrar| !registrar.announced.is_empty())
+    }
+
+    /// Whether the event `MayPropose` could lead to an action.
+    pub(crate) fn may_change_registry(&self, may_found: bool) -> bool {
+        match self.credentials.electorate() {
+            Electorate::Founders => may_found,
+            Electorate::Restored => true,
+            Electorate::Registered => self.has_announcements(),
+            Electorate::None => false,
+        }
+    }
+
+    /// Records a response that counts towards a quorum.
+    pub(super) fn record_response(&mut self, sender: FrameSender) {
+        let Some(registrar) = &mut self.registrar else { return };
+        registrar.forget_announcement(sender.member);
+        if self.credentials.electorate() != Electorate::Registered {
+            registrar.responders.insert(sender.member, sender.stamp.sender);
+        }
+    }
+
+    pub(super) fn propose(&mut self, peers: &[PeerFacts], may_found: bool, step: &mut Step<'_>) {
+        let Some(registrar) = self.registrar.as_ref().filter(|_| self.may_change_registry(may_found)) else {
+            return;
+        };
+        // The first registry waits until every member has stored an entry that was appended after
+        // the cluster id was committed, and with it that commit index. A member that then misses
+        // the registry still shows the cluster id, and no empty replica elects it.
+        let change = match (self.credentials.electorate(), registrar.fence) {
+            (Electorate::Founders, None) => return step.push(Action::AppendFence),
+            (Electorate::Founders, Some(fence)) if peers.iter().any(|peer| peer.matched < fence) => None,
+            (Electorate::Founders | Electorate::Restored, _) => self.begin_timeline(peers),
+            _ => self.register_announced(peers),
+        };
+        step.actions.extend(change.map(Action::Propose));
+    }
+
+    /// The first registry of a group, or that of a restored one. It names only replicas that have
+    /// stored an entry, because a replica without entries takes a new id when it restarts.
+    fn begin_timeline(&mut self, peers: &[PeerFacts]) -> Option<RegistryChange> {
+        let responders = &self.registrar.as_ref()?.responders;
+        let storing = peers.iter().filter(|peer| peer.matched > 0);
+        let identified = storing.filter_map(|peer| Some((peer.member, (*responders.get(&peer.member)?)?)));
+        let own = (self.credentials.member, self.credentials.id);
+        let replicas: BTreeMap<u64, ReplicaId> = identified.chain([own]).collect();
+        let is_named = |peer: &PeerFacts| replicas.contains_key(&peer.member);
+        let is_complete = match self.credentials.electorate() {
+            Electorate::Founders => peers.iter().all(is_named),
+            _ => is_majority(peers, is_named),
+        };
+        is_complete.then(|| RegistryChange::Begin { timeline: Timeline(self.draw_random()), replicas })
+    }
+
+    /// The next step towards registering the announced replicas.
+    fn register_announced(&mut self, peers: &[PeerFacts]) -> Option<RegistryChange> {
+        let announced = &mut self.registrar.as_mut()?.announced;
+        announced.retain(|member, replica| {
+            peers.iter().any(|peer| peer.member == *member)
+                && self.credentials.registered(*member) != Some(*replica)
+        });
+        // An entry that cannot be committed now would later unregister a replica that has returned,
+        // and whose vote is needed.
+        let is_up = |peer: &PeerFacts| peer.is_active && !announced.contains_key(&peer.member);
+        (!announced.is_empty() && is_majority(peers, is_up))
+            .then(|| RegistryChange::Toggle(announced.clone()))
+    }
+}

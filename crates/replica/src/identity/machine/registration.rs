@@ -1,0 +1,153 @@
+//! A replica's way into the registry: it announces itself to whoever addresses another replica of
+//! its member, and a leader registers it, or says that it never will.
+
+use super::action::{IdentityFailure, IdentityTrouble};
+use super::only_voter::OnlyVoter;
+use super::timer::PROOF_OF_LIFE_TICKS;
+use super::{Action, FrameKind, Identity, IdentityTimer, Step};
+use crate::identity::credentials::Electorate;
+use crate::identity::record::{ReplicaRecord, Standing};
+use crate::wire::cluster_id::ClusterId;
+use crate::wire::registration::{Announcement, Registration};
+use crate::wire::stamp::{Addressee, FrameSender, Stamp};
+
+impl Identity {
+    /// Takes a leader's request, which ends the wait of an empty replica if it is addressed to it,
+    /// or shows that the group has been created anew.
+    pub(super) fn follow_leader(&mut self, stamp: Stamp, step: &mut Step<'_>) {
+        if self.record.standing != Standing::Waiting {
+            return;
+        }
+        if stamp.to == Addressee::Founder && self.may_turn_to(stamp) {
+            self.is_displaced = false;
+            self.set_standing(Standing::New, step);
+        } else if stamp.to == Addressee::Replica(self.credentials.id) {
+            self.set_standing(Standing::Joining, step);
+        } else {
+            return;
+        }
+        self.publish(step);
+    }
+
+    /// Whether this frame is of another group than the one that has fallen silent while this
+    /// replica was waiting for it.
+    fn may_turn_to(&self, stamp: Stamp) -> bool {
+        stamp.cluster_id != self.record.cluster_id && !self.timers.contains(IdentityTimer::GroupSilence)
+    }
+
+    /// Takes a request for another replica of this member.
+    pub(super) fn answer_misaddressed(&mut self, sender: FrameSender, kind: FrameKind, step: &mut Step<'_>) {
+        let is_from_leader = kind == FrameKind::LeaderRequest;
+        if self.credentials.is_only_voter && self.leads(step) {
+            // It may have committed entries of its own, so that leader must not register it.
+            if is_from_leader {
+                self.meet_other_leader(sender, step);
+            }
+            return;
+        }
+        // A removed member that still campaigns says nothing about the present.
+        let may_be_member = self.is_peer(sender.member) || self.peers().next().is_none();
+        // The timeline is known only once the committed entries have been applied.
+        let is_replaying = step.raft.has_entries_to_apply && self.credentials.registry.is_none();
+        if !(is_from_leader || may_be_member)
+            || is_replaying
+            || self.timers.contains(IdentityTimer::Announcement)
+        {
+            return;
+        }
+        self.start_timer(IdentityTimer::Announcement, step);
+        let was_displaced = self.is_displaced;
+        let announcement = self.meet_registry(sender.stamp, step);
+        self.publish(step);
+        if let Some(announcement) = announcement {
+            step.push(Action::Answer { to: sender, message: Registration::Announce(announcement) });
+        }
+        if self.is_displaced && !was_displaced {
+            step.push(Action::Report(IdentityTrouble::Displaced));
+        }
+    }
+
+    /// Follows the evidence that the group has a registry without this replica. Returns the
+    /// announcement to answer with, if the replica is ready for that.
+    fn meet_registry(&mut self, stamp: Stamp, step: &mut Step<'_>) -> Option<Announcement> {
+        self.misaddressed_ticks = (self.misaddressed_ticks + 1).min(PROOF_OF_LIFE_TICKS);
+        let may_be_late = self.misaddressed_ticks < PROOF_OF_LIFE_TICKS;
+        if !step.is_log_empty() && self.stamp().cluster_id.is_none() {
+            // Only the leader can tell whether these entries are of its group.
+            let announcement = Announcement { timeline: None, restored_index: Some(step.raft.last_index) };
+            return (!may_be_late).then_some(announcement);
+        }
+        let cluster_id = stamp.cluster_id;
+        let is_known_group = self.record.cluster_id == cluster_id;
+        let may_have_led = self.credentials.is_only_voter && self.only_voter != OnlyVoter::OnProbation;
+        match self.record.standing {
+            Standing::New if is_known_group && may_be_late => return None,
+            Standing::New if step.is_log_empty() => self.wait_for(cluster_id, step),
+            Standing::New => {
+                self.store(ReplicaRecord { standing: Standing::Joining, cluster_id, ..self.record }, step);
+            }
+            Standing::Waiting if self.may_turn_to(stamp) => self.wait_for(cluster_id, step),
+            Standing::Waiting if is_known_group => self.start_timer(IdentityTimer::GroupSilence, step),
+            Standing::Waiting => return None,
+            Standing::Restored if !may_have_led => {
+                self.store(ReplicaRecord { standing: Standing::Rejoining, cluster_id, ..self.record }, step);
+            }
+            _ => {}
+        }
+        let is_registered = self.credentials.electorate() == Electorate::Registered;
+        self.is_displaced |= matches!(stamp.to, Addressee::Replica(_)) && !is_registered;
+        // The id must survive a restart before the replica stores entries under it.
+        self.is_record_synced.then(|| self.credentials.announcement())
+    }
+
+    /// Makes an empty replica wait to be registered, under an id that has made no promises.
+    fn wait_for(&mut self, cluster_id: Option<ClusterId>, step: &mut Step<'_>) {
+        let nonce = self.draw_random();
+        self.start_timer(IdentityTimer::GroupSilence, step);
+        self.store(ReplicaRecord { nonce, standing: Standing::Waiting, cluster_id, ..self.record }, step);
+    }
+
+    pub(super) fn receive_registration(
+        &mut self,
+        sender: FrameSender,
+        message: Registration,
+        step: &mut Step<'_>,
+    ) {
+        let is_addressed = sender.stamp.to == Addressee::Replica(self.credentials.id);
+        match (message, sender.stamp.sender) {
+            (Registration::Announce(announcement), Some(replica)) if self.is_peer(sender.member) => {
+                step.push(Action::NoteUnregistered(sender.member));
+                let Some(registrar) = &mut self.registrar else { return };
+                if self.credentials.shares_history(sender.stamp, announcement) {
+                    registrar.record_announcement(sender.member, replica);
+                    self.start_timer(IdentityTimer::Announced(sender.member), step);
+                } else {
+                    step.push(Action::Answer { to: sender, message: Registration::OtherTimeline });
+                }
+            }
+            (Registration::Announce(_) | Registration::AskMembership, _) => {
+                self.receive_question(sender, message, step);
+            }
+            (Registration::NotAMember, _) if is_addressed => self.receive_removal(sender.member, step),
+            (Registration::OtherTimeline, _) if is_addressed => self.receive_refusal(sender, step),
+            (Registration::EarlierGroup, _) => {
+                let of_later = self.credentials.member;
+                step.push(Action::Report(IdentityTrouble::TwoGroups { of_earlier: sender.member, of_later }));
+            }
+            (Registration::NotAMember | Registration::OtherTimeline | Registration::Replaced, _) => {}
+        }
+    }
+
+    /// Takes a leader's word that this replica is of a timeline that the group has left. A
+    /// registered replica believes neither a host that is no member, nor a member while another one
+    /// leads it: that host may have been restored by mistake.
+    fn receive_refusal(&mut self, leader: FrameSender, step: &mut Step<'_>) {
+        let is_registered = self.credentials.electorate() == Electorate::Registered;
+        let is_believed = self.is_peer(leader.member) && !self.has_leader_besides(leader.member, step);
+        if is_believed || !is_registered {
+            return step.push(Action::Fail(IdentityFailure::OtherTimeline { leader: leader.member }));
+        }
+        step.push(Action::Report(IdentityTrouble::OtherHistory { host: leader.member }));
+        self.receive_question(leader, Registration::AskMembership, step);
+    }
+}

@@ -1,0 +1,129 @@
+//! How a replica learns that its member was removed.
+//!
+//! Its own log is not enough. The entry may never arrive, because a leader stops sending to a
+//! removed member. And an entry that does arrive may be history, if the member was added again
+//! later. So a replica that is in doubt asks its peers, which answer after a read barrier.
+
+use super::{Action, Identity, IdentityTimer, Step};
+use crate::identity::credentials::Electorate;
+use crate::wire::registration::Registration;
+use crate::wire::stamp::{Addressee, FrameSender};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Removal {
+    /// The replica has applied its removal, but a leader had committed more.
+    is_unconfirmed: bool,
+    /// The highest commit index in a leader's append since the replica started.
+    leader_commit: Option<u64>,
+}
+
+impl Removal {
+    pub(super) fn note_commit(&mut self, commit: u64) {
+        self.leader_commit = self.leader_commit.max(Some(commit));
+    }
+
+    pub(super) fn note_applied(&mut self) {
+        self.is_unconfirmed = true;
+    }
+
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed
+    }
+}
+
+/// The asking side.
+impl Identity {
+    pub(super) fn hear_leader(&mut self, step: &mut Step<'_>) {
+        self.start_timer(IdentityTimer::LeaderSilence, step);
+        self.postpone_questions(step);
+    }
+
+    pub(super) fn postpone_questions(&mut self, step: &mut Step<'_>) {
+        self.start_timer(IdentityTimer::Question, step);
+        self.start_timer(IdentityTimer::UrgentQuestion, step);
+    }
+
+    /// Whether the group has a working leader other than `member`, which may be this replica.
+    pub(super) fn has_leader_besides(&self, member: u64, step: &Step<'_>) -> bool {
+        // A learner remembers a dead leader, and a quiescent replica does not hear a live one.
+        let is_alive =
+            self.leads(step) || step.raft.is_quiescent || self.timers.contains(IdentityTimer::LeaderSilence);
+        is_alive && step.raft.leader.is_some_and(|leader| leader != member)
+    }
+
+    /// Whether this replica has been a member, and has not reported the end of that.
+    pub(super) fn may_be_removed(&self) -> bool {
+        self.removal.is_unconfirmed
+            || (self.members.contains(&self.credentials.member) && !self.record.is_removed)
+    }
+
+    pub(super) fn check_removal(&mut self, is_listed: bool, step: &mut Step<'_>) {
+        self.removal.is_unconfirmed &= !is_listed;
+        if self.removal.is_unconfirmed {
+            let is_current = self.removal.leader_commit.is_some_and(|commit| step.raft.applied >= commit);
+            // Without a registry the peers may not understand the question, so silence counts.
+            let is_dropped = !self.has_met_registry() && !self.timers.contains(IdentityTimer::LeaderSilence);
+            if is_current || is_dropped {
+                return step.push(Action::EndAsRemoved);
+            }
+        }
+        let wait =
+            if self.removal.is_unconfirmed { IdentityTimer::UrgentQuestion } else { IdentityTimer::Question };
+        if self.registrar.is_some() || step.raft.is_quiescent {
+            self.hear_leader(step);
+        } else if !self.timers.contains(wait) {
+            self.postpone_questions(step);
+            if self.may_be_removed() {
+                step.push(Action::AskPeers);
+            }
+        }
+    }
+
+    /// Takes the word of `host` that this member is not in the group. A host that was restored by
+    /// mistake says that of every real member, so a replica whose group works does not believe it.
+    pub(super) fn receive_removal(&mut self, host: u64, step: &mut Step<'_>) {
+        if !self.may_be_removed() {
+            return;
+        }
+        if self.may_be_stray() {
+            return self.stop_as_stray(step);
+        }
+        if self.leads(step) || (!self.is_peer(host) && self.has_leader_besides(host, step)) {
+            return;
+        }
+        self.set_removed(!self.removal.is_unconfirmed, step);
+        step.push(Action::EndAsRemoved);
+    }
+}
+
+/// The answering side.
+impl Identity {
+    /// Takes a question, or an announcement of a host that is no member, which asks the same.
+    pub(super) fn receive_question(&self, asker: FrameSender, message: Registration, step: &mut Step<'_>) {
+        let stamp = asker.stamp;
+        // Several hosts may each have a group of their own under one group id.
+        let is_about_any_group = stamp.cluster_id.is_none() && stamp.to == Addressee::Restored;
+        if self.is_peer(asker.member) || (is_about_any_group && self.peers().next().is_none()) {
+            return;
+        }
+        // The asker may have been removed before the group had a cluster id.
+        let is_same_group = stamp.cluster_id.is_none_or(|id| Some(id) == self.cluster_id);
+        let may_answer = match self.credentials.electorate() {
+            Electorate::Registered => true,
+            Electorate::Founders => is_same_group && message == Registration::AskMembership,
+            Electorate::Restored | Electorate::None => false,
+        };
+        if may_answer {
+            step.push(Action::ConfirmMembers { asker });
+        }
+    }
+
+    pub(super) fn answer_question(&self, asker: FrameSender, step: &mut Step<'_>) {
+        // A stray would disown the real members, and those without a leader would believe it. An
+        // asker that knows this very replica shares its history.
+        let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
+        if is_credible && !self.is_peer(asker.member) {
+            step.push(Action::Answer { to: asker, message: Registration::NotAMember });
+        }
+    }
+}
