@@ -9,6 +9,7 @@ use crate::mailbox::Mailbox;
 use crate::mailbox::route::Report;
 use crate::network::Network;
 use crate::wire::cluster_id::ClusterId;
+use crate::wire::protocol::Protocol;
 
 /// After this time without a leader, the status no longer suggests that waiting is enough.
 const LONG_ELECTION: Duration = Duration::from_secs(10);
@@ -51,6 +52,13 @@ pub struct Status {
     /// Whether the group is idle and this member has stopped its timers for it. One heartbeat for
     /// the whole host then replaces those of the group.
     pub is_quiescent: bool,
+    /// The protocol that the group requires, as far as this member has applied its log. The upgrade
+    /// to it is final: a release without that protocol can no longer take part.
+    pub required_protocol: u8,
+    /// Whether the group records which replica counts for each member, so that it notices every
+    /// replaced or restored directory. It begins to once a leader has heard from all members in
+    /// protocol 3.
+    pub is_protected: bool,
 }
 
 /// One member, as this replica sees it.
@@ -92,7 +100,7 @@ impl Status {
         network: &Network,
         cluster_id: Option<ClusterId>,
     ) -> Status {
-        let Report { node, is_quiescent, unregistered, silent, since, lags, diverged } = report;
+        let Report { node, is_quiescent, protocol, unregistered, silent, since, lags, diverged } = report;
         let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
             let peer = node.peers.iter().find(|peer| peer.id == id);
@@ -135,6 +143,8 @@ impl Status {
             cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,
             is_quiescent,
+            required_protocol: protocol.0,
+            is_protected: protocol.includes(Protocol::V3),
         }
     }
 }
@@ -238,6 +248,10 @@ impl fmt::Display for Status {
         }
         if let Some(id) = &self.cluster_id {
             write!(f, "\n  cluster id {id}, lowest application version {}", self.lowest_version)?;
+        }
+        if !self.members.is_empty() {
+            let replicas = if self.is_protected { "registered" } else { "not registered yet" };
+            write!(f, "\n  requires protocol {}; replicas are {replicas}", self.required_protocol)?;
         }
         write!(
             f,

@@ -1,7 +1,6 @@
-//! The rules by which a replica addresses its frames and judges those of others. They use no I/O
-//! and no clock, so that the model checker runs them as they are.
+//! The rules by which a replica addresses its frames and judges those of others.
 
-use super::incarnations_file::Origin;
+use super::record::Standing;
 use crate::wire::registration::Announcement;
 use crate::wire::registry::Registry;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
@@ -42,7 +41,7 @@ pub(crate) enum Judgement {
 pub(crate) struct Credentials {
     pub(crate) member: u64,
     pub(crate) id: ReplicaId,
-    pub(crate) origin: Origin,
+    pub(crate) standing: Standing,
     /// As of the last applied entry.
     pub(crate) registry: Option<Registry>,
     /// The last index of the log when the replica started.
@@ -56,16 +55,17 @@ impl Credentials {
     pub(crate) fn electorate(&self) -> Electorate {
         let Some(registry) = &self.registry else {
             // A replica that was rolled back may have lost the entry that began the registry.
-            let has_lost_data = self.origin == Origin::RolledBack && !self.is_only_voter;
-            let is_joining = matches!(self.origin, Origin::Joining | Origin::Rejoining);
+            let has_lost_data = self.standing == Standing::RolledBack && !self.is_only_voter;
+            let is_joining =
+                matches!(self.standing, Standing::Waiting | Standing::Joining | Standing::Rejoining);
             let is_waiting = (has_lost_data || is_joining) && !self.is_forced;
             return if is_waiting { Electorate::None } else { Electorate::Founders };
         };
-        match self.origin {
+        match self.standing {
             _ if registry.replica_of(self.member) == Some(self.id) => Electorate::Registered,
             _ if self.is_forced => Electorate::Restored,
-            Origin::Restored => Electorate::Restored,
-            Origin::RolledBack if self.is_only_voter => Electorate::Restored,
+            Standing::Restored => Electorate::Restored,
+            Standing::RolledBack if self.is_only_voter => Electorate::Restored,
             _ => Electorate::None,
         }
     }
@@ -110,7 +110,7 @@ impl Credentials {
     }
 
     pub(crate) fn announcement(&self) -> Announcement {
-        let is_restored = matches!(self.origin, Origin::Restored | Origin::Rejoining);
+        let is_restored = matches!(self.standing, Standing::Restored | Standing::Rejoining);
         Announcement {
             timeline: self.registry.as_ref().map(Registry::timeline),
             restored_index: is_restored.then_some(self.recovered_index),

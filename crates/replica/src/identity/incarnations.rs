@@ -13,12 +13,12 @@ use seawall::io::Disk;
 
 use super::directories::Directories;
 use super::error::IdentityError;
-use super::incarnations_file::{IncarnationsFile, Origin, ReplicaRecord};
+use super::incarnations_file::IncarnationsFile;
+use super::record::{GroupStart, ReplicaRecord, Standing};
 use super::stored_file::{self, StoredFile};
 use super::truncation_mark;
 use crate::util::random::random_id;
 use crate::wire::registry::Timeline;
-use crate::wire::stamp::ReplicaId;
 use crate::wire::starts::{Start, Starts};
 
 pub(crate) struct Incarnations {
@@ -34,20 +34,6 @@ struct ShownStarts {
     starts: Starts,
     /// A peer has seen them, and would take any others for those of a second process.
     is_final: bool,
-}
-
-/// Whether the log had a group before the call that starts its replica.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum GroupStart {
-    Created,
-    Reopened,
-}
-
-/// The finalizer of `SplitMix64`. Replica ids are stored, so this function must never change.
-fn mix(number: u64) -> u64 {
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
 }
 
 /// Begins a new incarnation if the file has forgotten this start. Returns whether it has.
@@ -68,8 +54,8 @@ pub(super) fn renew_if_rolled_back(
 fn renew(contents: &mut IncarnationsFile, may_exist: impl Fn(u64) -> bool) {
     contents.starts = Starts::first(random_id(), random_id());
     for (group, record) in &mut contents.replicas {
-        if record.origin != Origin::New && may_exist(*group) {
-            record.origin = Origin::RolledBack;
+        if may_exist(*group) {
+            *record = record.rolled_back();
         }
     }
 }
@@ -86,12 +72,11 @@ impl Incarnations {
         let directory = directories.own();
         let stored = stored_file::read_unless_corrupt::<IncarnationsFile>(&*disk)?;
         let stored = stored.filter(|stored| stored.directory == directory.nonce);
-        let restored = ReplicaRecord { origin: Origin::Restored, ..ReplicaRecord::default() };
         let mut contents = stored.unwrap_or_else(|| IncarnationsFile {
             directory: directory.nonce,
             starts: Starts::first(random_id(), random_id()),
             peers: BTreeMap::new(),
-            replicas: existing.map(|group| (group, restored)).collect(),
+            replicas: existing.map(|group| (group, ReplicaRecord::restored())).collect(),
         });
         if truncation_mark::exists(&*disk)? {
             // The truncation may have taken whole groups.
@@ -190,55 +175,26 @@ impl Incarnations {
 
     /// Whether the replica of a group has met a registry, which then protects it.
     pub(crate) fn has_met_registry(&self, group: u64) -> bool {
-        self.record(group).is_some_and(|record| record.origin != Origin::New && record.cluster_id.is_some())
+        self.record(group)
+            .is_some_and(|record| record.standing != Standing::New && record.cluster_id.is_some())
     }
 
     /// Whether the replica of a group is older than the directory's id, and is not registered yet.
     pub(crate) fn is_restored(&self, group: u64) -> bool {
-        self.record(group).is_some_and(|record| matches!(record.origin, Origin::Restored | Origin::Rejoining))
+        self.record(group)
+            .is_some_and(|record| matches!(record.standing, Standing::Restored | Standing::Rejoining))
     }
 
     /// Notes that the group is about to be deleted, so that the next replica gets another id.
     pub(crate) fn mark_deleted(&self, group: u64) {
-        let mut record = self.record(group).unwrap_or_default();
-        if record.origin == Origin::RolledBack {
-            // The next replica is empty on purpose, and may found a new group.
-            record.origin = Origin::Joining;
-        }
-        self.set_record(group, record);
+        self.set_record(group, self.record(group).unwrap_or_default().deleted());
     }
 
     /// Gives a replica that starts without entries another id than its predecessor had. Returns
     /// whether there was one; the file must then be synced before the replica starts.
-    ///
-    /// A reopened replica still knows that it has met its group, or was removed from it. Otherwise
-    /// a restart would let a majority of such replicas found the group again.
     pub(crate) fn start_empty(&self, group: u64, start: GroupStart) -> bool {
         let Some(predecessor) = self.record(group) else { return false };
-        let record = match predecessor.origin {
-            // Any other origin is that of a replica with entries, and so of an earlier one.
-            Origin::New | Origin::Joining if start == GroupStart::Reopened => predecessor,
-            // Replicas whose entries a repair has all truncated must not found the group again.
-            Origin::RolledBack if predecessor.cluster_id.is_some() => {
-                ReplicaRecord { is_removed: false, ..predecessor }
-            }
-            _ => ReplicaRecord { origin: Origin::New, is_removed: false, ..predecessor },
-        };
-        self.set_record(group, ReplicaRecord { nonce: random_id(), ..record });
+        self.set_record(group, predecessor.empty_successor(start, random_id()));
         true
-    }
-
-    pub(crate) fn replica_id(incarnation: u64, group: u64, nonce: u64) -> ReplicaId {
-        ReplicaId::from_hash(mix(mix(mix(incarnation) ^ group) ^ nonce))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replica_ids_never_change() {
-        assert_eq!(Incarnations::replica_id(1, 2, 3).number(), 0xa55b_df37_c087_24b5);
     }
 }

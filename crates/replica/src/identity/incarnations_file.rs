@@ -2,45 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::record::{ReplicaRecord, Standing};
 use super::stored_file::FileFormat;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
 use crate::wire::registry::Timeline;
 use crate::wire::starts::{Start, Starts};
-
-/// How a replica came to its data, which decides what it may do while it is not registered.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum Origin {
-    /// The replica has never met a registry. It may take part in a group that has none.
-    #[default]
-    New = 0,
-    /// The replica has seen itself in a registry.
-    Registered = 1,
-    /// The data is older than the replica's id. The replica may begin a new timeline with others
-    /// like it.
-    Restored = 2,
-    /// A peer has shown that the directory was rolled back, or a repair has truncated its log. Only
-    /// a sole voter continues by itself.
-    RolledBack = 3,
-    /// The replica has met a registered one, and waits to be registered. It was new, or restored.
-    Joining = 4,
-    Rejoining = 5,
-}
-
-/// A directory's knowledge of its replica of one group. Most new replicas need no record.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct ReplicaRecord {
-    /// Tells the replica from earlier ones of this group in this directory.
-    pub(crate) nonce: u64,
-    pub(crate) origin: Origin,
-    /// The cluster id of the registry that the replica has met. For a new replica, that of its
-    /// predecessor in this directory.
-    pub(crate) cluster_id: Option<ClusterId>,
-    /// The timeline in which the replica, or else its predecessor, was last registered.
-    pub(crate) timeline: Option<Timeline>,
-    /// A peer has said that the member was removed, which the replica's own log does not show.
-    pub(crate) is_removed: bool,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IncarnationsFile {
@@ -51,6 +18,17 @@ pub(crate) struct IncarnationsFile {
     pub(super) peers: BTreeMap<u64, Start>,
     /// By group.
     pub(super) replicas: BTreeMap<u64, ReplicaRecord>,
+}
+
+fn standing_byte(standing: Standing) -> u8 {
+    match standing {
+        Standing::New => 0,
+        Standing::Registered => 1,
+        Standing::Restored => 2,
+        Standing::RolledBack => 3,
+        Standing::Waiting | Standing::Joining => 4,
+        Standing::Rejoining => 5,
+    }
 }
 
 impl FileFormat for IncarnationsFile {
@@ -71,19 +49,19 @@ impl FileFormat for IncarnationsFile {
             put_u64(to, record.nonce);
             ClusterId::encode(record.cluster_id, to);
             put_u64(to, record.timeline.map_or(0, |timeline| timeline.0));
-            to.extend([record.origin as u8, u8::from(record.is_removed)]);
+            to.extend([standing_byte(record.standing), u8::from(record.is_removed)]);
         }
     }
 
     fn decode_body(from: &mut Cursor<'_>) -> Option<IncarnationsFile> {
-        use Origin::*;
+        use Standing::*;
 
         let record = |from: &mut Cursor<'_>| {
             Some(ReplicaRecord {
                 nonce: from.u64()?,
                 cluster_id: ClusterId::decode(from)?,
                 timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
-                origin: *[New, Registered, Restored, RolledBack, Joining, Rejoining]
+                standing: *[New, Registered, Restored, RolledBack, Joining, Rejoining]
                     .get(usize::from(from.u8()?))?,
                 is_removed: from.bool()?,
             })
@@ -108,7 +86,7 @@ mod tests {
         starts.add(101);
         let record = ReplicaRecord {
             nonce: 3,
-            origin: Origin::Joining,
+            standing: Standing::Joining,
             cluster_id: ClusterId::new(9),
             timeline: Some(Timeline(4)),
             is_removed: true,

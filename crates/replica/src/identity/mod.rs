@@ -11,7 +11,7 @@
 //!   changes by configuration changes, so Raft's rules for those apply to it.
 //! * Every frame has a **stamp** with its sender's replica id and that of its addressee.
 //!
-//! Invariants, of which [`Credentials`] checks the first three:
+//! [`Identity`] makes all decisions of a running replica. Its invariants:
 //!
 //! 1. A replica obeys only requests (appends, heartbeats, snapshots, vote requests) that are
 //!    addressed to it. To others it answers with an announcement of its id.
@@ -46,17 +46,20 @@ mod error;
 mod identity_file;
 mod incarnations;
 mod incarnations_file;
-#[cfg(test)]
-mod model;
+mod machine;
+mod record;
 mod stored_file;
 mod truncation_mark;
 
-pub(crate) use self::credentials::{Credentials, Electorate, Judgement, MessageClass};
 pub(crate) use self::directories::Directories;
 pub(crate) use self::dormant::{DormantIdentity, log_of_identity};
 pub(crate) use self::error::IdentityError;
 pub(crate) use self::identity_file::IdentityFile;
-pub(crate) use self::incarnations::{GroupStart, Incarnations};
+pub(crate) use self::incarnations::Incarnations;
 pub(crate) use self::incarnations_file::IncarnationsFile;
-pub(crate) use self::incarnations_file::{Origin, ReplicaRecord};
+pub(crate) use self::machine::{
+    Action, Boot, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer, PeerFacts, RaftFacts,
+    Stamps,
+};
+pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing};
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

@@ -5,9 +5,8 @@ use seawall::raft::raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV
 use seawall::raft::{Node, NodeResult};
 
 use super::led_group::LedGroup;
-use super::registrar::Registrar;
 use crate::context::telemetry::event;
-use crate::identity::Electorate;
+use crate::identity::{Action, IdentityEvent};
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::wire::cluster_id::ClusterId;
@@ -97,24 +96,24 @@ impl Controller {
 
     /// Proposes the entries that bring the group's replicated metadata up to date: the cluster id,
     /// the lowest application version, the members' addresses, and the registry.
-    pub(super) fn update_metadata(&mut self, group: &mut LedGroup<'_>, registrar: &mut Registrar) {
-        if self.is_settled(group) && self.propose_updates(group, registrar).is_err() {
+    pub(super) fn update_metadata(&mut self, group: &mut LedGroup<'_>) {
+        if self.is_settled(group) && self.propose_updates(group).is_err() {
             self.reviewed = None;
         }
     }
 
-    fn propose_updates(&mut self, group: &mut LedGroup<'_>, registrar: &mut Registrar) -> NodeResult<()> {
+    fn propose_updates(&mut self, group: &mut LedGroup<'_>) -> NodeResult<()> {
         let generation = group.network.generation();
         let is_stale = self.reviewed.replace(generation) != Some(generation);
         if is_stale {
             let upgrade = common_protocol(group).filter(|protocol| !group.metadata.all_speak(*protocol));
             if std::mem::replace(&mut self.upgrade, upgrade) != upgrade {
-                registrar.forget_responses();
+                group.tell_identity(IdentityEvent::ProtocolChanged);
             }
         }
         // An older release cannot read the new entries. A member that has not responded since all
         // were upgraded may be down for a rollback.
-        let upgrade = self.upgrade.filter(|_| registrar.have_all_responded(group));
+        let upgrade = self.upgrade.filter(|_| group.identity.have_all_responded());
         if !group.metadata.all_speak(Protocol::V2) {
             if upgrade.is_none() || !group.have_all_stored(1) {
                 return Ok(());
@@ -127,13 +126,26 @@ impl Controller {
         if is_stale {
             missing_updates(group).into_iter().try_for_each(|control| self.propose(group.node, control))?;
         }
-        let change = match group.credentials.electorate() {
-            Electorate::Founders if upgrade == Some(Protocol::V3) => registrar.found(group)?,
-            Electorate::Restored => registrar.begin(group),
-            Electorate::Registered if registrar.has_announcements() => registrar.next_change(group),
-            _ => None,
-        };
-        change.map_or(Ok(()), |change| self.change_registry(group.node, &change))
+        self.update_registry(group, upgrade == Some(Protocol::V3))
+    }
+
+    fn update_registry(&mut self, group: &mut LedGroup<'_>, may_found: bool) -> NodeResult<()> {
+        if !group.identity.may_change_registry(may_found) || !group.node.is_leader() {
+            return Ok(());
+        }
+        let peers = group.peer_facts();
+        let may_propose = IdentityEvent::MayPropose { peers: &peers, may_found };
+        let mut action = group.tell_identity(may_propose);
+        if action == Some(Action::AppendFence) {
+            let index = group.node.propose_untracked(Vec::new())?;
+            group.tell_identity(IdentityEvent::FenceAppended { index });
+            // A sole member has stored the fence already.
+            action = group.tell_identity(may_propose);
+        }
+        match action {
+            Some(Action::Propose(change)) => self.change_registry(group.node, &change),
+            _ => Ok(()),
+        }
     }
 
     /// Starts a digest comparison if one is due and the log has grown since the last.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use seawall::raft::Node;
 
 use crate::health::liveness::Liveness;
-use crate::identity::Credentials;
+use crate::identity::{Action, Identity, IdentityEvent, PeerFacts, RaftFacts};
 use crate::mailbox::Mailbox;
 use crate::network::Network;
 use crate::wire::metadata::Metadata;
@@ -15,7 +15,7 @@ pub(crate) struct LedGroup<'a> {
     pub(crate) network: &'a Arc<Network>,
     pub(crate) mailbox: &'a Mailbox,
     pub(crate) metadata: &'a Metadata,
-    pub(crate) credentials: &'a Credentials,
+    pub(crate) identity: &'a mut Identity,
     /// The other members.
     pub(crate) peers: &'a [u64],
     pub(crate) liveness: &'a Liveness,
@@ -24,6 +24,34 @@ pub(crate) struct LedGroup<'a> {
 }
 
 impl LedGroup<'_> {
+    /// Passes one of the leader's own events to the identity, and returns the resulting action.
+    pub(super) fn tell_identity(&mut self, event: IdentityEvent<'_>) -> Option<Action> {
+        let facts = RaftFacts {
+            last_index: self.node.last_index(),
+            applied: self.applied,
+            has_entries_to_apply: self.node.has_entries_to_apply(),
+            leader: self.node.leader(),
+            is_quiescent: false,
+        };
+        let mut actions = Vec::new();
+        self.identity.step(event, facts, &mut actions);
+        debug_assert!(actions.len() <= 1, "{actions:?}");
+        actions.pop()
+    }
+
+    pub(super) fn peer_facts(&self) -> Vec<PeerFacts> {
+        let voters = self.node.conf_state().voters;
+        let peers = self.node.status().peers.into_iter().filter(|peer| peer.id != self.node.id());
+        peers
+            .map(|peer| PeerFacts {
+                member: peer.id,
+                is_voter: voters.contains(&peer.id),
+                matched: peer.matched,
+                is_active: self.liveness.is_active(peer.id, self.now),
+            })
+            .collect()
+    }
+
     /// Whether every other member has the log up to this index.
     pub(super) fn have_all_stored(&self, index: u64) -> bool {
         self.node.status().peers.iter().all(|peer| peer.matched >= index || peer.id == self.node.id())

@@ -6,7 +6,6 @@ pub(crate) mod forwarded_commands;
 mod lag_watch;
 pub(crate) mod led_group;
 mod placement;
-mod registrar;
 
 use std::collections::VecDeque;
 
@@ -22,10 +21,8 @@ use crate::leader::forwarded_commands::{ForwardedCommand, ForwardedCommands};
 use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
-use crate::leader::registrar::Registrar;
 use crate::mailbox::route::Seat;
 use crate::wire::admin_request::{Request, Responder};
-use crate::wire::stamp::ReplicaId;
 
 #[derive(Clone, Copy)]
 struct AppendedCommand {
@@ -41,7 +38,6 @@ struct HeldSeat {
 
 pub(crate) struct Leader {
     controller: Controller,
-    registrar: Registrar,
     admin: AdminQueue,
     placement: Placement,
     lag_watch: LagWatch,
@@ -67,7 +63,6 @@ impl Leader {
     pub(crate) fn new(last_index: u64, limits: &Limits, now: u64) -> Leader {
         Leader {
             controller: Controller::new(last_index, now),
-            registrar: Registrar::default(),
             admin: AdminQueue::default(),
             placement: Placement::new(now),
             lag_watch: LagWatch::default(),
@@ -150,21 +145,11 @@ impl Leader {
     }
 
     pub(crate) fn has_requests(&self) -> bool {
-        !self.admin.is_empty() || self.registrar.has_announcements() || !self.seats.is_empty()
+        !self.admin.is_empty() || !self.seats.is_empty()
     }
 
     pub(crate) fn has_removal_request(&self) -> bool {
         self.admin.has_removal()
-    }
-
-    /// Records a response that counts towards a quorum.
-    pub(crate) fn record_response(&mut self, member: u64, replica: Option<ReplicaId>) {
-        self.registrar.record_response(member, replica);
-    }
-
-    /// Records that an unregistered replica answers for this member.
-    pub(crate) fn record_announcement(&mut self, member: u64, replica: ReplicaId, now: u64) {
-        self.registrar.record_announcement(member, replica, now);
     }
 
     pub(crate) fn request(&mut self, group: &mut LedGroup<'_>, request: Request, responder: Responder) {
@@ -174,7 +159,7 @@ impl Leader {
     /// Serves admin requests, and proposes the library's own entries.
     pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
         self.seats.retain(|held| group.now <= held.last_tick);
-        self.controller.update_metadata(group, &mut self.registrar);
+        self.controller.update_metadata(group);
         self.admin.serve(group, &mut self.controller);
         if has_digest {
             self.controller.compare_digests(group);

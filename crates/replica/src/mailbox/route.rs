@@ -10,12 +10,13 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::identity::MessageClass;
+use crate::identity::FrameKind;
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::load::Load;
+use crate::wire::protocol::Protocol;
 use crate::wire::registration::Registration;
-use crate::wire::stamp::Stamp;
+use crate::wire::stamp::{FrameSender, Stamp};
 
 /// The destination of a running group's events: its driver's inbox, and the group's index (`slot`)
 /// in that driver's table of groups.
@@ -38,12 +39,6 @@ pub(crate) struct Event {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FrameSender {
-    pub(crate) member: u64,
-    pub(crate) stamp: Stamp,
-}
-
 pub(crate) enum EventKind {
     Raft(Box<Message>),
     Repair(RepairMessage),
@@ -57,6 +52,8 @@ pub(crate) enum EventKind {
     /// A heartbeat from the leader of a group with the same id, but another cluster id.
     Rival {
         leader: u64,
+        /// Whether the leader's host is in the address list.
+        is_listed: bool,
     },
     /// A follower forwards the data of an entry.
     Command {
@@ -130,6 +127,8 @@ impl Seat {
 pub(crate) struct Report {
     pub(crate) node: NodeStatus,
     pub(crate) is_quiescent: bool,
+    /// The protocol that the group requires.
+    pub(crate) protocol: Protocol,
     /// The members that have lately answered with a replica that is not registered.
     pub(crate) unregistered: Vec<u64>,
     /// The members whose registered replica has not answered lately.
@@ -183,45 +182,31 @@ impl Route {
 
 impl EventKind {
     /// The part that the event plays in Raft, if a peer has sent it.
-    pub(crate) fn class(&self) -> MessageClass {
+    pub(crate) fn frame_kind(&self) -> FrameKind {
         match self {
             EventKind::Raft(message) => match message.get_msg_type() {
                 MessageType::MsgAppend
                 | MessageType::MsgHeartbeat
                 | MessageType::MsgSnapshot
-                | MessageType::MsgTimeoutNow
-                | MessageType::MsgRequestVote
-                | MessageType::MsgRequestPreVote => MessageClass::Request,
-                MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => MessageClass::Other,
-                _ => MessageClass::Response,
+                | MessageType::MsgTimeoutNow => FrameKind::LeaderRequest,
+                MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => FrameKind::VoteRequest,
+                MessageType::MsgRequestPreVoteResponse if !message.reject => FrameKind::GrantedPreVote,
+                MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => FrameKind::Other,
+                _ => FrameKind::Response,
             },
             EventKind::Heartbeat { heartbeat, .. } => match heartbeat.kind {
-                HeartbeatKind::Request | HeartbeatKind::Quiesce => MessageClass::Request,
-                HeartbeatKind::Response | HeartbeatKind::Quiesced => MessageClass::Response,
-                HeartbeatKind::Wake => MessageClass::Other,
+                HeartbeatKind::Request | HeartbeatKind::Quiesce => FrameKind::LeaderRequest,
+                HeartbeatKind::Response | HeartbeatKind::Quiesced => FrameKind::Response,
+                HeartbeatKind::Wake => FrameKind::Other,
             },
-            EventKind::ReceiveSnapshot { .. } => MessageClass::Request,
+            EventKind::ReceiveSnapshot { .. } => FrameKind::LeaderRequest,
             EventKind::Repair(_)
             | EventKind::Digest { .. }
             | EventKind::Outvoted { .. }
-            | EventKind::Load { .. } => MessageClass::Response,
-            _ => MessageClass::Other,
+            | EventKind::Load { .. } => FrameKind::Response,
+            EventKind::Registration(message) => FrameKind::Registration(*message),
+            _ => FrameKind::Other,
         }
-    }
-
-    pub(crate) fn is_granted_pre_vote(&self) -> bool {
-        let EventKind::Raft(message) = self else { return false };
-        message.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !message.reject
-    }
-
-    /// Whether only a leader sends such an event.
-    pub(crate) fn is_from_leader(&self) -> bool {
-        self.class() == MessageClass::Request && !self.is_vote_request()
-    }
-
-    pub(crate) fn is_vote_request(&self) -> bool {
-        let is_one = |kind| matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
-        matches!(self, EventKind::Raft(message) if is_one(message.get_msg_type()))
     }
 }
 

@@ -31,7 +31,8 @@ impl Member {
         if leader.placement().is_transferring() || self.stop_at.is_some() {
             return;
         }
-        let may_move = leader.placement().may_move(now) && !leader.has_requests();
+        let may_move =
+            leader.placement().may_move(now) && !leader.has_requests() && !self.identity.has_announcements();
         let is_needed = leader.placement().may_get_removal(now) || leader.has_removal_request();
         let successor = match self.metadata.preferred_leader {
             _ if is_needed && occasion == Occasion::Tick => None,

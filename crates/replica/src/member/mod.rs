@@ -9,14 +9,14 @@ mod election_queue;
 mod gauges;
 mod handover;
 mod heartbeat_backoff;
-mod identity_checks;
+mod identity_actions;
+mod identity_timers;
 mod leadership;
+mod membership_questions;
 pub(crate) mod notice_timer;
 pub(crate) mod outbox;
 mod peers;
 pub(crate) mod quiescence;
-mod removal;
-mod replica_identity;
 mod reported_loss;
 mod retention;
 mod turn;
@@ -35,12 +35,13 @@ use self::driver_clock::DriverClock;
 use self::gauges::Gauges;
 use self::handover::Occasion;
 use self::heartbeat_backoff::HeartbeatBackoff;
+use self::identity_actions::start_identity;
+use self::identity_timers::IdentityTimers;
 use self::leadership::{LeaderChange, Leadership};
+use self::membership_questions::MembershipQuestions;
 use self::outbox::Outbox;
 use self::peers::Peers;
 use self::quiescence::{IdleGroup, Quiescence};
-use self::removal::{MembershipQuestions, Removal};
-use self::replica_identity::ReplicaIdentity;
 use self::reported_loss::ReportedLoss;
 use self::retention::Retention;
 use crate::apply::applier::AnyApplier;
@@ -50,13 +51,14 @@ use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::health::failure_detector::{FailureDetector, SILENT_TICKS};
 use crate::health::liveness::{ACTIVE_TICKS, Liveness};
+use crate::identity::{Action, Identity, IdentityEvent};
 use crate::leader::forwarded_commands::ForwardedCommand;
 use crate::leader::led_group::LedGroup;
 use crate::leader::{Leader, Rejection};
 use crate::mailbox::admission::ApplyWaits;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::reads::Reads;
-use crate::mailbox::route::{EventKind, FrameSender, Report, Route};
+use crate::mailbox::route::{EventKind, Report, Route};
 use crate::mailbox::session::Pause;
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::network::{Network, Source};
@@ -66,6 +68,7 @@ use crate::wire::frame::Body;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::metadata::Metadata;
 use crate::wire::protocol::Protocol;
+use crate::wire::stamp::FrameSender;
 
 /// Ticks that a stopping member waits for another member to take over leadership and for its
 /// pending commands.
@@ -97,8 +100,12 @@ pub(crate) struct Member {
     /// The driver's tick count when it last called this member.
     now: u64,
 
-    identity: ReplicaIdentity,
-    removal: Removal,
+    identity: Identity,
+    /// Empty between two events.
+    identity_actions: Vec<Action>,
+    identity_timers: IdentityTimers,
+    /// The generation of the file that has the identity's record.
+    record_generation: u64,
     questions: MembershipQuestions,
     leadership: Leadership,
     candidacy: Candidacy,
@@ -132,15 +139,18 @@ impl Member {
         let Parts { network, mailbox, applier, route, applied, metadata, has_digest, stored } = parts;
         let context = network.context();
         let snapshot = node.storage().recovered().snapshot.map_or(0, |(index, _)| index);
-        let identity = ReplicaIdentity::new(Arc::clone(network.context()), &node);
+        let mut identity_actions = Vec::new();
+        let identity = start_identity(context, &node, &mut identity_actions);
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
             is_rereading: node.status().applied < applied.index,
-            outbox: Outbox::new(Arc::clone(&network), node.group(), identity.credentials().clone()),
+            outbox: Outbox::new(Arc::clone(&network), node.group(), identity.stamps()),
             identity,
+            identity_actions,
+            identity_timers: IdentityTimers::default(),
+            record_generation: 0,
             retention: Retention::new(stored, snapshot, context.log_usage.add_group()),
             stake: Stake::new(Arc::clone(&context.balancer)),
-            removal: Removal::default(),
             questions: MembershipQuestions::default(),
             restart_at: None,
             _guard: FailOnDrop(Arc::clone(&mailbox)),
@@ -162,6 +172,7 @@ impl Member {
             digests: has_digest.then(Digests::default),
             stop_at: None,
         });
+        member.carry_out_actions();
         member.set_metadata(metadata);
         member.update_membership();
         member.check_data_loss();
@@ -195,6 +206,7 @@ impl Member {
         for peer in self.quiescence.live_peers(clock.hosts()) {
             self.liveness.record_message(peer, self.now.saturating_sub(clock.hosts().silence(peer) + 1));
         }
+        self.expire_identity_timers();
     }
 
     fn context(&self) -> &Context {
@@ -219,7 +231,6 @@ impl Member {
         let Member { node, network, mailbox, metadata, liveness, identity, peers, queue, now, .. } = self;
         if let Some(leader) = self.leadership.own_mut() {
             let applied = queue.applied();
-            let credentials = identity.credentials();
             let peers = peers.ids();
             work(
                 leader,
@@ -228,7 +239,7 @@ impl Member {
                     network,
                     mailbox,
                     metadata,
-                    credentials,
+                    identity,
                     peers,
                     liveness,
                     applied,
@@ -242,6 +253,7 @@ impl Member {
         let leader = self.node.leader().filter(|_| self.restart_at.is_none());
         let limits = &self.network.context().settings.limits;
         let Some(change) = self.leadership.update(&self.node, leader, limits, self.now) else { return };
+        self.tell_identity(IdentityEvent::LeaderChanged);
         self.stake.set_leading(self.leadership.is_own());
         self.quiescence.reset(&self.outbox);
         self.backoff = HeartbeatBackoff::default();
@@ -262,8 +274,9 @@ impl Member {
     }
 
     fn check_data_loss(&mut self) {
-        if self.identity.check_rollback() {
-            self.update_identity();
+        let incarnation = self.context().incarnations.incarnation();
+        if incarnation != self.identity.incarnation() {
+            self.tell_identity(IdentityEvent::RolledBack { incarnation });
         }
         let declared = self.loss.check(&mut self.node, self.network.context(), self.mailbox.troubles());
         self.check(declared);
@@ -277,7 +290,7 @@ impl Member {
         self.peers.set(peers.collect(), &self.network);
         self.liveness.set_peers(self.peers.ids());
         self.quiescence.reset(&self.outbox);
-        self.update_identity();
+        self.tell_identity(IdentityEvent::Members { voters: &conf.voters, learners: &conf.learners });
     }
 
     fn set_metadata(&mut self, metadata: Metadata) {
@@ -288,11 +301,14 @@ impl Member {
             self.network.set_address(*id, stored.address.clone(), source);
         }
         self.mailbox.view().send_if_modified(|view| view.set_metadata(&metadata));
-        let before = std::mem::replace(&mut self.metadata, metadata).registry;
-        if let Some(before) = before.filter(|_| self.node.is_leader()) {
-            self.reset_replaced_peers(&before);
-        }
-        self.update_identity();
+        let voters = self.node.conf_state().voters;
+        let registry = metadata.registry.as_ref();
+        self.tell_identity(IdentityEvent::Metadata {
+            cluster_id: metadata.cluster_id,
+            registry,
+            voters: &voters,
+        });
+        self.metadata = metadata;
     }
 
     /// Refuses new work and hands leadership over. The member ends when that is done, or times out.
@@ -328,7 +344,6 @@ impl Member {
         let hosts = clock.hosts();
         let now = self.now;
         self.restart_node();
-        self.check_probation();
         self.check_data_loss();
         // The turn after this tick decides whether an awake member is idle. Until then, a heartbeat
         // that has arrived with the tick would count as work.
@@ -361,7 +376,7 @@ impl Member {
         self.peers.connect_to_missing(&self.network);
         self.compare_digests();
         self.check_recovery();
-        self.check_removal();
+        self.tick_identity();
         self.maintain_addresses(hosts);
         self.hand_over_if_unfit(clock);
         self.probe_hanging_disk();
@@ -419,7 +434,9 @@ impl Member {
         }
         match event {
             EventKind::Registration(_) => {}
-            EventKind::Rival { leader } => self.hear_rival(leader),
+            EventKind::Rival { leader, is_listed } => {
+                self.tell_identity(IdentityEvent::Rival { leader, is_listed });
+            }
             EventKind::Raft(message) => self.step(*message),
             EventKind::Heartbeat { from, epoch, heartbeat } => self.receive_heartbeat(from, epoch, heartbeat),
             EventKind::Repair(message) => {
@@ -493,6 +510,7 @@ impl Member {
         Report {
             node,
             is_quiescent: self.is_quiescent(),
+            protocol: self.metadata.protocol(),
             unregistered: self.liveness.unregistered(self.now).collect(),
             silent: self.liveness.silent(self.now).collect(),
             since: self.leadership.since(),
@@ -516,7 +534,7 @@ impl Member {
             self.outbox.record_acknowledgement(message.from);
         }
         if kind == MessageType::MsgAppend {
-            self.removal.heard_commit(message.commit);
+            self.tell_identity(IdentityEvent::Append { commit: message.commit });
         }
         if kind == MessageType::MsgAppend && !message.entries.is_empty() {
             if term >= self.leadership.term() {
@@ -535,7 +553,7 @@ impl Member {
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
         if stepped.is_ok() && is_from_leader {
             self.leadership.heard_leader(term);
-            self.removal.heard_leader(self.now);
+            self.tell_identity(IdentityEvent::LeaderHeard);
         }
         self.check(stepped);
         self.check_leader();
@@ -572,8 +590,7 @@ impl Member {
             && self.stop_at.is_none()
             && !self.must_hand_over()
             && self.loss.is_over()
-            && !self.identity.is_waiting()
-            && !self.removal.is_unconfirmed()
+            && !self.identity.is_busy()
             && self.questions.is_empty()
             && !self.is_rereading
             && !self.leadership.own().is_some_and(|leader| leader.has_requests())

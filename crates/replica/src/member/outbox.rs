@@ -14,24 +14,17 @@ use std::sync::Arc;
 
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
-use crate::identity::{Credentials, MessageClass};
-use crate::mailbox::route::FrameSender;
+use crate::identity::Stamps;
 use crate::network::Network;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::registration::Registration;
-use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
+use crate::wire::stamp::{FrameSender, Stamp};
 
 pub(crate) struct Outbox {
     network: Arc<Network>,
     group: u64,
-    /// The stamp of a frame to no replica in particular.
-    stamp: Stamp,
-    credentials: Credentials,
-    /// By member, the replica that has sent the latest frame, while the group has no registry.
-    last_heard: BTreeMap<u64, ReplicaId>,
-    /// Those of these members whose requests the node may still have to answer.
-    unanswered: Vec<u64>,
+    stamps: Stamps,
     /// At most one for each follower.
     notices: Vec<Message>,
     /// By follower, the index of its last forwarded command, until it is told that this is
@@ -42,60 +35,30 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new(network: Arc<Network>, group: u64, credentials: Credentials) -> Outbox {
+    pub(crate) fn new(network: Arc<Network>, group: u64, stamps: Stamps) -> Outbox {
         Outbox {
             network,
             group,
-            stamp: Stamp::default(),
-            credentials,
-            last_heard: BTreeMap::new(),
-            unanswered: Vec::new(),
+            stamps,
             notices: Vec::new(),
             awaited: BTreeMap::new(),
             acknowledged: Vec::new(),
         }
     }
 
-    pub(crate) fn set_identity(&mut self, stamp: Stamp, credentials: &Credentials) {
+    pub(crate) fn set_stamps(&mut self, stamps: Stamps) {
         // A held notice was made for the replica that was registered then.
         self.send_notices();
-        self.stamp = stamp;
-        self.credentials.clone_from(credentials);
+        self.stamps = stamps;
     }
 
     pub(crate) fn stamp_for(&self, member: u64) -> Stamp {
-        let to = self.credentials.addressee(member);
-        let last_heard = self.last_heard.get(&member).copied().filter(|_| to == Addressee::Founder);
-        Stamp { to, last_heard, ..self.stamp }
-    }
-
-    /// Returns false if the frame must be dropped: it is of a member's next replica, which would
-    /// take the answers to its predecessor for its own.
-    pub(crate) fn record_sender(&mut self, sender: FrameSender, class: MessageClass) -> bool {
-        let FrameSender { member, stamp } = sender;
-        if self.stamp.to != Addressee::Founder {
-            return true;
-        }
-        if self.unanswered.contains(&member) {
-            return self.last_heard.get(&member) == stamp.sender.as_ref();
-        }
-        match stamp.sender {
-            Some(replica) => self.last_heard.insert(member, replica),
-            None => self.last_heard.remove(&member),
-        };
-        self.unanswered.extend((class == MessageClass::Request).then_some(member));
-        true
-    }
-
-    /// Records that the node has sent all its answers.
-    pub(crate) fn set_answered(&mut self) {
-        self.unanswered.clear();
+        self.stamps.for_member(member)
     }
 
     /// Answers the replica that has sent a frame, even if it is not registered.
     pub(crate) fn answer(&self, asker: FrameSender, message: Registration) {
-        let stamp =
-            Stamp { to: asker.stamp.sender.map_or(Addressee::Nobody, Addressee::Replica), ..self.stamp };
+        let stamp = self.stamps.for_answer(asker);
         self.network
             .send(asker.member, Frame { group: self.group, stamp, body: Body::Registration(message) });
     }
@@ -142,7 +105,7 @@ impl Outbox {
         let to = message.to;
         let term = message.term;
         let commit = message.commit;
-        match HeartbeatKind::of(&message).filter(|_| self.stamp.cluster_id.is_some()) {
+        match HeartbeatKind::of(&message).filter(|_| self.stamps.unaddressed().cluster_id.is_some()) {
             Some(HeartbeatKind::Request) => {
                 let kind = kind_of_request();
                 let has_heard = self.acknowledged.extract_if(.., |follower| *follower == to).count() > 0;

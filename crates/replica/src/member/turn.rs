@@ -4,6 +4,7 @@ use super::Member;
 use super::driver_clock::DriverClock;
 use super::retention::Retained;
 use crate::apply::log_growth::log_space;
+use crate::identity::IdentityEvent;
 use crate::leader::Rejection;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
@@ -165,8 +166,8 @@ impl Member {
             self.act_on(output, clock);
         }
         // A leader's messages do not wait for its disk.
-        if self.node.is_leader() || self.node.in_flight() == 0 {
-            self.outbox.set_answered();
+        if self.identity.has_unanswered() && (self.node.is_leader() || self.node.in_flight() == 0) {
+            self.tell_identity(IdentityEvent::Answered);
         }
         self.review_quiescence(clock.hosts());
         self.review_candidacy(clock);
@@ -185,7 +186,8 @@ impl Member {
             && self
                 .leadership
                 .own()
-                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests());
+                .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests())
+            && !self.identity.has_announcements();
         for message in messages {
             let to = message.to;
             let term = message.term;
@@ -221,7 +223,10 @@ impl Member {
         out.apply.into_iter().for_each(|work| self.apply(work));
         out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
         out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
-        if has_progress && self.leadership.own().is_some_and(|leader| leader.has_requests()) {
+        let has_announcements = self.identity.has_announcements();
+        if has_progress
+            && self.leadership.own().is_some_and(|leader| leader.has_requests() || has_announcements)
+        {
             self.mailbox.wakeup().wake_driver();
         }
         if let Some(at_least) = out.wanted_snapshot {
@@ -229,8 +234,8 @@ impl Member {
             self.queue.request_snapshot(at_least, is_corrupt);
         }
         if out.removed {
-            self.removal.set_unconfirmed(true);
-            self.check_removal();
+            self.tell_identity(IdentityEvent::RemovalApplied);
+            self.tick_identity();
         }
     }
 }

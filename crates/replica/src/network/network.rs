@@ -37,6 +37,7 @@ use crate::wire::starts::Start;
 /// The time after a host's start for which [`Network::meet_peers`] waits for a silent member.
 const MEETING_PATIENCE: Duration = Duration::from_secs(2);
 const MEETING_POLL: Duration = Duration::from_millis(5);
+const MEETING_RETRY: Duration = Duration::from_secs(2);
 
 /// How a host opens and accepts connections.
 pub(crate) struct Link {
@@ -73,6 +74,8 @@ pub(crate) struct Network {
     inbound_bytes: Arc<Semaphore>,
     /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
     has_heartbeats: AtomicBool,
+    /// Whether [`Network::meet_peers`] has been called.
+    is_meeting: AtomicBool,
     /// The drivers that have ticked since the last host heartbeat, and how often.
     ticked: Mutex<BTreeMap<usize, u64>>,
 }
@@ -101,6 +104,7 @@ impl Network {
             snapshots: SnapshotQueue::new(context.settings.limits),
             inbound_bytes: Arc::new(Semaphore::new(context.settings.limits.inbound_bytes as usize)),
             has_heartbeats: AtomicBool::new(false),
+            is_meeting: AtomicBool::new(false),
             ticked: Mutex::default(),
         })
     }
@@ -289,9 +293,13 @@ impl Network {
         }
     }
 
-    /// Calls every listed member, and waits briefly for each to answer or to fail.
+    /// Calls every listed member, and waits briefly for each to answer or to fail. Those that have
+    /// not answered are called again in the background.
     pub(crate) async fn meet_peers(&self) {
         let peers: Vec<_> = self.peers.read().values().cloned().collect();
+        if !self.is_meeting.swap(true, Ordering::Relaxed) {
+            self.context.tasks.spawn(keep_calling(peers.clone()));
+        }
         let _interests: Vec<_> = peers.iter().cloned().map(Peer::register_interest).collect();
         let is_met = |peer: &Arc<Peer>| peer.versions().is_some() || peer.error().is_some();
         while !peers.iter().all(is_met) && self.started.elapsed() < MEETING_PATIENCE {
@@ -351,16 +359,18 @@ impl Network {
     /// Asks hosts whether this one is a member of a group. There is a reply only if it is not.
     ///
     /// The question has a random replica id as its sender. The answer is addressed to that id, so
-    /// it cannot be one to an earlier question.
+    /// it cannot be one to an earlier question. `to` is [`Addressee::Restored`] if the asker runs a
+    /// group of its own, and otherwise [`Addressee::Nobody`].
     pub(crate) fn ask_membership(
         &self,
         hosts: &[u64],
         group: u64,
         cluster_id: Option<ClusterId>,
+        to: Addressee,
     ) -> oneshot::Receiver<Reply> {
         let asker = ReplicaId::from_hash(random_id());
         let receiver = self.expect_reply(asker.number());
-        let stamp = Stamp { cluster_id, sender: Some(asker), to: Addressee::Nobody, last_heard: None };
+        let stamp = Stamp { cluster_id, sender: Some(asker), to, last_heard: None };
         for host in hosts {
             self.send(*host, Frame { group, stamp, body: Body::Registration(Registration::AskMembership) });
         }
@@ -404,6 +414,15 @@ impl Network {
         if let Some(route) = self.route(frame.group) {
             route.try_send(kind);
         }
+    }
+}
+
+/// Calls each peer until it has answered once. A group that has removed this member never calls it.
+async fn keep_calling(mut peers: Vec<Arc<Peer>>) {
+    while !peers.is_empty() {
+        sleep(MEETING_RETRY).await;
+        peers.retain(|peer| peer.versions().is_none());
+        peers.iter().for_each(|peer| peer.retry_now());
     }
 }
 

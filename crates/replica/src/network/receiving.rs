@@ -15,14 +15,14 @@ use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
 use super::{address_lookup, snapshots};
 use crate::context::invitations::Invitation;
-use crate::mailbox::route::{EventKind, FrameSender};
+use crate::mailbox::route::EventKind;
 use crate::network::transport::Connection;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
 use crate::wire::protocol::Protocol;
-use crate::wire::stamp::Stamp;
+use crate::wire::stamp::{FrameSender, Stamp};
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
 /// an application's transport may block in its own handshake.
@@ -198,13 +198,18 @@ async fn deliver_heartbeats(
 }
 
 /// Tells a group of another one's leader, if that is the process at its member's address. A host
-/// of another cluster that merely has a wrong address must not disturb the group.
+/// that is not listed counts only if a peer has remembered another directory of this member.
 fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
+    let peer = network.peer(leader);
+    let is_credible = match &peer {
+        Some(peer) => peer.connected_start().is_some(),
+        None => network.context().directories.is_known_as_another(),
+    };
     if heartbeat.kind.is_from_leader()
-        && network.peer(leader).is_some_and(|peer| peer.connected_start().is_some())
+        && is_credible
         && let Some(route) = network.route(heartbeat.group)
     {
-        route.try_send(EventKind::Rival { leader });
+        route.try_send(EventKind::Rival { leader, is_listed: peer.is_some() });
     }
 }
 

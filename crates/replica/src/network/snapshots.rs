@@ -12,12 +12,12 @@ use super::cluster_id_check::screen;
 use super::error::{CallerError, TransferError};
 use super::handshake::{Caller, Outgoing, connect};
 use super::network::Network;
-use crate::mailbox::route::{EventKind, FrameSender, Route, Seat};
+use crate::mailbox::route::{EventKind, Route, Seat};
 use crate::network::transport::Connection;
 use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
-use crate::wire::stamp::Stamp;
+use crate::wire::stamp::{FrameSender, Stamp};
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
 /// syncs the snapshot before it answers.

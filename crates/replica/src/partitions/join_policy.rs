@@ -1,8 +1,4 @@
-//! Decides whether a leader's request makes this host start an empty replica of its group.
-//!
-//! An empty replica is always safe to start: it has a new replica id, and counts only once a leader
-//! has registered it (see [`identity`](crate::identity)). The rules here keep a group that the
-//! application has deleted from coming back while its other hosts still have it.
+//! Applies the [`JoinRule`] to a host's invitations, some of which must be repeated for a while.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,36 +6,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::context::invitations::Invitation;
-use crate::identity::{Origin, ReplicaRecord};
-use crate::wire::stamp::{Addressee, Stamp};
+use crate::identity::{JoinRule, ReplicaRecord};
 
 /// A leader that has been deposed steps down within this many ticks.
 pub(super) const LASTING_TICKS: u64 = 30;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
-    Join,
-    /// The request may be a late one, or come from a deposed leader.
-    JoinIfRepeated,
-    Ignore,
-}
-
-/// `predecessor` is the record of this directory's deleted replica, if it has had one.
-fn rule(predecessor: Option<ReplicaRecord>, stamp: Stamp) -> Rule {
-    let Some(predecessor) = predecessor else {
-        // The application may be about to create a new group here too, which saves a snapshot.
-        return if stamp.cluster_id.is_none() { Rule::JoinIfRepeated } else { Rule::Join };
-    };
-    // A group forgets the replica of a member that it removes.
-    let is_added_again = stamp.to == Addressee::Nobody;
-    let is_created_again = stamp.cluster_id != predecessor.cluster_id;
-    match predecessor.origin {
-        _ if predecessor.is_removed && is_added_again => Rule::Join,
-        _ if predecessor.is_removed => Rule::JoinIfRepeated,
-        Origin::Registered if is_added_again || is_created_again => Rule::JoinIfRepeated,
-        _ => Rule::Ignore,
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -66,11 +36,11 @@ impl JoinPolicy {
     }
 
     pub(super) fn decide(&mut self, invitation: Invitation, predecessor: Option<ReplicaRecord>) -> Decision {
-        let decision = match rule(predecessor, invitation.stamp) {
-            Rule::Join => Decision::Join,
+        let decision = match JoinRule::of(predecessor, invitation.stamp) {
+            JoinRule::Join => Decision::Join,
             _ if !self.has_lasted(invitation.group) => return Decision::Wait,
-            Rule::JoinIfRepeated => Decision::Join,
-            Rule::Ignore => Decision::Decline,
+            JoinRule::JoinIfRepeated => Decision::Join,
+            JoinRule::Ignore => Decision::Decline,
         };
         self.repeated.remove(&invitation.group);
         decision
@@ -89,8 +59,9 @@ impl JoinPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::identity::Standing;
     use crate::wire::cluster_id::ClusterId;
-    use crate::wire::stamp::ReplicaId;
+    use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 
     fn stamp(cluster_id: u8, to: Addressee) -> Stamp {
         Stamp { cluster_id: ClusterId::new(cluster_id.into()), to, ..Stamp::default() }
@@ -98,7 +69,7 @@ mod tests {
 
     fn deleted() -> ReplicaRecord {
         ReplicaRecord {
-            origin: Origin::Registered,
+            standing: Standing::Registered,
             cluster_id: ClusterId::new(9),
             ..ReplicaRecord::default()
         }
@@ -108,20 +79,20 @@ mod tests {
     fn only_a_new_membership_brings_a_deleted_group_back() {
         let registered = Addressee::Replica(ReplicaId::from_hash(5));
         let removed = ReplicaRecord { is_removed: true, ..deleted() };
-        let unregistered = ReplicaRecord { origin: Origin::Joining, ..deleted() };
+        let unregistered = ReplicaRecord { standing: Standing::Joining, ..deleted() };
         for (predecessor, stamp, expected) in [
-            (None, stamp(9, registered), Rule::Join),
-            (None, stamp(0, Addressee::Founder), Rule::JoinIfRepeated),
-            (Some(deleted()), stamp(9, registered), Rule::Ignore),
-            (Some(deleted()), stamp(9, Addressee::Founder), Rule::Ignore),
-            (Some(deleted()), stamp(9, Addressee::Nobody), Rule::JoinIfRepeated),
-            (Some(deleted()), stamp(0, Addressee::Founder), Rule::JoinIfRepeated),
-            (Some(unregistered), stamp(9, Addressee::Nobody), Rule::Ignore),
-            (Some(ReplicaRecord::default()), stamp(9, Addressee::Founder), Rule::Ignore),
-            (Some(removed), stamp(9, Addressee::Nobody), Rule::Join),
-            (Some(removed), stamp(9, registered), Rule::JoinIfRepeated),
+            (None, stamp(9, registered), JoinRule::Join),
+            (None, stamp(0, Addressee::Founder), JoinRule::JoinIfRepeated),
+            (Some(deleted()), stamp(9, registered), JoinRule::Ignore),
+            (Some(deleted()), stamp(9, Addressee::Founder), JoinRule::Ignore),
+            (Some(deleted()), stamp(9, Addressee::Nobody), JoinRule::JoinIfRepeated),
+            (Some(deleted()), stamp(0, Addressee::Founder), JoinRule::JoinIfRepeated),
+            (Some(unregistered), stamp(9, Addressee::Nobody), JoinRule::Ignore),
+            (Some(ReplicaRecord::default()), stamp(9, Addressee::Founder), JoinRule::Ignore),
+            (Some(removed), stamp(9, Addressee::Nobody), JoinRule::Join),
+            (Some(removed), stamp(9, registered), JoinRule::JoinIfRepeated),
         ] {
-            assert_eq!(rule(predecessor, stamp), expected, "{predecessor:?}, {stamp:?}");
+            assert_eq!(JoinRule::of(predecessor, stamp), expected, "{predecessor:?}, {stamp:?}");
         }
     }
 

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::api::running_host::RunningHost;
 use crate::error::Error;
 use crate::identity::ReplicaRecord;
+use crate::wire::stamp::Addressee;
 
 /// Ticks between two rounds of questions.
 pub(super) const STRAY_ROUND_TICKS: u64 = 10;
@@ -91,7 +92,7 @@ impl Suspect {
         let (mut asked, others): (Vec<_>, Vec<_>) = network.peer_ids().into_iter().partition(is_member);
         asked.extend(round.checked_rem(others.len()).and_then(|turn| others.get(turn)));
         let cluster_id = self.record.and_then(|record| record.cluster_id);
-        let answer = network.ask_membership(&asked, self.group, cluster_id);
+        let answer = network.ask_membership(&asked, self.group, cluster_id, Addressee::Nobody);
         let answer = timeout(host.context().settings.ticks(ANSWER_TICKS), answer);
         async move { matches!(answer.await, Ok(Ok(_))) }
     }

@@ -28,7 +28,7 @@ use crate::context::Context;
 use crate::context::invitations::Invitation;
 use crate::context::telemetry::event;
 use crate::error::Error;
-use crate::identity::{Origin, ReplicaRecord};
+use crate::identity::{ReplicaRecord, Standing};
 use crate::mailbox::Mailbox;
 
 /// Groups share this many locks, which also limits the operations that run at a time.
@@ -260,7 +260,7 @@ impl<M: StateMachine> Supervisor<M> {
         self.replicas.send_if_modified(|replicas| replicas.remove(&group).is_some());
         if self.is_stored(group) {
             if cause == DeletionCause::Removal {
-                self.sync_removal(group, record.origin).await?;
+                self.sync_removal(group, record.standing).await?;
             }
             self.host.delete_stored_group(group).await?;
             event!(info, "replica deleted", member = self.host.id(), group = group);
@@ -274,9 +274,9 @@ impl<M: StateMachine> Supervisor<M> {
     /// Without its record, a removal would look like the application's deletion after a crash, and
     /// a member that was not registered yet could never be added again. On a full disk the other
     /// replicas go ahead, because their deletion frees the space for the record.
-    async fn sync_removal(&self, group: u64, origin: Origin) -> Result<(), Error> {
+    async fn sync_removal(&self, group: u64, standing: Standing) -> Result<(), Error> {
         match self.context().sync_identity().await {
-            Err(e) if e.is_full() && origin != Origin::Joining => Ok(()),
+            Err(e) if e.is_full() && standing != Standing::Joining => Ok(()),
             synced => synced.map_err(|e| Error::failed(group, e)),
         }
     }

@@ -52,6 +52,13 @@ pub(crate) struct Stamp {
     pub(crate) last_heard: Option<ReplicaId>,
 }
 
+/// The member that has sent a frame, and the frame's stamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FrameSender {
+    pub(crate) member: u64,
+    pub(crate) stamp: Stamp,
+}
+
 impl Stamp {
     /// The lowest protocol that a peer must speak to be sent a frame with this stamp.
     pub(crate) fn protocol(&self) -> Protocol {

@@ -1,0 +1,195 @@
+//! Feeds a member's events to its [`Identity`], and carries out the resulting actions.
+
+use seawall::raft::raft::eraftpb::{Message, MessageType};
+use seawall::raft::{Membership, Node};
+
+use super::Member;
+use crate::context::Context;
+use crate::error::Error;
+use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts};
+use crate::mailbox::route::EventKind;
+use crate::util::random::random_id;
+use crate::wire::frame::Body;
+use crate::wire::registration::Registration;
+use crate::wire::stamp::{Addressee, FrameSender};
+
+pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<Action>) -> Identity {
+    let forced = node.storage().recovered().forced_conf;
+    let boot = Boot {
+        member: node.id(),
+        group: node.group(),
+        incarnation: context.incarnations.incarnation(),
+        record: context.incarnations.record(node.group()).unwrap_or_default(),
+        last_index: node.last_index(),
+        is_only_voter: node.conf_state().voters == [node.id()],
+        is_known_as_another: context.directories.is_known_as_another(),
+        forced: forced.map(|forced| ForcedMembers { index: forced.index, voters: forced.after.voters.len() }),
+        seed: random_id(),
+    };
+    Identity::start(boot, actions)
+}
+
+/// Events.
+impl Member {
+    pub(super) fn raft_facts(&self) -> RaftFacts {
+        RaftFacts {
+            last_index: self.node.last_index(),
+            applied: self.queue.applied(),
+            has_entries_to_apply: self.node.has_entries_to_apply(),
+            // A node that has failed may still name itself.
+            leader: self.node.leader().filter(|id| *id != self.node.id() || self.node.is_leader()),
+            is_quiescent: self.is_quiescent(),
+        }
+    }
+
+    /// Returns whether the event is a frame that is to be handled.
+    pub(super) fn tell_identity(&mut self, event: IdentityEvent<'_>) -> bool {
+        let facts = self.raft_facts();
+        self.identity.step(event, facts, &mut self.identity_actions);
+        self.carry_out_actions()
+    }
+
+    /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
+    pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
+        self.check_data_loss();
+        if !self.identity.is_record_synced() && self.context().incarnations.has_synced(self.record_generation)
+        {
+            self.tell_identity(IdentityEvent::RecordSynced);
+        }
+        self.tell_identity(IdentityEvent::Frame { sender, kind: event.frame_kind() })
+    }
+
+    pub(super) fn expire_identity_timers(&mut self) {
+        self.identity_timers.set_now(self.now);
+        while let Some(timer) = self.identity_timers.take_expired() {
+            self.tell_identity(IdentityEvent::Timeout(timer));
+        }
+    }
+
+    pub(super) fn tick_identity(&mut self) {
+        if self.questions.take_inquiry_answer() {
+            self.tell_identity(IdentityEvent::Disowned);
+        }
+        self.tell_identity(IdentityEvent::Tick {
+            is_listed: self.node.membership() != Membership::None,
+            is_known_as_another: self.context().directories.is_known_as_another(),
+        });
+    }
+
+    pub(super) fn answer_questions(&mut self) {
+        for asker in self.questions.take_answerable(self.now) {
+            self.tell_identity(IdentityEvent::MembersConfirmed { asker });
+        }
+    }
+}
+
+/// Actions.
+impl Member {
+    /// Returns whether the actions include `Deliver`.
+    pub(super) fn carry_out_actions(&mut self) -> bool {
+        // The buffer is reused, because most frames lead to an action.
+        let mut actions = std::mem::take(&mut self.identity_actions);
+        let is_delivered = actions.contains(&Action::Deliver);
+        actions.drain(..).for_each(|action| self.carry_out(action));
+        self.identity_actions = actions;
+        is_delivered
+    }
+
+    fn carry_out(&mut self, action: Action) {
+        let group = self.node.group();
+        match action {
+            Action::Deliver => {}
+            Action::Store(record) => {
+                self.record_generation = self.context().incarnations.set_record(group, record);
+                self.context().sync_identity_soon();
+            }
+            Action::Publish => self.publish_identity(),
+            Action::Start(timer) => self.identity_timers.start(timer),
+            Action::Answer { to, message } => self.outbox.answer(to, message),
+            // Fails only for a peer that is being removed, or a node that has failed.
+            Action::ResetPeer(peer) => drop(self.node.reset_peer(peer)),
+            Action::SkipTerms => {
+                let skipped = self.node.skip_to_unused_term((random_id() >> 33) as u32);
+                self.check(skipped);
+                // If the node cannot campaign now, it waits for its election timeout.
+                self.node.campaign().ok();
+            }
+            Action::CampaignIfFirst => self.campaign_if_first(),
+            Action::AskPeers => {
+                let mut outsiders = self.network.peer_ids();
+                outsiders.retain(|id| !self.peers.contains(*id));
+                let outsider = self.questions.next_outsider(&outsiders);
+                self.ask_membership(self.peers.ids().iter().copied().chain(outsider));
+            }
+            Action::AskAllHosts => self.ask_membership(self.network.peer_ids()),
+            Action::Inquire { cluster_id } => {
+                let hosts = self.network.peer_ids();
+                let answer = self.network.ask_membership(&hosts, group, cluster_id, Addressee::Restored);
+                self.questions.add_inquiry(answer);
+            }
+            Action::ConfirmMembers { asker } => self.questions.push(asker, &self.mailbox, self.now),
+            Action::NoteUnregistered(member) => self.liveness.record_announcement(member, self.now),
+            Action::Report(trouble) => self.mailbox.troubles().record(trouble),
+            Action::EndAsRemoved => self.mailbox.end(&Error::Removed { group }),
+            Action::Fail(failure) => self.mailbox.fail(failure),
+            Action::AppendFence | Action::Propose(_) => {
+                debug_assert!(false, "only the leader's controller asks for {action:?}");
+            }
+        }
+    }
+
+    fn publish_identity(&mut self) {
+        let stamps = self.identity.stamps();
+        self.update_inventory();
+        self.route.set_stamp(stamps.unaddressed());
+        self.outbox.set_stamps(stamps);
+        self.update_bar();
+    }
+
+    /// Records whether the group could register a new replica of this member.
+    fn update_inventory(&self) {
+        let voters = self.node.conf_state().voters;
+        let others = voters.iter().filter(|voter| **voter != self.node.id()).count();
+        let has_majority = self.identity.has_met_registry() && 2 * others > voters.len();
+        let has_nothing_to_lose = voters.is_empty();
+        if self.context().inventory.record(self.node.group(), has_majority || has_nothing_to_lose) {
+            self.context().sync_identity_soon();
+        }
+    }
+
+    /// Raft takes a snapshot's members before the applier has loaded its registry, so the node must
+    /// not count votes in between. The bar also makes an empty replica forget a silent leader.
+    pub(super) fn update_bar(&mut self) {
+        let barred = self.node.bar_from_leading(!self.identity.may_lead() || self.queue.has_snapshot());
+        self.check(barred);
+    }
+
+    fn ask_membership(&self, hosts: impl IntoIterator<Item = u64>) {
+        for host in hosts {
+            self.outbox.send(host, Body::Registration(Registration::AskMembership));
+        }
+    }
+
+    /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
+    /// group.
+    pub(super) fn campaign_if_first(&mut self) {
+        let voters = self.node.conf_state().voters;
+        let is_first = voters.contains(&self.node.id()) && self.rank(&voters) == 0;
+        if is_first && (self.node.last_index() == 0 || voters.len() == 1) {
+            // If the node cannot campaign now, it waits for its election timeout like the others.
+            self.node.campaign().ok();
+        }
+    }
+
+    /// Raises a joining member's request for a snapshot to the entry that has added it. An older
+    /// snapshot may list its predecessor as a voter, and only a registry tells the two apart.
+    pub(super) fn skip_earlier_memberships(&self, message: &mut Message) {
+        if message.request_snapshot != 0
+            && message.get_msg_type() == MessageType::MsgAppendResponse
+            && self.metadata.registry.is_none()
+            && let Some(added) = self.node.member_since(message.from)
+        {
+            message.request_snapshot = message.request_snapshot.max(added);
+        }
+    }
+}
