@@ -47,6 +47,8 @@ mod identity_file;
 mod incarnations;
 mod incarnations_file;
 mod machine;
+#[cfg(test)]
+mod model;
 mod record;
 mod stored_file;
 mod truncation_mark;

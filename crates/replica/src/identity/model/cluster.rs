@@ -1,20 +1,19 @@
-//! The state of the model, and the steps of Raft and of the registrar that change it.
+//! The state of the model, and the steps of Raft that change it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::faults::FaultState;
 use super::history::{History, Lineage};
-use super::messages::Packet;
+use super::host::Transition;
 use super::moves::Delay;
-use super::raft_replica::{Content, MemberSet, PeerProgress, RaftReplica, Role};
-use super::scenario::{FOUNDERS, MemberChange, SPARE, Scenario};
-use crate::identity::{Electorate, Judgement, Origin};
+use super::packet::{Packet, Rpc};
+use super::raft_replica::{Content, MemberSet, RaftReplica, Role, StoredIdentity};
+use super::scenario::{GROUP, MemberChange, SPARE, Scenario};
+use crate::identity::credentials::Electorate;
+use crate::identity::{Boot, FrameKind, Identity, IdentityEvent, ReplicaRecord};
 use crate::wire::registry::{RegistryChange, Timeline};
 use crate::wire::stamp::ReplicaId;
-
-/// Added to an id for a new nonce. Ids are not random here, so that equal states are recognized.
-const NEW_NONCE: u64 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Cluster {
@@ -27,11 +26,48 @@ pub(super) struct Cluster {
     pub(super) history: History,
 }
 
-/// A founder's replica at the start, with one entry applied.
+/// The id of a member's first replica. Its directory's incarnation is the member's id.
+pub(super) fn first_replica_id(member: u64) -> ReplicaId {
+    ReplicaRecord::default().replica_id(member, GROUP)
+}
+
+/// The directory of a member that has no group yet. Its identity is a placeholder until it boots.
+pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica {
+    let boot = Boot {
+        member,
+        group: GROUP,
+        incarnation: 0,
+        record: ReplicaRecord::default(),
+        last_index: 0,
+        is_only_voter: false,
+        is_known_as_another: false,
+        forced: None,
+        seed: 0,
+    };
+    RaftReplica {
+        identity: Identity::start(boot, &mut Vec::new()),
+        stored,
+        registry: None,
+        voters: MemberSet::default(),
+        learners: MemberSet::default(),
+        term: 0,
+        has_skipped_terms: false,
+        vote: None,
+        role: Role::Follower,
+        log: Vec::new(),
+        commit: 0,
+        applied: 0,
+        lineage: Lineage::Original,
+    }
+}
+
+/// A founder's directory at the start, with one entry applied.
 pub(super) fn founder(member: u64, scenario: &Scenario) -> RaftReplica {
-    let mut replica = RaftReplica::empty(member, ReplicaId::from_hash(member), MemberSet::founders());
-    let replicas = FOUNDERS.into_iter().map(|member| (member, ReplicaId::from_hash(member))).collect();
+    let mut replica = empty_replica(member, StoredIdentity { incarnation: member, record: None });
+    let replicas = scenario.founders().map(|member| (member, first_replica_id(member))).collect();
     let begin = Content::Registry(Arc::new(RegistryChange::Begin { timeline: Timeline(1), replicas }));
+    replica.voters = scenario.first_voters();
+    replica.learners = scenario.first_learners();
     replica.term = 1;
     replica.vote = Some(1);
     replica.propose(if scenario.is_founding { Content::Empty } else { begin });
@@ -46,26 +82,32 @@ fn position(member: u64) -> usize {
 
 impl Cluster {
     pub(super) fn new(scenario: &Scenario) -> Cluster {
-        let mut replicas: Vec<_> = FOUNDERS.into_iter().map(|member| founder(member, scenario)).collect();
+        let mut replicas: Vec<_> = scenario.founders().map(|member| founder(member, scenario)).collect();
         if scenario.member_changes.contains(&MemberChange::Add(SPARE)) {
-            replicas.push(RaftReplica::empty(SPARE, ReplicaId::from_hash(SPARE), MemberSet::default()));
+            replicas.push(empty_replica(SPARE, StoredIdentity { incarnation: SPARE, record: None }));
         }
-        let leader = &mut replicas[0];
-        let responder = |peer| ReplicaId::new(peer).filter(|_| scenario.is_founding);
-        let progress =
-            leader.peers().map(|peer| (peer, PeerProgress { matched: 1, responder: responder(peer) }));
-        leader.role = Role::Leader { progress: progress.collect() };
         let mut history = History::default();
-        history.record_election(Lineage::Original, leader.term);
-        history.record_commit(Lineage::Original, &leader.log);
-        Cluster {
+        history.record_election(Lineage::Original, 1);
+        history.record_commit(Lineage::Original, &replicas[0].log);
+        let members = 1..=replicas.len() as u64;
+        let cluster = Cluster {
             replicas: replicas.into_iter().map(Arc::new).collect(),
             delayed: Vec::new(),
             delays: 0,
             commands: 0,
             faults: FaultState::default(),
             history,
+        };
+        let mut start = Transition::new(cluster, scenario);
+        members.for_each(|member| start.boot(member, 100 * member));
+        start.set_role(1, Role::Leader { matched: BTreeMap::new() });
+        for from in scenario.founders() {
+            scenario.founders().filter(|to| *to != from).for_each(|to| start.repeat_request(from, to));
         }
+        for peer in start.cluster.replica(1).peers() {
+            start.send(start.cluster.replica(1).request(peer), Delay::None);
+        }
+        start.finish()
     }
 
     pub(super) fn replica(&self, member: u64) -> &RaftReplica {
@@ -76,83 +118,147 @@ impl Cluster {
         Arc::make_mut(&mut self.replicas[position(member)])
     }
 
-    /// Starts a campaign in this term. The candidate votes for itself.
-    pub(super) fn campaign(&mut self, member: u64, term: u8) {
-        let candidate = self.replica_mut(member);
-        candidate.observe_term(term);
-        candidate.vote = Some(member);
-        candidate.role = Role::Candidate { votes: MemberSet::default().with(member) };
+    pub(super) fn passes_read_barrier(&self, member: u64, scenario: &Scenario) -> bool {
+        let leader = self.replica(member);
+        let confirms = |voter: u64| {
+            voter == member
+                || (self.replica(voter).term <= leader.term && self.replica(voter).obeys(leader, scenario))
+        };
+        leader.is_leader() && leader.is_settled() && leader.voters.has_majority(confirms)
+    }
+}
+
+impl Transition<'_> {
+    /// Asks `voter` for a pre-vote, unless the candidate is alone, and then starts a campaign.
+    /// Returns `None` if the candidate may not use `term`, or gets no pre-vote.
+    pub(super) fn campaign(&mut self, candidate: u64, term: u8, voter: Option<u64>) -> Option<()> {
+        if let Some(voter) = voter {
+            let request = self.cluster.replica(candidate).sender_to(voter);
+            self.admit(voter, request, FrameKind::VoteRequest).then_some(())?;
+            let answer = self.cluster.replica(voter).sender_to(candidate);
+            let counts = self.admit(candidate, answer, FrameKind::GrantedPreVote);
+            (counts || self.cluster.replica(candidate).has_skipped_terms).then_some(())?;
+        }
+        let replica = self.cluster.replica_mut(candidate);
+        if replica.has_skipped_terms != (term > self.scenario.max_term) {
+            return None;
+        }
+        replica.term = term;
+        replica.vote = Some(candidate);
+        self.set_role(candidate, Role::Candidate { votes: MemberSet::default() });
+        self.count_vote(candidate, candidate);
+        self.advance(candidate);
+        Some(())
     }
 
     /// Delivers a packet and then its response, unless `delay` holds one of them back.
-    pub(super) fn send(&mut self, packet: Packet, delay: Delay, scenario: &Scenario) {
+    pub(super) fn send(&mut self, packet: Packet, delay: Delay) {
         if delay == Delay::Request {
-            self.delays += 1;
-            return self.delayed.push(packet);
+            self.cluster.delays += 1;
+            return self.cluster.delayed.push(packet);
         }
         let to = packet.to;
-        let receiver = Arc::make_mut(&mut self.replicas[position(to)]);
-        let response = receiver.receive(packet, scenario, &mut self.history);
-        self.advance(to, scenario);
+        let response = self.receive(packet);
+        self.advance(to);
         match response {
             Some(response) if delay == Delay::Response => {
-                self.delays += 1;
-                self.delayed.push(response);
+                self.cluster.delays += 1;
+                self.cluster.delayed.push(response);
             }
-            Some(response) => self.send(response, Delay::None, scenario),
+            Some(response) => self.send(response, Delay::None),
             None => {}
         }
     }
 
-    pub(super) fn advance(&mut self, member: u64, scenario: &Scenario) {
-        let replica = Arc::make_mut(&mut self.replicas[position(member)]);
-        replica.advance(scenario);
-        self.history.record_commit(replica.lineage, &replica.log[..replica.commit]);
-    }
-
-    pub(super) fn is_misaddressed(&self, from: &RaftReplica, to: u64) -> bool {
-        self.replica(to).judge_request(from.member(), from.stamp_for(to)) == Judgement::Misaddressed
-    }
-
-    /// Restates `ReplicaIdentity::misaddressed`.
-    pub(super) fn misaddress(&mut self, member: u64, scenario: &Scenario) {
-        let replica = self.replica_mut(member);
-        let credentials = &mut replica.credentials;
-        match credentials.origin {
-            Origin::New => {
-                credentials.origin = Origin::Joining;
-                if replica.log.is_empty() {
-                    credentials.id = ReplicaId::from_hash(credentials.id.number() + NEW_NONCE);
+    /// Returns the response. Rejections are left out, because they count towards no quorum.
+    fn receive(&mut self, packet: Packet) -> Option<Packet> {
+        let Packet { from, to, term, .. } = packet;
+        if !self.admit(to, packet.sender(), packet.kind()) || term < self.cluster.replica(to).term {
+            return None;
+        }
+        if term > self.cluster.replica(to).term {
+            self.cluster.replica_mut(to).term = term;
+            self.cluster.replica_mut(to).vote = None;
+            self.set_role(to, Role::Follower);
+        }
+        let replica = self.cluster.replica_mut(to);
+        match packet.rpc {
+            Rpc::RequestVote(end) if replica.would_vote(from, term, end) => {
+                replica.vote = Some(from);
+                return Some(replica.packet(from, Rpc::Vote));
+            }
+            Rpc::RequestVote(_) => {}
+            Rpc::Append { log, commit, lineage } => {
+                replica.append(&log, commit).then_some(())?;
+                replica.lineage = lineage;
+                self.follow(to, commit);
+                return Some(self.cluster.replica(to).packet(from, Rpc::Appended { index: log.len() }));
+            }
+            Rpc::Vote => self.count_vote(to, from),
+            Rpc::Appended { index } => {
+                let index = replica.matched(from).max(index);
+                let is_peer = replica.peers().any(|peer| peer == from);
+                if let (Role::Leader { matched }, true) = (&mut replica.role, is_peer) {
+                    matched.insert(from, index);
                 }
             }
-            Origin::Restored => credentials.origin = Origin::Rejoining,
-            _ => {}
         }
-        replica.step_down_if_barred(scenario);
+        None
     }
 
-    /// Restates `Registrar::next_change`, without its check that a majority is up, which only
-    /// postpones the entry.
-    pub(super) fn toggle(&mut self, leader: u64, members: &[u64], scenario: &Scenario) {
-        members.iter().for_each(|member| self.misaddress(*member, scenario));
-        let announced = members.iter().map(|member| (*member, self.replica(*member).credentials.id));
-        let change = RegistryChange::Toggle(announced.collect());
-        self.replica_mut(leader).propose(Content::Registry(Arc::new(change)));
+    fn follow(&mut self, member: u64, commit: usize) {
+        self.set_role(member, Role::Follower);
+        if self.scenario.asks {
+            self.tell(member, IdentityEvent::Append { commit: commit as u64 });
+        }
+        // A joining replica learns the first members from a snapshot.
+        let replica = self.cluster.replica_mut(member);
+        if replica.voters.is_empty() {
+            replica.voters = self.scenario.first_voters();
+            replica.learners = self.scenario.first_learners();
+            self.tell_applied(member);
+        }
     }
-}
 
-impl RaftReplica {
-    /// Restates `Registrar::begin`.
-    pub(super) fn begin(&self) -> Option<RegistryChange> {
-        let Role::Leader { progress } = &self.role else { return None };
-        let responders = progress.iter().filter_map(|(member, peer)| Some((*member, peer.responder?)));
-        let replicas: BTreeMap<_, _> = responders.chain([(self.member(), self.credentials.id)]).collect();
-        let is_complete = match self.credentials.electorate() {
-            Electorate::Founders => self.peers().all(|peer| replicas.contains_key(&peer)),
-            Electorate::Restored => self.voters.has_majority(|voter| replicas.contains_key(&voter)),
-            Electorate::Registered | Electorate::None => false,
-        };
-        let timeline = Timeline(self.credentials.id.number() * 10 + u64::from(self.term));
-        is_complete.then_some(RegistryChange::Begin { timeline, replicas })
+    fn count_vote(&mut self, candidate: u64, voter: u64) {
+        let replica = self.cluster.replica_mut(candidate);
+        let Role::Candidate { votes } = &mut replica.role else { return };
+        *votes = votes.with(voter);
+        if !replica.voters.has_majority(|member| votes.contains(member)) {
+            return;
+        }
+        if replica.electorate() == Electorate::Restored {
+            replica.lineage = Lineage::Restored;
+        }
+        replica.propose(Content::Empty);
+        let (lineage, term) = (replica.lineage, replica.term);
+        self.cluster.history.record_election(lineage, term);
+        self.set_role(candidate, Role::Leader { matched: BTreeMap::new() });
+    }
+
+    /// Commits what a quorum has acknowledged, and applies all that needs no step of its own.
+    pub(super) fn advance(&mut self, member: u64) {
+        self.cluster.replica_mut(member).advance_commit();
+        while self.cluster.replica(member).applies_at_once(self.scenario) {
+            self.apply_next(member);
+            self.cluster.replica_mut(member).advance_commit();
+        }
+        let replica = Arc::clone(&self.cluster.replicas[position(member)]);
+        self.cluster.history.record_commit(replica.lineage, &replica.log[..replica.commit]);
+    }
+
+    pub(super) fn apply_next(&mut self, member: u64) {
+        let content = self.cluster.replica_mut(member).apply_next(self.scenario);
+        if matches!(content, Content::Members(_) | Content::Registry(_))
+            || self.cluster.replica(member).applied == 1
+        {
+            self.tell_applied(member);
+        }
+        if let (Content::Members(MemberChange::Remove(removed)), true) = (content, self.scenario.asks) {
+            self.cluster.history.record_removal(removed);
+            if removed == member {
+                self.tell(member, IdentityEvent::RemovalApplied);
+            }
+        }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::cluster::{Cluster, founder};
-use super::raft_replica::{MemberSet, RaftReplica, Role};
-use super::scenario::Scenario;
-use crate::identity::Origin;
-use crate::wire::stamp::ReplicaId;
+use super::cluster::{Cluster, empty_replica, founder};
+use super::host::Transition;
+use super::raft_replica::{RaftReplica, Role, StoredIdentity};
+use super::scenario::{Mutant, Scenario};
+use crate::identity::{GroupStart, ReplicaRecord, Standing};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Fault {
@@ -25,6 +25,8 @@ pub(super) enum Fault {
     Clone,
     /// The member starts on the directory that it used before the present one.
     Return,
+    /// The member starts again on the same directory.
+    Restart,
 }
 
 impl Fault {
@@ -42,6 +44,10 @@ pub(super) struct FaultState {
     pub(super) past: Vec<Fault>,
     /// The directories that may return, at most one for each member.
     unmounted: Vec<Arc<RaftReplica>>,
+    /// The member that has last created the group again.
+    creator: Option<u64>,
+    /// Whether it had met the original group when it restarted.
+    has_creator_met_group: bool,
 }
 
 impl Cluster {
@@ -58,55 +64,87 @@ impl Cluster {
             Fault::Return => self.faults.unmounted.iter().any(|replica| replica.member() == member),
             Fault::Clone => !self.replica(member).log.is_empty(),
             // A majority that is created again is a new group, which no rule can tell from the
-            // first.
-            Fault::WipeAndCreate | Fault::DeleteAndCreate => {
-                !self.faults.past.iter().any(|past| past.creates())
-            }
-            Fault::WipeAndJoin | Fault::DeleteAndJoin | Fault::Restore => true,
+            // first, unless one of them has met the first.
+            Fault::WipeAndCreate | Fault::DeleteAndCreate => self
+                .faults
+                .creator
+                .is_none_or(|creator| creator != member && self.faults.has_creator_met_group),
+            // The other members have removed it, and know that.
+            Fault::Restore if scenario.has_only_voter => self
+                .replicas
+                .iter()
+                .all(|replica| replica.member() == member || !replica.voters.contains(member)),
+            Fault::WipeAndJoin | Fault::DeleteAndJoin | Fault::Restore | Fault::Restart => true,
         }
     }
+}
 
-    pub(super) fn suffer(&mut self, fault: Fault, member: u64, scenario: &Scenario) {
-        self.faults.past.push(fault);
-        let successor = self.successor(fault, member, scenario);
-        let mut stopped = std::mem::replace(self.replica_mut(member), successor);
+impl Transition<'_> {
+    pub(super) fn suffer(&mut self, fault: Fault, member: u64) {
+        self.cluster.faults.past.push(fault);
+        let count = self.cluster.faults.past.len();
+        let unique = 1000 * count as u64 + 100 * member;
+        // The state of a process must not tell two stopped directories apart.
+        let mut stopped = self.cluster.replica(member).clone();
+        stopped.identity = empty_replica(member, stopped.stored).identity;
         stopped.role = Role::Follower;
-        let FaultState { past, unmounted } = &mut self.faults;
-        if !fault.deletes() {
-            unmounted.retain(|replica| replica.member() != member);
-            unmounted.push(Arc::new(stopped));
+        let mut successor = self.successor(fault, member, unique);
+        if successor.log.is_empty() {
+            let is_reopened = matches!(fault, Fault::Restart | Fault::Return);
+            let start = match is_reopened && !self.scenario.has(Mutant::ForgetsAtRestart) {
+                true => GroupStart::Reopened,
+                false => GroupStart::Created,
+            };
+            successor.stored.record =
+                successor.stored.record.map(|record| record.empty_successor(start, unique));
+        }
+        *self.cluster.replica_mut(member) = successor;
+        self.boot(member, unique);
+
+        let faults = &mut self.cluster.faults;
+        if fault.creates() {
+            faults.creator = Some(member);
+        } else if fault == Fault::Restart && faults.creator == Some(member) {
+            faults.has_creator_met_group =
+                stopped.stored.record.is_some_and(|it| it.standing != Standing::New);
+        }
+        if !fault.deletes() && fault != Fault::Restart {
+            faults.unmounted.retain(|replica| replica.member() != member);
+            faults.unmounted.push(Arc::new(stopped));
         }
         // States that differ only in a directory that never returns are equivalent.
-        if !scenario.faults[past.len()..].iter().any(|choice| choice.faults.contains(&Fault::Return)) {
-            unmounted.clear();
+        if !self.scenario.faults[count..].iter().any(|choice| choice.faults.contains(&Fault::Return)) {
+            faults.unmounted.clear();
         }
     }
 
-    fn successor(&self, fault: Fault, member: u64, scenario: &Scenario) -> RaftReplica {
-        let present = self.replica(member);
-        let id = ReplicaId::from_hash(10 * self.faults.past.len() as u64 + member);
-        let restored = |mut copy: RaftReplica| {
-            copy.credentials.id = id;
-            copy.credentials.origin = Origin::Restored;
-            copy.credentials.recovered_index = copy.log.len() as u64;
-            copy.role = Role::Follower;
-            copy
+    /// The directory that the member starts on. A new one has this `incarnation`.
+    fn successor(&self, fault: Fault, member: u64, incarnation: u64) -> RaftReplica {
+        let present = self.cluster.replica(member);
+        let restored = |copy: RaftReplica| RaftReplica {
+            stored: StoredIdentity { incarnation, record: Some(ReplicaRecord::restored()) },
+            ..copy
         };
-        let voters = if fault.creates() { MemberSet::founders() } else { MemberSet::default() };
-        match fault {
-            // Without a record of its predecessor, a replica derives the same id.
-            _ if fault.deletes() && present.credentials.origin == Origin::New => {
-                RaftReplica::empty(member, present.credentials.id, voters)
+        let mut successor = match fault {
+            Fault::WipeAndJoin | Fault::WipeAndCreate => {
+                empty_replica(member, StoredIdentity { incarnation, record: None })
             }
-            Fault::WipeAndJoin | Fault::WipeAndCreate | Fault::DeleteAndJoin | Fault::DeleteAndCreate => {
-                RaftReplica::empty(member, id, voters)
+            // A replica that had no record may be deleted before one is durable.
+            Fault::DeleteAndJoin | Fault::DeleteAndCreate => {
+                let record = present.stored.record.map(ReplicaRecord::deleted);
+                empty_replica(member, StoredIdentity { record, ..present.stored })
             }
-            Fault::Restore => restored(founder(member, scenario)),
+            Fault::Restore => restored(founder(member, self.scenario)),
             Fault::Clone => restored(present.clone()),
+            Fault::Restart => present.clone(),
             Fault::Return => {
-                let earlier = self.faults.unmounted.iter().find(|replica| replica.member() == member);
+                let earlier = self.cluster.faults.unmounted.iter().find(|replica| replica.member() == member);
                 RaftReplica::clone(earlier.expect("`may_suffer` has found the directory"))
             }
+        };
+        if fault.creates() {
+            successor.voters = self.scenario.first_voters();
         }
+        successor
     }
 }

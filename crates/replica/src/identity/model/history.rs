@@ -1,6 +1,6 @@
 //! A record of all elections and commits, which outlives the directories that held them.
 
-use super::raft_replica::LogEntry;
+use super::raft_replica::{LogEntry, MemberSet};
 
 /// The timeline of a leader. Unlike the id in a registry, it changes as soon as restored replicas
 /// elect a leader, so the entries that they commit before their registry begins are checked too.
@@ -23,6 +23,9 @@ pub(super) struct History {
     timelines: [TimelineHistory; 2],
     pub(super) has_two_leaders_in_a_term: bool,
     pub(super) has_replaced_a_committed_entry: bool,
+    /// The members whose removal a replica has applied.
+    removed: MemberSet,
+    pub(super) has_ended_without_removal: bool,
 }
 
 impl History {
@@ -40,6 +43,14 @@ impl History {
         } else if !committed.starts_with(entries) {
             self.has_replaced_a_committed_entry = true;
         }
+    }
+
+    pub(super) fn record_removal(&mut self, member: u64) {
+        self.removed = self.removed.with(member);
+    }
+
+    pub(super) fn record_end(&mut self, member: u64) {
+        self.has_ended_without_removal |= !self.removed.contains(member);
     }
 
     pub(super) fn has_had_leader(&self, lineage: Lineage) -> bool {

@@ -1,10 +1,10 @@
 //! An exhaustive check of the [`identity`](crate::identity) design with the model checker
 //! `stateright`.
 //!
-//! The model runs the real [`Credentials`](super::Credentials) and
-//! [`Registry`](crate::wire::registry::Registry) over an abstract Raft. It restates the rules of
-//! `ReplicaIdentity`, `Registrar` and `Member::admit`, which need a running host, so a change to
-//! those must be repeated here.
+//! The model runs the real [`Identity`](super::Identity), the real changes of a
+//! [`ReplicaRecord`](super::ReplicaRecord) and the real
+//! [`Registry`](crate::wire::registry::Registry) over an abstract Raft. It only carries out their
+//! actions. A negative control carries one out wrongly.
 //!
 //! As in raft-rs:
 //!
@@ -21,12 +21,13 @@
 //! * An append carries the leader's whole log. There are no snapshots, and heartbeats are checked
 //!   as a property instead of being sent.
 //! * A campaign starts only if one voter would grant its vote, as with pre-vote.
-//! * An announcement, and the leader's proposal that follows from it, are one step.
+//! * Messages about registration and removal arrive at once. An announcement, and the leader's
+//!   proposal that follows from it, are one step.
+//! * Every timer expires before the next step, so no property rests on one.
 //! * Every write is durable at once, and one process at a time runs for each member.
 //!
-//! The model leaves out liveness, reads, learners, sole voters, forced recovery, other clusters,
-//! the roster of protocol 2, and copies that include the identity files, which only the count of
-//! starts detects.
+//! The model leaves out liveness, reads, forced recovery, other clusters, the roster of protocol 2,
+//! and copies that include the identity files, which only the count of starts detects.
 //!
 //! The larger bounds run with
 //! `cargo test -p seawall-replica --lib identity::model -- --ignored --nocapture`.
@@ -34,8 +35,9 @@
 mod cluster;
 mod faults;
 mod history;
-mod messages;
+mod host;
 mod moves;
+mod packet;
 mod properties;
 mod raft_replica;
 mod scenario;

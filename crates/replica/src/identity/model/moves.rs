@@ -1,17 +1,15 @@
 //! The steps that are possible in each state, as the model checker sees them.
 
-use std::ops::RangeInclusive;
-use std::sync::Arc;
-
 use stateright::{Model, Property};
 
 use super::cluster::Cluster;
 use super::faults::Fault;
+use super::history::Lineage;
+use super::host::Transition;
 use super::properties::properties;
 use super::raft_replica::{Content, RaftReplica, Role};
-use super::scenario::{MemberChange, Mutant, Scenario};
-use crate::identity::{Electorate, Origin};
-use crate::wire::registry::RegistryChange;
+use super::scenario::{MemberChange, Scenario};
+use crate::identity::credentials::Electorate;
 
 /// The half of an exchange that stays in the network. It is lost if it is never delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +25,8 @@ pub(super) enum Move {
     Campaign {
         candidate: u64,
         term: u8,
-        voter: u64,
+        /// `None` for an only voter.
+        voter: Option<u64>,
         delay: Delay,
     },
     AskVote {
@@ -54,18 +53,18 @@ pub(super) enum Move {
         leader: u64,
         change: MemberChange,
     },
-    /// A request for another replica arrives, and no leader acts on the announcement.
-    Misaddress {
-        member: u64,
+    /// A replica keeps refusing a request, and no leader acts on its announcement.
+    Insist {
+        from: u64,
+        to: u64,
     },
-    /// The replicas of these members announce themselves, and the leader proposes the next entry.
-    Toggle {
+    /// These members keep refusing a leader's requests, and it may then change the registry.
+    Register {
         leader: u64,
         members: Vec<u64>,
     },
-    Begin {
-        leader: u64,
-        change: RegistryChange,
+    Tick {
+        member: u64,
     },
     Suffer {
         fault: Fault,
@@ -82,18 +81,25 @@ impl Model for Scenario {
     }
 
     fn actions(&self, cluster: &Cluster, moves: &mut Vec<Move>) {
-        for replica in &cluster.replicas {
+        for replica in cluster.replicas.iter().filter(|replica| replica.role != Role::Ended) {
             if replica.applied < replica.commit {
                 moves.push(Move::Apply { member: replica.member() });
             }
-            if replica.is_leader() {
-                self.appends(cluster, replica, moves);
-                self.proposals(cluster, replica, moves);
-            } else if replica.may_lead(self) {
-                self.vote_requests(cluster, replica, moves);
+            if self.asks {
+                moves.push(Move::Tick { member: replica.member() });
             }
-            if self.may_be_misaddressed(cluster, replica) {
-                moves.push(Move::Misaddress { member: replica.member() });
+            if !replica.is_leader() && !replica.may_lead(self) {
+                continue;
+            }
+            let peers = replica.peers().filter(|peer| replica.is_leader() || replica.voters.contains(*peer));
+            let (obeying, refusing): (Vec<u64>, Vec<u64>) =
+                peers.partition(|peer| cluster.replica(*peer).obeys(replica, self));
+            moves.extend(refusing.iter().map(|&to| Move::Insist { from: replica.member(), to }));
+            if replica.is_leader() {
+                self.appends(cluster, replica, &obeying, moves);
+                self.proposals(cluster, replica, &refusing, moves);
+            } else {
+                self.vote_requests(cluster, replica, &obeying, moves);
             }
         }
         moves.extend((0..cluster.delayed.len()).map(|position| Move::Deliver { position }));
@@ -105,40 +111,46 @@ impl Model for Scenario {
     }
 
     fn next_state(&self, cluster: &Cluster, next: Move) -> Option<Cluster> {
-        let mut cluster = cluster.clone();
+        let mut step = Transition::new(cluster.clone(), self);
         match next {
             Move::Campaign { candidate, term, voter, delay } => {
-                cluster.campaign(candidate, term);
-                cluster.send(cluster.replica(candidate).request(voter), delay, self);
+                step.campaign(candidate, term, voter)?;
+                if let Some(voter) = voter {
+                    step.send(step.cluster.replica(candidate).request(voter), delay);
+                }
             }
             Move::AskVote { candidate: from, voter: to, delay }
             | Move::Append { leader: from, follower: to, delay } => {
-                cluster.send(cluster.replica(from).request(to), delay, self);
+                step.send(step.cluster.replica(from).request(to), delay);
             }
             Move::Deliver { position } => {
-                let packet = cluster.delayed.remove(position);
-                cluster.send(packet, Delay::None, self);
+                let packet = step.cluster.delayed.remove(position);
+                step.send(packet, Delay::None);
             }
             Move::Apply { member } => {
-                cluster.replica_mut(member).apply_next(self);
-                cluster.advance(member, self);
+                step.apply_next(member);
+                step.advance(member);
             }
             Move::Command { leader } => {
-                cluster.commands += 1;
-                let command = Content::Command(cluster.commands);
-                cluster.replica_mut(leader).propose(command);
+                step.cluster.commands += 1;
+                let command = Content::Command(step.cluster.commands);
+                step.cluster.replica_mut(leader).propose(command);
+                step.advance(leader);
             }
             Move::ChangeMembers { leader, change } => {
-                cluster.replica_mut(leader).propose(Content::Members(change));
+                step.cluster.replica_mut(leader).propose(Content::Members(change));
+                step.advance(leader);
             }
-            Move::Misaddress { member } => cluster.misaddress(member, self),
-            Move::Toggle { leader, members } => cluster.toggle(leader, &members, self),
-            Move::Begin { leader, change } => {
-                cluster.replica_mut(leader).propose(Content::Registry(Arc::new(change)));
+            Move::Insist { from, to } => step.repeat_request(from, to),
+            Move::Register { leader, members } => {
+                members.into_iter().for_each(|member| step.repeat_request(leader, member));
+                step.offer_proposal(leader);
+                step.advance(leader);
             }
-            Move::Suffer { fault, member } => cluster.suffer(fault, member, self),
+            Move::Tick { member } => step.tick(member),
+            Move::Suffer { fault, member } => step.suffer(fault, member),
         }
-        Some(cluster)
+        Some(step.finish())
     }
 
     fn properties(&self) -> Vec<Property<Scenario>> {
@@ -156,55 +168,59 @@ impl Scenario {
         delays.iter().copied()
     }
 
-    fn vote_requests(&self, cluster: &Cluster, replica: &RaftReplica, moves: &mut Vec<Move>) {
+    fn vote_requests(
+        &self,
+        cluster: &Cluster,
+        replica: &RaftReplica,
+        obeying: &[u64],
+        moves: &mut Vec<Move>,
+    ) {
         let candidate = replica.member();
-        for voter in replica.peers() {
-            let peer = cluster.replica(voter);
-            if !peer.admits_vote_request(candidate, replica.stamp_for(voter), self) {
-                continue;
-            }
-            let would_vote = |term: &u8| peer.would_vote(candidate, *term, replica.log_end());
+        // A restored replica may skip the terms of the original timeline.
+        let skipped = (replica.electorate() == Electorate::Restored).then_some(self.max_term + 1);
+        let campaigns = |would_vote: &dyn Fn(u8) -> bool| {
+            // Rejected pre-votes teach a candidate the voter's term.
+            let next = (replica.term + 1..=self.max_term).find(|term| would_vote(*term));
+            let skipped = skipped.filter(|term| *term > replica.term && would_vote(*term));
+            next.into_iter().chain(skipped).filter(|_| replica.applied == replica.commit)
+        };
+        if replica.voters.iter().eq([candidate]) {
+            let alone = |term| Move::Campaign { candidate, term, voter: None, delay: Delay::None };
+            moves.extend(campaigns(&|_| true).map(alone));
+        }
+        for &voter in obeying {
+            let would_vote = |term: u8| cluster.replica(voter).would_vote(candidate, term, replica.log_end());
             if matches!(replica.role, Role::Candidate { votes } if !votes.contains(voter))
-                && would_vote(&replica.term)
+                && would_vote(replica.term)
             {
-                moves.extend(self.possible_delays(cluster).map(|delay| Move::AskVote {
+                let delays = self.possible_delays(cluster);
+                moves.extend(delays.map(|delay| Move::AskVote { candidate, voter, delay }));
+            }
+            for term in campaigns(&would_vote) {
+                let delays = self.possible_delays(cluster);
+                moves.extend(delays.map(|delay| Move::Campaign {
                     candidate,
-                    voter,
+                    term,
+                    voter: Some(voter),
                     delay,
                 }));
             }
-            // Rejected pre-votes teach a candidate the voter's term.
-            if let Some(term) = self.next_terms(replica).find(would_vote)
-                && replica.applied == replica.commit
-            {
-                let delays = self.possible_delays(cluster);
-                moves.extend(delays.map(|delay| Move::Campaign { candidate, term, voter, delay }));
-            }
         }
     }
 
-    /// Restates `Member::leave_old_terms`.
-    fn next_terms(&self, replica: &RaftReplica) -> RangeInclusive<u8> {
-        if replica.credentials.electorate() == Electorate::Restored && !self.has(Mutant::ReusesTerms) {
-            return replica.term.max(self.max_term) + 1..=self.max_term + 1;
-        }
-        replica.term + 1..=self.max_term
-    }
-
-    fn appends(&self, cluster: &Cluster, replica: &RaftReplica, moves: &mut Vec<Move>) {
+    fn appends(&self, cluster: &Cluster, replica: &RaftReplica, obeying: &[u64], moves: &mut Vec<Move>) {
         let leader = replica.member();
         for follower in replica.peers() {
             let peer = cluster.replica(follower);
             let has_news = replica.matched(follower) < replica.log.len() || peer.commit < replica.commit;
-            let is_obeyed =
-                peer.term <= replica.term && peer.obeys(leader, replica.stamp_for(follower), self);
+            let is_obeyed = peer.term <= replica.term && obeying.contains(&follower);
             // A delayed request may meet another replica than the present one.
             let delays = self.possible_delays(cluster).filter(|delay| is_obeyed || *delay == Delay::Request);
             moves.extend(delays.filter(|_| has_news).map(|delay| Move::Append { leader, follower, delay }));
         }
     }
 
-    fn proposals(&self, cluster: &Cluster, replica: &RaftReplica, moves: &mut Vec<Move>) {
+    fn proposals(&self, cluster: &Cluster, replica: &RaftReplica, refusing: &[u64], moves: &mut Vec<Move>) {
         let leader = replica.member();
         if cluster.commands < self.commands {
             moves.push(Move::Command { leader });
@@ -213,27 +229,16 @@ impl Scenario {
             return;
         }
         let done = replica.log.iter().filter(|entry| matches!(entry.content, Content::Members(_))).count();
-        moves.extend(self.member_changes.get(done).map(|&change| Move::ChangeMembers { leader, change }));
+        let change = self.member_changes.get(done).filter(|_| replica.lineage == Lineage::Original);
+        moves.extend(change.map(|&change| Move::ChangeMembers { leader, change }));
         if !replica.is_registered() {
-            return moves.extend(replica.begin().map(|change| Move::Begin { leader, change }));
+            return moves.push(Move::Register { leader, members: Vec::new() });
         }
         let mut subsets = vec![Vec::new()];
-        for member in replica.peers().filter(|peer| cluster.is_misaddressed(replica, *peer)) {
-            if replica.credentials.shares_timeline(cluster.replica(member).credentials.announcement()) {
-                let larger: Vec<_> = subsets.iter().map(|subset| [&subset[..], &[member]].concat()).collect();
-                subsets.extend(larger);
-            }
+        for &member in refusing {
+            let larger: Vec<_> = subsets.iter().map(|subset| [&subset[..], &[member]].concat()).collect();
+            subsets.extend(larger);
         }
-        moves.extend(subsets.into_iter().skip(1).map(|members| Move::Toggle { leader, members }));
-    }
-
-    /// Whether a leader or a candidate can send a request that changes this replica's origin.
-    fn may_be_misaddressed(&self, cluster: &Cluster, replica: &RaftReplica) -> bool {
-        let member = replica.member();
-        let is_sender = |peer: &RaftReplica| {
-            peer.member() != member && peer.voters.contains(member) && peer.may_lead(self)
-        };
-        matches!(replica.credentials.origin, Origin::New | Origin::Restored)
-            && cluster.replicas.iter().any(|peer| is_sender(peer) && cluster.is_misaddressed(peer, member))
+        moves.extend(subsets.into_iter().skip(1).map(|members| Move::Register { leader, members }));
     }
 }

@@ -2,16 +2,17 @@
 
 use stateright::Property;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, first_replica_id};
 use super::faults::Fault;
 use super::history::Lineage;
-use super::raft_replica::{Content, RaftReplica};
-use super::scenario::{SPARE, Scenario};
+use super::raft_replica::{Content, RaftReplica, Role};
+use super::scenario::Scenario;
 
 pub(super) const ONE_LEADER: &str = "a term of a timeline has at most one leader";
 pub(super) const COMMITS_LAST: &str = "no committed entry is replaced within a timeline";
 pub(super) const SHARED_PREFIX: &str = "a leader has the committed entries of its followers";
 pub(super) const SOUND_HEARTBEATS: &str = "a heartbeat commits only entries that the follower has";
+pub(super) const ENDS_AFTER_REMOVAL: &str = "a replica ends only after its member's removal";
 const RESTORED_MAJORITY: &str = "only a restored majority begins a timeline";
 
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +22,10 @@ pub(super) enum Goal {
     NewTimeline,
     OldTimelineRefused,
     MembersChanged,
+    /// A replica learns that its member was removed.
+    RemovalNoticed,
+    /// A removed founder has led a timeline of its own, and has stopped.
+    StrayStopped,
 }
 
 pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
@@ -38,10 +43,15 @@ pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
                 leader.matched(follower.member()).min(leader.commit)
             })
         }),
-        Property::always(RESTORED_MAJORITY, |_, cluster: &Cluster| {
+        Property::always(RESTORED_MAJORITY, |scenario: &Scenario, cluster: &Cluster| {
             let copies =
                 cluster.faults.past.iter().filter(|fault| matches!(fault, Fault::Restore | Fault::Clone));
-            !cluster.history.has_had_leader(Lineage::Restored) || copies.count() >= 2
+            !cluster.history.has_had_leader(Lineage::Restored)
+                || 2 * copies.count() > scenario.first_voters().iter().count()
+        }),
+        // In the other scenarios, the replicas of an abandoned timeline must fail.
+        Property::always(ENDS_AFTER_REMOVAL, |scenario: &Scenario, cluster: &Cluster| {
+            !(scenario.asks && cluster.history.has_ended_without_removal)
         }),
     ];
     let mut faults: Vec<_> = scenario.faults.iter().flat_map(|choice| choice.faults).copied().collect();
@@ -64,7 +74,7 @@ fn followers_agree(
             let entries = follower.log.get(..index(leader, follower));
             follower.term > leader.term
                 || entries.is_some_and(|entries| leader.log.starts_with(entries))
-                || !follower.obeys(leader.member(), leader.stamp_for(peer), scenario)
+                || !follower.obeys(leader, scenario)
         })
     })
 }
@@ -86,6 +96,7 @@ fn fault_occurs(fault: Fault) -> Property<Scenario> {
         Fault::Restore => occurs!(Fault::Restore),
         Fault::Clone => occurs!(Fault::Clone),
         Fault::Return => occurs!(Fault::Return),
+        Fault::Restart => occurs!(Fault::Restart),
     }
 }
 
@@ -98,26 +109,32 @@ fn goal_is_reached(goal: Goal) -> Property<Scenario> {
             cluster.replicas.iter().any(|replica| replica.is_leader() && is_reregistered(replica))
         }),
         Goal::NewTimeline => Property::sometimes("a new timeline begins", |_, cluster: &Cluster| {
-            let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.credentials.registry);
+            let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.registry);
             registries.any(|registry| registry.timeline() != registry.parent())
         }),
         Goal::OldTimelineRefused => {
             Property::sometimes("an old timeline is refused", |_, cluster: &Cluster| {
-                let mut leaders = cluster.replicas.iter().filter(|replica| replica.is_leader());
-                leaders.any(|leader| {
-                    let announcement = |peer| cluster.replica(peer).credentials.announcement();
-                    leader.lineage == Lineage::Restored
-                        && leader.peers().any(|peer| !leader.credentials.shares_timeline(announcement(peer)))
-                })
+                cluster.history.has_had_leader(Lineage::Restored)
+                    && cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
             })
         }
+        Goal::RemovalNoticed => Property::sometimes("a removed replica ends", |_, cluster: &Cluster| {
+            cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
+        }),
+        Goal::StrayStopped => Property::sometimes("a stray stops", |_, cluster: &Cluster| {
+            cluster
+                .replicas
+                .iter()
+                .any(|replica| replica.lineage == Lineage::Restored && replica.role == Role::Ended)
+        }),
         Goal::MembersChanged => Property::sometimes("all members have changed", are_members_changed),
     }
 }
 
-/// The first replica of each member has the member's id.
 fn is_reregistered(replica: &RaftReplica) -> bool {
-    replica.credentials.id.number() > SPARE && replica.lineage == Lineage::Original && replica.is_registered()
+    replica.identity.credentials().id != first_replica_id(replica.member())
+        && replica.lineage == Lineage::Original
+        && replica.is_registered()
 }
 
 /// Whether a replica has applied all changes, and has a registered replica for each voter.
@@ -126,6 +143,6 @@ fn are_members_changed(scenario: &Scenario, cluster: &Cluster) -> bool {
         let applied = replica.log[..replica.applied].iter();
         applied.filter(|entry| matches!(entry.content, Content::Members(_))).count()
             == scenario.member_changes.len()
-            && replica.voters.iter().all(|voter| replica.credentials.registered(voter).is_some())
+            && replica.voters.iter().all(|voter| replica.identity.credentials().registered(voter).is_some())
     })
 }

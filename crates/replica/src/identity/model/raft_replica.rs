@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::history::Lineage;
-use super::scenario::{FOUNDERS, MemberChange, Mutant, SPARE, Scenario};
-use crate::identity::{Credentials, Electorate, Origin};
+use super::packet::{Packet, Rpc};
+use super::scenario::{MemberChange, Mutant, SPARE, Scenario};
+use crate::identity::credentials::Electorate;
+use crate::identity::{Action, FrameKind, Identity, IdentityEvent, RaftFacts, ReplicaRecord, Standing};
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::registry::{Registry, RegistryChange};
-use crate::wire::stamp::ReplicaId;
+use crate::wire::stamp::{Addressee, FrameSender};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct MemberSet(u8);
 
 impl MemberSet {
-    pub(super) fn founders() -> MemberSet {
-        FOUNDERS.into_iter().fold(MemberSet::default(), MemberSet::with)
-    }
-
     pub(super) fn with(self, member: u64) -> MemberSet {
         MemberSet(self.0 | (1 << member))
     }
@@ -71,26 +70,37 @@ pub(super) struct LogEnd {
     index: usize,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct PeerProgress {
-    pub(super) matched: usize,
-    /// The replica that has responded. Kept only while the leader has a timeline to begin.
-    pub(super) responder: Option<ReplicaId>,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Role {
     Follower,
-    Candidate { votes: MemberSet },
-    Leader { progress: BTreeMap<u64, PeerProgress> },
+    Candidate {
+        votes: MemberSet,
+    },
+    Leader {
+        matched: BTreeMap<u64, usize>,
+    },
+    /// The replica has failed, or has ended as removed.
+    Ended,
+}
+
+/// The identity files of one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct StoredIdentity {
+    pub(super) incarnation: u64,
+    pub(super) record: Option<ReplicaRecord>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct RaftReplica {
-    pub(super) credentials: Credentials,
-    /// As of the last applied entry.
+    pub(super) identity: Identity,
+    pub(super) stored: StoredIdentity,
+    /// These three are as of the last applied entry.
+    pub(super) registry: Option<Registry>,
     pub(super) voters: MemberSet,
+    pub(super) learners: MemberSet,
     pub(super) term: u8,
+    /// The next campaign is in a term that the original timeline never uses.
+    pub(super) has_skipped_terms: bool,
     pub(super) vote: Option<u64>,
     pub(super) role: Role,
     pub(super) log: Vec<LogEntry>,
@@ -101,48 +111,84 @@ pub(super) struct RaftReplica {
 }
 
 impl RaftReplica {
-    /// A replica after `Host::create`, or after `Host::join` if there are no `voters`.
-    pub(super) fn empty(member: u64, id: ReplicaId, voters: MemberSet) -> RaftReplica {
-        RaftReplica {
-            credentials: Credentials {
-                member,
-                id,
-                origin: Origin::New,
-                registry: None,
-                recovered_index: 0,
-                is_only_voter: false,
-                is_forced: false,
-            },
-            voters,
-            term: 0,
-            vote: None,
-            role: Role::Follower,
-            log: Vec::new(),
-            commit: 0,
-            applied: 0,
-            lineage: Lineage::Original,
-        }
-    }
-
     pub(super) fn member(&self) -> u64 {
-        self.credentials.member
+        self.identity.credentials().member
     }
 
-    pub(super) fn peers(&self) -> impl Iterator<Item = u64> {
-        self.voters.without(self.member()).iter()
+    pub(super) fn peers(&self) -> impl Iterator<Item = u64> + use<> {
+        let own = self.member();
+        self.voters.iter().chain(self.learners.iter()).filter(move |member| *member != own)
     }
 
     pub(super) fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader { .. })
     }
 
+    pub(super) fn electorate(&self) -> Electorate {
+        self.identity.credentials().electorate()
+    }
+
     pub(super) fn is_registered(&self) -> bool {
-        self.credentials.electorate() == Electorate::Registered
+        self.electorate() == Electorate::Registered
     }
 
     /// The first entry stands for the one that sets the cluster id.
-    pub(super) fn has_cluster_id(&self) -> bool {
-        self.applied > 0
+    pub(super) fn cluster_id(&self) -> Option<ClusterId> {
+        ClusterId::new(1).filter(|_| self.applied > 0)
+    }
+
+    /// A follower never knows its leader, which is the worst case for the rules that ask.
+    pub(super) fn facts(&self) -> RaftFacts {
+        RaftFacts {
+            last_index: self.log.len() as u64,
+            applied: self.applied as u64,
+            has_entries_to_apply: self.applied < self.commit,
+            leader: self.is_leader().then(|| self.member()),
+            is_quiescent: false,
+        }
+    }
+
+    pub(super) fn sender_to(&self, member: u64) -> FrameSender {
+        FrameSender { member: self.member(), stamp: self.identity.stamps().for_member(member) }
+    }
+
+    pub(super) fn packet(&self, to: u64, rpc: Rpc) -> Packet {
+        Packet { from: self.member(), to, stamp: self.sender_to(to).stamp, term: self.term, rpc }
+    }
+
+    /// A leader's append, or a candidate's vote request.
+    pub(super) fn request(&self, to: u64) -> Packet {
+        let rpc = if self.is_leader() {
+            Rpc::Append { log: self.log.clone(), commit: self.commit, lineage: self.lineage }
+        } else {
+            Rpc::RequestVote(self.log_end())
+        };
+        self.packet(to, rpc)
+    }
+
+    /// Whether this replica would pass the next request of `from` to Raft.
+    pub(super) fn obeys(&self, from: &RaftReplica, scenario: &Scenario) -> bool {
+        let kind = if from.is_leader() { FrameKind::LeaderRequest } else { FrameKind::VoteRequest };
+        let sender = from.sender_to(self.member());
+        let mut actions = Vec::new();
+        self.identity.clone().step(IdentityEvent::Frame { sender, kind }, self.facts(), &mut actions);
+        self.role != Role::Ended
+            && (actions.contains(&Action::Deliver) || self.wrongly_admits(sender, kind, scenario))
+    }
+
+    /// Whether a negative control passes a frame to Raft that the identity has refused.
+    pub(super) fn wrongly_admits(&self, sender: FrameSender, kind: FrameKind, scenario: &Scenario) -> bool {
+        match (scenario.mutant, kind) {
+            (Some(Mutant::ObeysAnyAddressee), FrameKind::LeaderRequest | FrameKind::VoteRequest) => {
+                self.identity.credentials().standing != Standing::Waiting
+            }
+            (Some(Mutant::CountsAnySender), FrameKind::Response) => true,
+            (Some(Mutant::ReusesTerms), FrameKind::GrantedPreVote) => sender.stamp.to == Addressee::Restored,
+            (Some(Mutant::EmptyReplicaElects), FrameKind::VoteRequest) => {
+                sender.stamp.to == Addressee::Founder && !self.voters.is_empty() && self.log.is_empty()
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn log_end(&self) -> LogEnd {
@@ -152,14 +198,15 @@ impl RaftReplica {
     pub(super) fn matched(&self, member: u64) -> usize {
         match &self.role {
             _ if member == self.member() => self.log.len(),
-            Role::Leader { progress } => progress.get(&member).map_or(0, |peer| peer.matched),
+            Role::Leader { matched } => matched.get(&member).copied().unwrap_or(0),
             _ => 0,
         }
     }
 
     pub(super) fn may_lead(&self, scenario: &Scenario) -> bool {
         self.voters.contains(self.member())
-            && (self.credentials.electorate() != Electorate::None || scenario.has(Mutant::LeadsUnregistered))
+            && self.role != Role::Ended
+            && (self.identity.may_lead() || scenario.has(Mutant::LeadsUnregistered))
     }
 
     /// Whether a leader may propose a change, as in `Controller::is_settled`.
@@ -172,14 +219,6 @@ impl RaftReplica {
         let is_free =
             term > self.term || (term == self.term && self.vote.is_none_or(|vote| vote == candidate));
         is_free && end >= self.log_end()
-    }
-
-    pub(super) fn observe_term(&mut self, term: u8) {
-        if term > self.term {
-            self.term = term;
-            self.vote = None;
-            self.role = Role::Follower;
-        }
     }
 
     pub(super) fn propose(&mut self, content: Content) {
@@ -200,70 +239,56 @@ impl RaftReplica {
             self.log.extend_from_slice(&log[shared..]);
         }
         self.commit = self.commit.max(commit);
-        if self.voters.is_empty() {
-            self.voters = MemberSet::founders();
-        }
         true
     }
 
-    /// Commits what a quorum has acknowledged, and applies all that needs no step of its own.
-    pub(super) fn advance(&mut self, scenario: &Scenario) {
-        loop {
-            if self.is_leader() {
-                let is_committed = |index: &usize| {
-                    self.log[index - 1].term == self.term
-                        && self.voters.has_majority(|member| self.matched(member) >= *index)
-                };
-                self.commit = (self.commit + 1..=self.log.len()).rfind(is_committed).unwrap_or(self.commit);
-            }
-            if self.applied == self.commit || (scenario.applies_late && self.log[self.applied].is_change()) {
-                return;
-            }
-            self.apply_next(scenario);
+    /// Commits what a quorum has acknowledged.
+    pub(super) fn advance_commit(&mut self) {
+        if self.is_leader() {
+            let is_committed = |index: &usize| {
+                self.log[index - 1].term == self.term
+                    && self.voters.has_majority(|member| self.matched(member) >= *index)
+            };
+            self.commit = (self.commit + 1..=self.log.len()).rfind(is_committed).unwrap_or(self.commit);
         }
     }
 
-    pub(super) fn apply_next(&mut self, scenario: &Scenario) {
+    /// Whether applying the next entry needs no step of its own.
+    pub(super) fn applies_at_once(&self, scenario: &Scenario) -> bool {
+        self.applied < self.commit && !(scenario.applies_late && self.log[self.applied].is_change())
+    }
+
+    pub(super) fn apply_next(&mut self, scenario: &Scenario) -> Content {
         let content = self.log[self.applied].content.clone();
         self.applied += 1;
-        match content {
-            Content::Empty | Content::Command(_) => return,
-            Content::Members(MemberChange::Add(member)) => self.voters = self.voters.with(member),
-            Content::Members(MemberChange::Remove(member)) => self.remove_member(member),
-            Content::Registry(change) => self.change_registry(&change, scenario),
+        match &content {
+            Content::Empty | Content::Command(_) => {}
+            Content::Members(MemberChange::Add(member)) => {
+                self.voters = self.voters.with(*member);
+                self.learners = self.learners.without(*member);
+            }
+            Content::Members(MemberChange::Remove(member)) => {
+                self.voters = self.voters.without(*member);
+                self.registry.iter_mut().for_each(|registry| registry.remove(*member));
+                self.reset_peer(*member);
+            }
+            Content::Registry(change) => self.change_registry(change, scenario),
         }
-        if self.is_registered() {
-            self.credentials.origin = Origin::Registered;
-        }
-        self.step_down_if_barred(scenario);
+        content
     }
 
-    pub(super) fn step_down_if_barred(&mut self, scenario: &Scenario) {
-        if !self.may_lead(scenario) {
-            self.role = Role::Follower;
-        }
-    }
-
-    fn remove_member(&mut self, member: u64) {
-        self.voters = self.voters.without(member);
-        if let Some(registry) = &mut self.credentials.registry {
-            registry.remove(member);
-        }
-        if let Role::Leader { progress } = &mut self.role {
-            progress.remove(&member);
+    pub(super) fn reset_peer(&mut self, member: u64) {
+        if let Role::Leader { matched } = &mut self.role {
+            matched.remove(&member);
         }
     }
 
     fn change_registry(&mut self, change: &RegistryChange, scenario: &Scenario) {
-        let before = self.credentials.registry.clone();
-        if let (RegistryChange::Toggle(replicas), Some(registry)) = (change, &mut self.credentials.registry)
+        if let (RegistryChange::Toggle(replicas), Some(registry)) = (change, &mut self.registry)
             && scenario.has(Mutant::ReplacesInOneEntry)
         {
             replicas.keys().for_each(|member| registry.remove(*member));
         }
-        Registry::apply(&mut self.credentials.registry, self.applied as u64, change.clone());
-        if let (Role::Leader { progress }, Some(before)) = (&mut self.role, before) {
-            progress.retain(|peer, _| before.replica_of(*peer) == self.credentials.registered(*peer));
-        }
+        Registry::apply(&mut self.registry, self.applied as u64, change.clone());
     }
 }

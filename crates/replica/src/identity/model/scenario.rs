@@ -2,9 +2,9 @@
 
 use super::faults::Fault;
 use super::properties::Goal;
+use super::raft_replica::MemberSet;
 
-/// The first members. Member 1 leads in term 1.
-pub(super) const FOUNDERS: [u64; 3] = [1, 2, 3];
+pub(super) const GROUP: u64 = 7;
 
 /// A host that waits to be added to the group.
 pub(super) const SPARE: u64 = 4;
@@ -20,6 +20,10 @@ pub(super) enum Mutant {
     ReplacesInOneEntry,
     /// An empty replica votes for a founder whose group has a cluster id.
     EmptyReplicaElects,
+    /// An empty replica forgets at a restart that it has met its group.
+    ForgetsAtRestart,
+    /// A replica fails when any host says that it is of another timeline.
+    BelievesAnyHost,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,12 +53,30 @@ pub(super) struct Scenario {
     pub(super) applies_late: bool,
     /// Whether the group starts before its first registry, when all have its cluster id.
     pub(super) is_founding: bool,
+    /// Whether the group starts with member 1 as its only voter, and member 2 as a learner.
+    /// Otherwise it has three voters. Member 1 leads in term 1.
+    pub(super) has_only_voter: bool,
+    /// Whether replicas ask if their members were removed.
+    pub(super) asks: bool,
     pub(super) mutant: Option<Mutant>,
     /// Each must be reached, as must each fault.
     pub(super) goals: &'static [Goal],
 }
 
 impl Scenario {
+    pub(super) fn founders(&self) -> impl Iterator<Item = u64> + use<> {
+        1..=if self.has_only_voter { 2 } else { 3 }
+    }
+
+    pub(super) fn first_voters(&self) -> MemberSet {
+        let voters = self.founders().filter(|member| !self.first_learners().contains(*member));
+        voters.fold(MemberSet::default(), MemberSet::with)
+    }
+
+    pub(super) fn first_learners(&self) -> MemberSet {
+        if self.has_only_voter { MemberSet::default().with(2) } else { MemberSet::default() }
+    }
+
     pub(super) fn has(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }

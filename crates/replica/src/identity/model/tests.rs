@@ -3,7 +3,7 @@
 use stateright::{Checker, HasDiscoveries, Model};
 
 use super::faults::Fault::{self, *};
-use super::properties::{COMMITS_LAST, Goal, ONE_LEADER, SOUND_HEARTBEATS};
+use super::properties::{COMMITS_LAST, ENDS_AFTER_REMOVAL, Goal, ONE_LEADER, SOUND_HEARTBEATS};
 use super::scenario::{FaultChoice, MemberChange, Mutant, SPARE, Scenario};
 
 const ANY_LOSS: &[Fault] = &[WipeAndJoin, WipeAndCreate, DeleteAndJoin, DeleteAndCreate, Restore, Clone];
@@ -110,6 +110,49 @@ fn a_founder_may_lag_behind_the_first_registry() {
 }
 
 #[test]
+fn a_replaced_member_may_restart_at_any_time() {
+    let faults = [strike(ANY_LOSS, &[3]), strike(&[Restart], LEADER_OR_FOLLOWER)];
+    assert_safe(Scenario { goals: REPLACED, ..scenario(&faults) });
+}
+
+/// Two members create the group again. The first has met the original group, and has restarted.
+fn two_creators() -> Scenario {
+    scenario(&[strike(&[WipeAndCreate], &[3]), strike(&[Restart], &[3]), strike(&[WipeAndCreate], &[2])])
+}
+
+#[test]
+fn an_empty_replica_remembers_its_group_across_a_restart() {
+    assert_safe(two_creators());
+}
+
+#[test]
+fn only_a_removed_member_ends_as_removed() {
+    assert_safe(Scenario {
+        member_changes: &[MemberChange::Remove(3)],
+        asks: true,
+        goals: &[Goal::RemovalNoticed],
+        ..scenario(&[strike(&[Restart, WipeAndCreate, Restore], LEADER_OR_FOLLOWER)])
+    });
+}
+
+/// A founder hands its group to another member, and is then restored from a backup of the time when
+/// it was the only voter.
+fn removed_founder() -> Scenario {
+    Scenario {
+        has_only_voter: true,
+        member_changes: &[MemberChange::Add(2), MemberChange::Remove(1)],
+        asks: true,
+        commands: 1,
+        ..scenario(&[strike(&[Restore], &[1]), strike(&[Restart], &[1, 2])])
+    }
+}
+
+#[test]
+fn a_stray_founder_stops_and_its_group_does_not() {
+    assert_safe(Scenario { max_term: 3, goals: &[Goal::StrayStopped], ..removed_founder() });
+}
+
+#[test]
 #[ignore = "visits too many states for every run"]
 fn larger_bounds_are_safe() {
     let first = strike(ANY_LOSS, LEADER_OR_FOLLOWER);
@@ -154,6 +197,19 @@ mod negative_controls {
         assert_violates(
             Scenario { mutant: Some(Mutant::EmptyReplicaElects), ..lagging_founder() },
             COMMITS_LAST,
+        );
+    }
+
+    #[test]
+    fn forgetting_the_group_at_a_restart_is_unsafe() {
+        assert_violates(Scenario { mutant: Some(Mutant::ForgetsAtRestart), ..two_creators() }, ONE_LEADER);
+    }
+
+    #[test]
+    fn believing_a_host_that_is_no_member_stops_a_healthy_replica() {
+        assert_violates(
+            Scenario { mutant: Some(Mutant::BelievesAnyHost), ..removed_founder() },
+            ENDS_AFTER_REMOVAL,
         );
     }
 
