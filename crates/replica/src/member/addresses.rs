@@ -6,6 +6,7 @@ use crate::health::liveness::ACTIVE_TICKS;
 use crate::network::Source;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::frame::Body;
+use crate::wire::heartbeat::HeartbeatKind;
 
 fn set_address(member: u64, address: String) -> Request {
     Request { address: Some(address), ..Request::new(Operation::SetAddress, member) }
@@ -18,7 +19,10 @@ impl Member {
             return;
         }
         match self.node.leader() {
-            Some(_) if self.leadership.is_own() => self.tell_own_address(hosts),
+            Some(_) if self.leadership.is_own() => {
+                self.tell_own_address(hosts);
+                self.call_silent_peers(hosts);
+            }
             Some(leader) if self.now.is_multiple_of(ACTIVE_TICKS) => self.correct_leaders_address(leader),
             _ => {}
         }
@@ -41,14 +45,27 @@ impl Member {
         let Some(stored) = self.metadata.addresses.get(&own).filter(|stored| stored.is_update) else {
             return;
         };
-        let is_reached_but_silent =
-            |peer: &&u64| hosts.epoch(**peer).is_none() && self.network.error(**peer).is_none();
-        for peer in self.peers.ids().iter().filter(is_reached_but_silent) {
+        for peer in self.reached_but_silent(hosts) {
             if self.network.address(own).as_ref() == Some(&stored.address) {
                 let request = set_address(own, stored.address.clone());
-                self.outbox.send(*peer, Body::AdminRequest { number: 0, request });
+                self.outbox.send(peer, Body::AdminRequest { number: 0, request });
             }
         }
+    }
+
+    /// A quiescent leader takes a silent host for down. But that host may only lack the leader's
+    /// address, which it accepts along with a frame of the group.
+    fn call_silent_peers(&self, hosts: &FailureDetector) {
+        if self.is_quiescent() {
+            for peer in self.reached_but_silent(hosts) {
+                self.outbox.send_heartbeat(peer, HeartbeatKind::Request, self.leadership.term(), 0);
+            }
+        }
+    }
+
+    fn reached_but_silent(&self, hosts: &FailureDetector) -> impl Iterator<Item = u64> {
+        let peers = self.peers.ids().iter().copied();
+        peers.filter(|peer| hosts.epoch(*peer).is_none() && self.network.error(*peer).is_none())
     }
 
     /// Takes a request that `sender` has sent to this member, which does not lead.
