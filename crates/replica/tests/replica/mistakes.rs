@@ -380,6 +380,164 @@ async fn such_a_founder_that_was_cut_off_fails_when_it_meets_the_group() {
     }
 }
 
+/// The group must go on serving while member 1 leads a history of its own, which must then end.
+async fn assert_stray_stops(cluster: &Cluster, why: &str) {
+    let ended = timeout(3 * SOON, cluster.replica(1).ended()).await.expect("both groups continue");
+    assert!(ended.to_string().contains(why), "{ended}");
+    for id in [2, 3] {
+        once(cluster.replica(id).clone(), 10 + id).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_founder_that_meets_its_group_late_stops_for_good() {
+    for is_restored in [false, true] {
+        let (mut cluster, backup) = without_the_first_founder().await;
+        cluster.replica(2).within(SOON).remove(1).await.unwrap();
+        cluster.mesh.cut(&address(1));
+        cluster.start(1, if is_restored { backup } else { SimDisk::new() }, How::Create(1)).await;
+        once(cluster.replica(1).clone(), 2).await.unwrap();
+        sleep(SOON).await;
+        cluster.mesh.heal();
+        assert_stray_stops(&cluster, "has removed this member").await;
+        sleep(Duration::from_secs(1)).await;
+        cluster.restart(1).await;
+        assert!(cluster.replica(1).propose(Note(3, 0)).await.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_founder_that_was_removed_does_not_lead() {
+    let (mut cluster, _) = without_the_first_founder().await;
+    cluster.replica(2).within(SOON).remove(1).await.unwrap();
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    let answer = cluster.replica(1).propose(Note(2, 0)).await;
+    assert!(matches!(answer, Err(Error::Removed { .. })), "{answer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_founder_that_lists_only_itself_stops_when_its_leader_calls() {
+    let (mut cluster, _) = without_the_first_founder().await;
+    cluster.addresses.truncate(1);
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    assert_stray_stops(&cluster, "leads another group with this id").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stray_founder_does_not_stop_the_members_that_its_backup_lists() {
+    for is_removed in [false, true] {
+        let mut cluster = Cluster::new(26, |_| HostOptions::new());
+        cluster.start(1, SimDisk::new(), How::Create(1)).await;
+        for id in [2, 3] {
+            cluster.start(id, SimDisk::new(), How::Join).await;
+            cluster.replica(1).within(SOON).add_learner(id).await.unwrap();
+        }
+        cluster.settle().await;
+        let backup = backup(&mut cluster, 1).await;
+        cluster.replica(1).within(SOON).set_members([1, 2, 3], []).await.unwrap();
+        cluster.settle().await;
+        cluster.kill(1, CrashStyle::LoseAll);
+        once(cluster.replica(2).clone(), 1).await.unwrap();
+        if is_removed {
+            cluster.replica(2).within(SOON).remove(1).await.unwrap();
+        }
+        cluster.mesh.cut(&address(1));
+        cluster.start(1, backup, How::Open).await;
+        sleep(Duration::from_secs(6)).await;
+        cluster.mesh.heal();
+        let why = if is_removed { "has removed this member" } else { "leads another group with this id" };
+        assert_stray_stops(&cluster, why).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_without_a_leader_is_not_ended_by_a_stray_founder() {
+    for restarts in [0, 1] {
+        let (mut cluster, backup) = without_the_first_founder().await;
+        cluster.replica(2).within(SOON).remove(1).await.unwrap();
+        cluster.mesh.cut(&address(3));
+        sleep(SOON).await;
+        cluster.start(1, backup, How::Open).await;
+        once(cluster.replica(1).clone(), 2).await.unwrap();
+        for _ in 0..restarts {
+            sleep(Duration::from_secs(1)).await;
+            cluster.restart(1).await;
+        }
+        let ended = timeout(3 * SOON, cluster.replica(2).ended()).await;
+        assert!(ended.is_err(), "{ended:?}");
+        cluster.mesh.heal();
+        once(cluster.replica(2).clone(), 3).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_only_voter_tells_a_member_that_it_has_removed() {
+    let mut cluster = Cluster::new(30, |_| HostOptions::new());
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.settle().await;
+    let backup = backup(&mut cluster, 1).await;
+    cluster.kill(1, CrashStyle::LoseAll);
+    cluster.start(1, backup, How::Open).await;
+    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.replica(1).within(SOON).add_learner(2).await.unwrap();
+    cluster.settle().await;
+    let disk = cluster.kill(2, CrashStyle::KeepAll);
+    cluster.replica(1).within(SOON).remove(2).await.unwrap();
+    cluster.restart(1).await;
+    cluster.start(2, disk, How::Open).await;
+    let why = timeout(SOON, cluster.replica(2).ended()).await;
+    assert!(matches!(why, Ok(Error::Removed { .. })), "{why:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_may_each_have_a_group_of_their_own_under_one_id() {
+    let mut cluster = Cluster::of_three(27).await;
+    cluster.settle().await;
+    let other = cluster.servers[&2].host.create(GROUP + 1, [2], Journal::default()).await.unwrap();
+    once(other, 1).await.unwrap();
+    cluster.kill(1, CrashStyle::LoseAll);
+    cluster.start(1, SimDisk::new(), How::Join).await;
+    let own = cluster.servers[&1].host.create(GROUP + 1, [1], Journal::default()).await.unwrap();
+    once(own.clone(), 1).await.unwrap();
+    assert!(timeout(SOON, own.ended()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_follows_an_idle_leader_that_was_added_while_it_was_down() {
+    for (lists_leader, idle) in [(true, 0), (true, 30), (false, 0), (false, 30)] {
+        let mut cluster = Cluster::new(28, |_| HostOptions::new());
+        let all = cluster.addresses.clone();
+        cluster.addresses.truncate(3);
+        cluster = cluster.with_three().await;
+        cluster.settle().await;
+        let disk = cluster.kill(3, CrashStyle::KeepAll);
+        cluster.addresses = all;
+        cluster.start(4, SimDisk::new(), How::Join).await;
+        cluster.servers[&1].host.set_address(4, address(4));
+        let admin = cluster.replica(1).within(SOON);
+        admin.set_members([1, 2, 3, 4], []).await.unwrap();
+        admin.transfer_leader(4).await.unwrap();
+        sleep(Duration::from_secs(idle)).await;
+        cluster.addresses.truncate(if lists_leader { 4 } else { 3 });
+        cluster.start(3, disk, How::Open).await;
+        let served = cluster.replica(3).within(SOON).propose(Note(1, 0)).await;
+        assert!(served.is_ok(), "{lists_leader}, {idle}: {}", cluster.replica(3).status().await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_says_when_a_group_is_protected() {
+    let mut cluster = Cluster::new(29, |_| HostOptions::new());
+    for id in [1, 2] {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    let status = status_says(cluster.replica(1), "replicas are not registered yet").await;
+    assert_eq!((status.is_protected, status.required_protocol), (false, 1));
+    cluster.start(3, SimDisk::new(), How::Create(3)).await;
+    assert_eq!(status_when(cluster.replica(1), |status| status.is_protected).await.required_protocol, 3);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_learner_that_has_just_lost_its_data_is_promoted_only_when_it_has_it_again() {
     let mut cluster = Cluster::of_three(17).await;
