@@ -101,6 +101,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod health;
+mod host_options;
 mod identity;
 mod leader;
 mod mailbox;
@@ -111,7 +112,7 @@ mod rebuild;
 mod util;
 mod wire;
 
-pub use api::host::{Host, HostOptions};
+pub use api::host::Host;
 pub use api::membership::Replacement;
 pub use api::replica::{Proposal, Replica};
 pub use api::status::{MemberStatus, Status};
@@ -122,6 +123,7 @@ pub use application::in_memory::InMemory;
 pub use application::snapshot_view::SnapshotView;
 pub use application::state_machine::{Durable, StateMachine};
 pub use error::Error;
+pub use host_options::HostOptions;
 pub use mailbox::view::View;
 #[cfg(feature = "tls")]
 pub use network::tls::Tls;

@@ -12,7 +12,7 @@ use crate::network::tls::{Expiry, Tls};
 const CERTIFICATE_TICKS: u64 = 100;
 
 /// Returns the task, which runs for as long as the host does.
-pub(super) fn run(tls: Tls, context: Arc<Context>) -> impl Future<Output = ()> {
+pub(crate) fn run(tls: Tls, context: Arc<Context>) -> impl Future<Output = ()> {
     // On the caller's thread, which may have a recorder of its own.
     let remaining = context.metrics.host_gauge("seawall_replica_certificate_remaining_seconds");
     let expiring = context.metrics.host_gauge("seawall_replica_certificate_expiring");

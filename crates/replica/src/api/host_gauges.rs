@@ -134,7 +134,7 @@ impl Totals {
 
 /// Starts three tasks, so that a stalled disk or driver delays only the gauges that depend on it.
 /// The gauges are registered on this thread, which may have a recorder of its own.
-pub(super) fn start(host: &Arc<RunningHost>, log: &RaftLog) {
+pub(crate) fn start(host: &Arc<RunningHost>, log: &RaftLog) {
     let context = host.context();
     let live_bytes = OwnedGauge(context.metrics.host_gauge("seawall_live_bytes"));
     context.tasks.spawn(sample_log(log.clone(), Sampler::new(context, LOG_GAUGES), Arc::clone(context)));

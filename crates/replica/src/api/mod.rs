@@ -3,13 +3,13 @@
 #[cfg(any(feature = "admin", feature = "metrics"))]
 pub(crate) mod census;
 #[cfg(feature = "tls")]
-mod certificate_watch;
+pub(crate) mod certificate_watch;
 mod drain;
 pub(crate) mod group_handle;
 mod group_locks;
 pub(crate) mod host;
 #[cfg(feature = "metrics")]
-mod host_gauges;
+pub(crate) mod host_gauges;
 pub(crate) mod membership;
 pub(crate) mod replica;
 pub(crate) mod running_host;

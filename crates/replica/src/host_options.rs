@@ -1,0 +1,423 @@
+//! [`HostOptions`], and the start of a host from them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::io::Disk;
+use seawall::raft::{RaftLog, RaftOptions};
+
+use crate::api::host::Host;
+use crate::api::running_host::RunningHost;
+use crate::context::Context;
+use crate::context::settings::Settings;
+use crate::context::telemetry::{Metrics, event};
+use crate::error::Error;
+use crate::network::transport::{AnyTransport, Tcp, Transport};
+use crate::network::{self, Link};
+use crate::rebuild::open_log;
+use crate::wire::introduction::MAX_TEXT;
+use crate::wire::protocol::Protocol;
+#[cfg(doc)]
+use crate::{Replica, StateMachine};
+
+/// The upper bound for `largest_command`, because a command must fit into one network frame.
+const MAX_COMMAND: u64 = 16 << 20;
+
+/// Options for starting a [`Host`].
+#[must_use]
+pub struct HostOptions {
+    settings: Settings,
+    transport: Option<Arc<dyn AnyTransport>>,
+    #[cfg(feature = "tls")]
+    tls: Option<crate::network::tls::Tls>,
+    #[cfg(feature = "admin")]
+    admin: Option<String>,
+}
+
+impl fmt::Debug for HostOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostOptions").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+impl Default for HostOptions {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl HostOptions {
+    /// The default options.
+    pub fn new() -> Self {
+        HostOptions {
+            settings: Settings::default(),
+            transport: None,
+            #[cfg(feature = "tls")]
+            tls: None,
+            #[cfg(feature = "admin")]
+            admin: None,
+        }
+    }
+
+    /// The heartbeat interval, which must be the same on all hosts. A leader that is silent for 10
+    /// to 20 ticks is replaced. The default is 100 ms.
+    pub fn tick(mut self, interval: Duration) -> Self {
+        self.settings.tick = interval;
+        self
+    }
+
+    /// The timeout of each call on a [`Replica`], unless [`Replica::within`] sets another. The
+    /// default is 5 s.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings.timeout = timeout;
+        self
+    }
+
+    /// The number of tasks that share the groups. The default is half the number of cores, from 2
+    /// to 4.
+    pub fn drivers(mut self, tasks: usize) -> Self {
+        self.settings.drivers = tasks;
+        self
+    }
+
+    /// The maximum size of an encoded command, which must be the same on all hosts: 8 MiB by
+    /// default and 16 MiB at most. A command must also fit into a record of the log
+    /// ([`Options::max_record_size`](seawall::Options::max_record_size)).
+    pub fn largest_command(mut self, bytes: u64) -> Self {
+        self.settings.largest_command = bytes;
+        self
+    }
+
+    /// Saves a snapshot and compacts the log after this many entries of a group. By default a
+    /// snapshot is saved after 4 MiB of entries, or twice the size of the last snapshot if that is
+    /// more, so that snapshots cost less than the commands did.
+    pub fn snapshot_every(mut self, entries: u64) -> Self {
+        self.settings.snapshot_every = Some(entries);
+        self
+    }
+
+    /// Limits the bytes of entries that a group keeps below its snapshot, so that a follower that
+    /// lags a little needs no snapshot. The default is 8 MiB; at most 1,000 entries are kept.
+    pub fn retained_bytes(mut self, bytes: u64) -> Self {
+        self.settings.retained_bytes = bytes;
+        self
+    }
+
+    /// Limits the bytes of entries of all groups together. Beyond it, the groups with more than an
+    /// equal part save their snapshots early and retain less. A group still waits for 64 KiB or
+    /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is
+    /// 1 GiB.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_log_bytes = bytes;
+        self
+    }
+
+    /// Whether this host hands leaderships over to hosts that lead less than their share. The
+    /// default is true. A leader that [`Replica::transfer_leader`] has chosen is never moved.
+    pub fn balance_leaders(mut self, is_on: bool) -> Self {
+        self.settings.balances_leaders = is_on;
+        self
+    }
+
+    /// How members reach each other: [`Tcp`] on a listen address that differs from the advertised
+    /// one, or the application's own streams. The default is TCP on this member's address.
+    pub fn transport(mut self, transport: impl Transport) -> Self {
+        self.transport = Some(Arc::new(transport));
+        self
+    }
+
+    /// Requires mutual TLS on every connection between members, over whichever transport is used.
+    /// Hosts with and without TLS cannot talk to each other.
+    #[cfg(feature = "tls")]
+    pub fn tls(mut self, tls: crate::network::tls::Tls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Serves `seawall cluster` on this TCP address; by default nothing is served. With the option
+    /// `tls`, a caller needs a certificate with the DNS name `admin`. Without it, the address must
+    /// be a loopback address, and every local user can administer the cluster.
+    #[cfg(feature = "admin")]
+    pub fn admin(mut self, address: impl Into<String>) -> Self {
+        self.admin = Some(address.into());
+        self
+    }
+
+    #[cfg(feature = "admin")]
+    async fn listen_for_admins(&self) -> Result<Option<tokio::net::TcpListener>, Error> {
+        use crate::admin::server::{AdminAccess, listen};
+
+        let Some(address) = &self.admin else { return Ok(None) };
+        #[cfg(feature = "tls")]
+        if self.tls.is_some() {
+            return listen(address, AdminAccess::ByCertificate).await.map(Some);
+        }
+        listen(address, AdminAccess::LoopbackOnly).await.map(Some)
+    }
+
+    /// Refuses hosts that have another name (at most 255 bytes). Hosts recognize their cluster
+    /// without a name once they have met; a name also protects a host that starts with an empty
+    /// directory. A host without a name is accepted, so that names can be introduced one host at a
+    /// time.
+    pub fn cluster_name(mut self, name: impl Into<String>) -> Self {
+        self.settings.cluster_name = name.into();
+        self
+    }
+
+    /// The highest protocol version to speak; by default the newest, which is 3. A group switches
+    /// to a protocol for good as soon as all its members are up and speak it. Set the old one
+    /// during an upgrade to keep a rollback possible. Stored addresses, application versions,
+    /// digests and the repair of corruption need protocol 2, and replica ids protocol 3.
+    pub fn max_protocol(mut self, version: u8) -> Self {
+        self.settings.max_protocol = Protocol(version);
+        self
+    }
+
+    /// The version of the application on this host; 0 by default. See
+    /// [`StateMachine::required_version`] and
+    /// [`View::lowest_version`](crate::View::lowest_version).
+    pub fn application_version(mut self, version: u32) -> Self {
+        self.settings.application_version = version;
+        self
+    }
+
+    /// Limits the bytes of commands that were proposed on this host and have no outcome yet. One
+    /// group may use half of the limit. Further commands fail at once with [`Error::Unavailable`].
+    /// The default is 128 MiB.
+    pub fn max_pending_bytes(mut self, bytes: u64) -> Self {
+        self.settings.max_pending_bytes = bytes;
+        self
+    }
+
+    /// Limits the time that a busy state machine needs to apply its backlog. New commands start to
+    /// fail with [`Error::Unavailable`] at half of this time, and all fail beyond it. The default
+    /// is four fifths of the command's [timeout](HostOptions::timeout).
+    pub fn max_backlog(mut self, time: Duration) -> Self {
+        self.settings.max_backlog = Some(time);
+        self
+    }
+
+    /// How often the members compare their [digests](StateMachine::digest), provided that the log
+    /// has grown. The default is 60 s.
+    pub fn digest_interval(mut self, interval: Duration) -> Self {
+        self.settings.digest_interval = interval;
+        self
+    }
+
+    /// The rate of the log's [scrubber](seawall::raft::RaftOptions::scrub), and the interval
+    /// between its passes: 8 MiB/s and an hour by default. With a rate of 0 the host starts no
+    /// scrubber. A log that was opened with a scrubber keeps its own.
+    pub fn scrub(mut self, bytes_per_second: u64, interval: Duration) -> Self {
+        self.settings.scrub_rate = bytes_per_second;
+        self.settings.scrub_interval = interval;
+        self
+    }
+
+    /// Limits the total size of the corrupt logs that [`HostOptions::start_in`] sets aside. The
+    /// default is 64 GiB. With 0 the host rebuilds nothing, and refuses to start instead; choose
+    /// that if the application keeps records of its own in the log.
+    pub fn max_set_aside(mut self, bytes: u64) -> Self {
+        self.settings.max_set_aside = bytes;
+        self
+    }
+
+    /// Skips the command at this log index, which [`Error::Failed`] has named, instead of applying
+    /// it.
+    ///
+    /// This is a last resort for a command that fails on every member. **Give every member the same
+    /// option**: the state of a member that applies the command diverges from the others'.
+    pub fn skip_command(mut self, group: u64, index: u64) -> Self {
+        self.settings.skipped.insert((group, index));
+        self
+    }
+
+    #[cfg(feature = "test-hooks")]
+    #[doc(hidden)]
+    pub fn tiny_limits(mut self) -> Self {
+        self.settings.limits = crate::context::limits::Limits::TINY;
+        self
+    }
+
+    /// Opens the log in `dir`, and starts the host on it.
+    ///
+    /// If the log is too corrupt to open, and each of its groups has a majority of voters on other
+    /// hosts, its files are moved to `dir/corrupt-<n>`. The host then starts on a new log with the
+    /// same groups, which [`Host::open`] fills from their leaders.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if the log does not open; [`Error::Invalid`] with the reason if it is
+    /// corrupt and cannot be rebuilt; otherwise as [`HostOptions::start`].
+    pub async fn start_in(
+        self,
+        dir: impl AsRef<Path>,
+        log: RaftOptions,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        let dir = dir.as_ref().to_owned();
+        let options = log.clone();
+        let disk = tokio::task::spawn_blocking(move || options.disk(&dir));
+        self.start_on(disk.await.map_err(Error::invalid)??, log, addresses).await
+    }
+
+    /// Like [`HostOptions::start_in`], on any [`Disk`].
+    ///
+    /// # Errors
+    /// As [`HostOptions::start_in`].
+    pub async fn start_on(
+        self,
+        disk: Arc<dyn Disk>,
+        log: RaftOptions,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        check_settings(&self.settings)?;
+        let limit = self.settings.max_set_aside;
+        let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
+        self.start(opening.await.map_err(Error::invalid)??, addresses).await
+    }
+
+    /// Starts the host with these options, like [`Host::start`].
+    ///
+    /// # Errors
+    /// As [`Host::start`]; also [`Error::Invalid`] for an option that is out of range.
+    pub async fn start(
+        self,
+        log: RaftLog,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        let addresses: Vec<_> = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
+        let (id, own) = check_addresses(&log, &addresses)?;
+        check_settings(&self.settings)?;
+        #[cfg(feature = "tls")]
+        if let Some(tls) = &self.tls {
+            tls.certificate().check(id).map_err(Error::invalid)?;
+        }
+        #[cfg(feature = "admin")]
+        let admin = self.listen_for_admins().await?;
+        let cannot_listen =
+            |e| Error::invalid(format!("cannot listen at {own}, the address of member {id}: {e}"));
+        let transport = match self.transport {
+            Some(transport) => transport,
+            None => Arc::new(Tcp::listen(own.as_str()).await.map_err(cannot_listen)?),
+        };
+        let link = Link {
+            transport,
+            #[cfg(feature = "tls")]
+            tls: self.tls.as_ref().map(crate::network::tls::Tls::detached),
+        };
+        // On this thread, which may have a recorder of its own.
+        let metrics = Metrics::new(id);
+        let loading = log.clone();
+        let context = tokio::task::spawn_blocking(move || load_context(&loading, id, self.settings, metrics));
+        let context = context.await.map_err(Error::invalid)??;
+        if let rate @ 1.. = context.settings.scrub_rate {
+            log.scrub_in_background(rate, context.settings.scrub_interval).map_err(Error::invalid)?;
+            context.tasks.spawn(Arc::clone(&context).scrub_files());
+        }
+        // A host with a full disk must still start, so that it can compact. The status shows the
+        // error.
+        context.sync_identity().await.ok();
+        let network = network::start(&context, log.clone(), link, addresses);
+        #[cfg(feature = "tls")]
+        if let Some(tls) = network.tls() {
+            context.tasks.spawn(crate::api::certificate_watch::run(tls.clone(), Arc::clone(&context)));
+        }
+        let runtime = Arc::new(RunningHost::start(log, network));
+        #[cfg(feature = "metrics")]
+        crate::api::host_gauges::start(&runtime, &runtime.log(0)?);
+        #[cfg(feature = "admin")]
+        if let Some(listener) = admin {
+            let network = Arc::clone(runtime.network());
+            context.tasks.spawn(crate::admin::server::serve(listener, Arc::downgrade(&runtime), network));
+        }
+        Ok(Host::of(runtime))
+    }
+}
+
+impl Host {
+    /// Starts a host with the default [options](HostOptions), inside a tokio runtime. Its member id
+    /// is that of the log ([`RaftOptions::node_id`]).
+    /// `addresses` lists the known members, including this one, which listens on its address.
+    ///
+    /// The host purges the log, which frees the segments that no group needs. The application may
+    /// use the log too, except for the host's groups.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the log has no member id, an id or address appears twice, this member
+    /// is not listed or cannot listen on its address, or its identity file cannot be read.
+    pub async fn start(
+        log: RaftLog,
+        addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<Host, Error> {
+        HostOptions::new().start(log, addresses).await
+    }
+}
+
+/// Reads the files beside the log, and completes a rebuild. Blocks.
+fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) -> Result<Arc<Context>, Error> {
+    let wal = log.wal();
+    let context = Context::load(id, settings, metrics, wal.disk(), wal.uuid(), &log.groups())
+        .map_err(Error::invalid)?;
+    if let Some(directory) = context.inventory.unfinished_rebuild() {
+        // A group that is older than the identity files would count as restored.
+        context.sync_identity_blocking().map_err(Error::invalid)?;
+        context.inventory.finish_rebuild(log)?;
+        let path = wal.disk().path_of(&directory).display().to_string();
+        event!(error, "a corrupt log was set aside", member = id, directory = path);
+        context.metrics.rebuilds.increment(1);
+        context.troubles.record(format_args!(
+            "the log was corrupt, and is rebuilt from the other members. Its files are in {path}: check the \
+             disk, and remove them once all groups have caught up"
+        ));
+    }
+    Ok(context)
+}
+
+fn check_settings(settings: &Settings) -> Result<(), Error> {
+    let problem = if settings.tick.is_zero() || settings.drivers == 0 || settings.snapshot_every == Some(0) {
+        "`tick`, `drivers` and `snapshot_every` must not be zero".to_owned()
+    } else if settings.max_pending_bytes == 0
+        || settings.slow_backlog().is_zero()
+        || settings.digest_interval.is_zero()
+    {
+        "`max_pending_bytes`, `max_backlog` and `digest_interval` must not be zero".to_owned()
+    } else if settings.largest_command > MAX_COMMAND {
+        format!("a command may have {MAX_COMMAND} bytes at most, and not {}", settings.largest_command)
+    } else if settings.cluster_name.len() > MAX_TEXT {
+        format!("`cluster_name` may have {MAX_TEXT} bytes at most")
+    } else if !(Protocol::V1..=Protocol::NEWEST).contains(&settings.max_protocol) {
+        format!("`max_protocol` must be from 1 to {}", Protocol::NEWEST)
+    } else {
+        return Ok(());
+    };
+    Err(Error::invalid(problem))
+}
+
+/// Returns this member's id and address.
+fn check_addresses(log: &RaftLog, addresses: &[(u64, String)]) -> Result<(u64, String), Error> {
+    let Some(own) = log.node_id() else {
+        return Err(Error::invalid("the log belongs to no member: open it with `RaftOptions::node_id`"));
+    };
+    let mut ids = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    for (id, address) in addresses {
+        if *id == 0 {
+            return Err(Error::invalid(format!("{address} is the address of member 0; ids begin at 1")));
+        }
+        if !ids.insert(id) {
+            return Err(Error::invalid(format!("two members have the id {id}")));
+        }
+        if !seen.insert(address) {
+            return Err(Error::invalid(format!("two members have the address {address}")));
+        }
+    }
+    let address = addresses.iter().find(|(id, _)| *id == own).map(|(_, address)| address.clone());
+    let missing = || {
+        Error::invalid(format!(
+            "the log belongs to member {own}, which is not among the addresses: is it the right directory?"
+        ))
+    };
+    Ok((own, address.ok_or_else(missing)?))
+}
