@@ -188,11 +188,8 @@ impl Identity {
             standing != Standing::Waiting || self.credentials.registry.is_none(),
             "a waiting replica has applied a registry"
         );
-        debug_assert!(
-            self.only_voter != OnlyVoter::OnProbation
-                || !self.may_lead()
-                || mutant!(false, AnyReplica => true)
-        );
+        mutant!(AnyReplica => return);
+        debug_assert!(self.only_voter != OnlyVoter::OnProbation || !self.may_lead());
     }
 
     fn expire(&mut self, timer: IdentityTimer, step: &mut Step<'_>) {
