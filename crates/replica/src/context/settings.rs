@@ -73,6 +73,11 @@ impl Settings {
         self.snapshot_every.map_or(RETAINED_ENTRIES, |every| every.min(RETAINED_ENTRIES))
     }
 
+    /// The highest index at which a command of this group is skipped; 0 if there is none.
+    pub(crate) fn last_skipped(&self, group: u64) -> u64 {
+        self.skipped.range((group, 0)..=(group, u64::MAX)).next_back().map_or(0, |(_, index)| *index)
+    }
+
     /// The backlog at which every command with this timeout is refused. By default that leaves a
     /// fifth of the timeout for replication.
     pub(crate) fn backlog_limit(&self, timeout: Duration) -> Duration {

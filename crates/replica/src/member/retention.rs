@@ -34,6 +34,8 @@ struct SizeMark {
 pub(super) struct Retained {
     pub(super) entries: u64,
     pub(super) bytes: u64,
+    /// Only entries above this index are kept.
+    pub(super) above: u64,
 }
 
 /// `part / whole` of `amount`, rounded up.
@@ -103,7 +105,8 @@ impl Retention {
             true => self.index_at(self.total_at(self.snapshot).saturating_sub(retained.bytes)),
             false => 0,
         };
-        Some(by_count.max(by_size).min(self.snapshot)).filter(|target| *target > self.start.index)
+        Some(by_count.max(by_size).max(retained.above).min(self.snapshot))
+            .filter(|target| *target > self.start.index)
     }
 
     pub(super) fn compacted(&mut self, index: u64) {
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
     use crate::context::log_usage::LogUsage;
 
-    const RETAINED: Retained = Retained { entries: 1000, bytes: 8 << 20 };
+    const RETAINED: Retained = Retained { entries: 1000, bytes: 8 << 20, above: 0 };
 
     #[test]
     fn large_entries_are_retained_by_their_bytes() {

@@ -116,7 +116,9 @@ impl Member {
     pub(super) fn compact(&mut self) {
         let settings = &self.context().settings;
         let bytes = settings.retained_bytes.min(self.context().log_allowance());
-        let retained = Retained { entries: settings.retained_entries(), bytes };
+        // A member that joins later has no option to skip a command, so it must get a snapshot.
+        let above = settings.last_skipped(self.node.group());
+        let retained = Retained { entries: settings.retained_entries(), bytes, above };
         let Some(target) = self.retention.target(retained).filter(|target| *target <= self.queue.applied())
         else {
             return;

@@ -185,6 +185,13 @@ async fn a_command_that_panics_everywhere_can_be_skipped() {
         once(cluster.replica(id).clone(), 2 + id).await.unwrap();
     }
     status_when(cluster.replica(1), |status| status.unapplied == 0).await;
+
+    // A member with a new disk gets a snapshot instead of the command.
+    for how in [How::Join, How::Create(3)] {
+        cluster.kill(3, CrashStyle::LoseAll);
+        cluster.start(3, SimDisk::new(), how).await;
+        cluster.replica(3).within(MINUTE).propose(Note(6, 0)).await.unwrap();
+    }
 }
 
 /// A database that starts empty, and whose commit fails if the transaction has command 13.
