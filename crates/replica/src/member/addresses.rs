@@ -58,7 +58,7 @@ impl Member {
     fn call_silent_peers(&self, hosts: &FailureDetector) {
         if self.is_quiescent() {
             for peer in self.reached_but_silent(hosts) {
-                self.outbox.send_heartbeat(peer, HeartbeatKind::Request, self.leadership.term(), 0);
+                self.outbox.send_heartbeat(peer, HeartbeatKind::Request, self.node.status().term, 0);
             }
         }
     }
