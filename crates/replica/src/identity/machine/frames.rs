@@ -2,7 +2,7 @@
 
 use super::action::IdentityTrouble;
 use super::stamps::HeardReplica;
-use super::{Action, FrameKind, Identity, Step};
+use super::{Action, FrameKind, Identity, StepContext};
 use crate::identity::credentials::{Electorate, Judgement, MessageClass};
 use crate::identity::record::Standing;
 use crate::util::mutant::mutant;
@@ -10,7 +10,7 @@ use crate::wire::registration::Registration;
 use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 
 impl Identity {
-    pub(super) fn receive(&mut self, sender: FrameSender, kind: FrameKind, step: &mut Step<'_>) {
+    pub(super) fn receive(&mut self, sender: FrameSender, kind: FrameKind, step: &mut StepContext<'_>) {
         if self.credentials.electorate() == Electorate::Founders {
             match self.last_heard.record(sender, kind.class()) {
                 HeardReplica::TooEarly => return,
@@ -37,7 +37,7 @@ impl Identity {
     /// Whether a frame of a group without a registry may be older than this replica. A frame can
     /// outlive its group, so a leader must show that it has heard from this replica. So must a
     /// candidate that would tell an empty replica that it has lost its data.
-    fn may_be_for_predecessor(&self, stamp: Stamp, kind: FrameKind, step: &Step<'_>) -> bool {
+    fn may_be_for_predecessor(&self, stamp: Stamp, kind: FrameKind, step: &StepContext<'_>) -> bool {
         let implies_loss =
             kind == FrameKind::VoteRequest && stamp.cluster_id.is_some() && step.is_log_empty();
         let needs_proof = kind == FrameKind::LeaderRequest || implies_loss;
@@ -47,7 +47,7 @@ impl Identity {
         }
     }
 
-    fn judge(&self, sender: FrameSender, class: MessageClass, step: &Step<'_>) -> Judgement {
+    fn judge(&self, sender: FrameSender, class: MessageClass, step: &StepContext<'_>) -> Judgement {
         let FrameSender { member, stamp } = sender;
         mutant!(AnyCluster => return Judgement::Accept);
         mutant!(AnyReplica => if class != MessageClass::Other { return Judgement::Accept; });
@@ -66,7 +66,7 @@ impl Identity {
         self.credentials.judge(member, stamp, class)
     }
 
-    fn accept(&mut self, sender: FrameSender, kind: FrameKind, step: &mut Step<'_>) {
+    fn accept(&mut self, sender: FrameSender, kind: FrameKind, step: &mut StepContext<'_>) {
         match kind {
             // Not earlier, because a single restored replica would disturb its group with the term.
             FrameKind::GrantedPreVote if self.leave_old_terms(step) => return,
@@ -81,7 +81,7 @@ impl Identity {
         step.push(Action::Deliver);
     }
 
-    fn may_elect(&self, candidate: Stamp, step: &Step<'_>) -> bool {
+    fn may_elect(&self, candidate: Stamp, step: &StepContext<'_>) -> bool {
         if candidate.to != Addressee::Founder {
             return true;
         }
@@ -95,7 +95,7 @@ impl Identity {
     }
 
     /// Every leader of a group with a registry has its cluster id.
-    fn check_for_later_group(&self, leader: FrameSender, step: &mut Step<'_>) {
+    fn check_for_later_group(&self, leader: FrameSender, step: &mut StepContext<'_>) {
         if leader.stamp.cluster_id.is_none() && self.credentials.registry.is_some() {
             let of_earlier = self.credentials.member;
             step.push(Action::Report(IdentityTrouble::TwoGroups { of_earlier, of_later: leader.member }));

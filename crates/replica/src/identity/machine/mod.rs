@@ -69,12 +69,12 @@ pub(crate) struct Identity {
 }
 
 /// The facts and the actions of one call of [`Identity::step`].
-struct Step<'a> {
+struct StepContext<'a> {
     raft: RaftFacts,
     actions: &'a mut Vec<Action>,
 }
 
-impl Step<'_> {
+impl StepContext<'_> {
     fn push(&mut self, action: Action) {
         self.actions.push(action);
     }
@@ -133,7 +133,7 @@ impl Identity {
 
     /// Takes an event, and appends the resulting actions to `actions`.
     pub(crate) fn step(&mut self, event: IdentityEvent<'_>, raft: RaftFacts, actions: &mut Vec<Action>) {
-        let step = &mut Step { raft, actions };
+        let step = &mut StepContext { raft, actions };
         match event {
             IdentityEvent::Metadata { cluster_id, registry, voters } => {
                 self.cluster_id = cluster_id;
@@ -192,7 +192,7 @@ impl Identity {
         debug_assert!(self.only_voter != OnlyVoter::OnProbation || !self.may_lead());
     }
 
-    fn expire(&mut self, timer: IdentityTimer, step: &mut Step<'_>) {
+    fn expire(&mut self, timer: IdentityTimer, step: &mut StepContext<'_>) {
         self.timers.remove(timer);
         match (timer, &mut self.registrar) {
             (IdentityTimer::Probation, _) => self.end_probation(step),
@@ -201,7 +201,7 @@ impl Identity {
         }
     }
 
-    fn start_timer(&mut self, timer: IdentityTimer, step: &mut Step<'_>) {
+    fn start_timer(&mut self, timer: IdentityTimer, step: &mut StepContext<'_>) {
         self.timers.insert(timer);
         step.push(Action::Start(timer));
     }
@@ -211,7 +211,7 @@ impl Identity {
         mix(self.seed).max(1)
     }
 
-    fn store(&mut self, record: ReplicaRecord, step: &mut Step<'_>) {
+    fn store(&mut self, record: ReplicaRecord, step: &mut StepContext<'_>) {
         if std::mem::replace(&mut self.record, record).stored() != record.stored() {
             self.is_record_synced = false;
             step.push(Action::Store(record.stored()));
@@ -220,16 +220,16 @@ impl Identity {
         self.credentials.id = record.replica_id(self.incarnation, self.group);
     }
 
-    fn set_standing(&mut self, standing: Standing, step: &mut Step<'_>) {
+    fn set_standing(&mut self, standing: Standing, step: &mut StepContext<'_>) {
         self.store(ReplicaRecord { standing, ..self.record }, step);
     }
 
-    fn set_removed(&mut self, is_removed: bool, step: &mut Step<'_>) {
+    fn set_removed(&mut self, is_removed: bool, step: &mut StepContext<'_>) {
         self.store(ReplicaRecord { is_removed, ..self.record }, step);
     }
 
     /// Must follow every change that may affect the stamps, or whether the replica may lead.
-    fn publish(&mut self, step: &mut Step<'_>) {
+    fn publish(&mut self, step: &mut StepContext<'_>) {
         step.push(Action::Publish);
         if self.credentials.is_only_voter && self.may_lead() {
             self.leave_old_terms(step);
@@ -239,7 +239,7 @@ impl Identity {
     /// Raft takes entries with equal indexes and terms for equal. The old timeline may have used
     /// the next terms, so a restored replica skips them, once, before it is elected. A forced
     /// recovery has skipped them already. Returns whether the replica skips them now.
-    fn leave_old_terms(&mut self, step: &mut Step<'_>) -> bool {
+    fn leave_old_terms(&mut self, step: &mut StepContext<'_>) -> bool {
         let is_restored =
             self.credentials.electorate() == Electorate::Restored && !self.credentials.is_forced;
         if !is_restored || self.has_left_old_terms {
@@ -250,7 +250,7 @@ impl Identity {
         true
     }
 
-    fn set_registry(&mut self, registry: Option<&Registry>, step: &mut Step<'_>) {
+    fn set_registry(&mut self, registry: Option<&Registry>, step: &mut StepContext<'_>) {
         let before = std::mem::replace(&mut self.credentials.registry, registry.cloned());
         let Some(before) = before.filter(|_| self.leads(step)) else { return };
         // The leader's progress belongs to the replica that was registered before.
@@ -259,7 +259,7 @@ impl Identity {
     }
 
     /// Follows a change of the metadata or the members.
-    fn review(&mut self, voters: &[u64], step: &mut Step<'_>) {
+    fn review(&mut self, voters: &[u64], step: &mut StepContext<'_>) {
         self.credentials.is_only_voter = voters == [self.credentials.member];
         if !self.credentials.is_only_voter {
             self.only_voter = OnlyVoter::No;
@@ -286,14 +286,14 @@ impl Identity {
         self.publish(step);
     }
 
-    fn roll_back(&mut self, incarnation: u64, step: &mut Step<'_>) {
+    fn roll_back(&mut self, incarnation: u64, step: &mut StepContext<'_>) {
         let standing = if self.has_met_registry() { Standing::RolledBack } else { self.record.standing };
         self.incarnation = incarnation;
         self.set_standing(standing, step);
         self.publish(step);
     }
 
-    fn leads(&self, step: &Step<'_>) -> bool {
+    fn leads(&self, step: &StepContext<'_>) -> bool {
         step.raft.leader == Some(self.credentials.member)
     }
 

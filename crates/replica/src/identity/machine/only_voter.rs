@@ -6,7 +6,7 @@
 //! once it has evidence of that group.
 
 use super::action::IdentityFailure;
-use super::{Action, Boot, Identity, IdentityTimer, Step};
+use super::{Action, Boot, Identity, IdentityTimer, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
 use crate::wire::registration::Registration;
@@ -36,7 +36,7 @@ impl OnlyVoter {
 }
 
 impl Identity {
-    pub(super) fn end_probation(&mut self, step: &mut Step<'_>) {
+    pub(super) fn end_probation(&mut self, step: &mut StepContext<'_>) {
         if self.only_voter == OnlyVoter::OnProbation {
             self.only_voter = OnlyVoter::Doubted;
             self.publish(step);
@@ -57,7 +57,7 @@ impl Identity {
     }
 
     /// Looks for a group that has removed this member. No leader of that group would call it.
-    pub(super) fn question_own_group(&mut self, is_known_as_another: bool, step: &mut Step<'_>) {
+    pub(super) fn question_own_group(&mut self, is_known_as_another: bool, step: &mut StepContext<'_>) {
         if is_known_as_another && self.only_voter == OnlyVoter::Unchallenged {
             self.only_voter = OnlyVoter::Doubted;
         }
@@ -79,7 +79,7 @@ impl Identity {
         }
     }
 
-    pub(super) fn accept_inquiry_answer(&mut self, step: &mut Step<'_>) {
+    pub(super) fn accept_inquiry_answer(&mut self, step: &mut StepContext<'_>) {
         // The replica may have been added again since it asked.
         if self.is_doubted() && self.credentials.electorate() != Electorate::None {
             self.stop_as_stray(step);
@@ -88,7 +88,7 @@ impl Identity {
 
     /// Ends a sole voter whose real group has removed it. The record keeps it from leading after a
     /// restart.
-    pub(super) fn stop_as_stray(&mut self, step: &mut Step<'_>) {
+    pub(super) fn stop_as_stray(&mut self, step: &mut StepContext<'_>) {
         let may_have_led = self.only_voter != OnlyVoter::OnProbation && self.may_lead();
         self.set_removed(true, step);
         self.publish(step);
@@ -100,7 +100,7 @@ impl Identity {
     }
 
     /// Takes another leader's request while this replica leads alone.
-    pub(super) fn meet_other_leader(&mut self, leader: FrameSender, step: &mut Step<'_>) {
+    pub(super) fn meet_other_leader(&mut self, leader: FrameSender, step: &mut StepContext<'_>) {
         // A leader that knows no replica of this member has no evidence against it.
         let knows_member = matches!(leader.stamp.to, Addressee::Replica(_));
         if knows_member || self.is_peer(leader.member) || self.may_be_stray() {
@@ -113,7 +113,7 @@ impl Identity {
     /// Takes a heartbeat from the leader of another group that has the same id and lists this
     /// member. A sole voter fails if that leader lasts, because its directory may have been emptied
     /// or restored.
-    pub(super) fn hear_rival(&mut self, leader: u64, step: &mut Step<'_>) {
+    pub(super) fn hear_rival(&mut self, leader: u64, step: &mut StepContext<'_>) {
         if !self.timers.contains(IdentityTimer::RivalSilence) {
             self.start_timer(IdentityTimer::RivalLasting, step);
         }

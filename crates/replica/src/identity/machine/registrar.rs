@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Action, Identity, PeerFacts, Step};
+use super::{Action, Identity, PeerFacts, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::wire::registry::{RegistryChange, Timeline};
 use crate::wire::stamp::{FrameSender, ReplicaId};
@@ -79,7 +79,7 @@ impl Identity {
         }
     }
 
-    pub(super) fn propose(&mut self, peers: &[PeerFacts], may_found: bool, step: &mut Step<'_>) {
+    pub(super) fn propose(&mut self, peers: &[PeerFacts], may_found: bool, step: &mut StepContext<'_>) {
         let Some(registrar) = self.registrar.as_ref().filter(|_| self.may_change_registry(may_found)) else {
             return;
         };

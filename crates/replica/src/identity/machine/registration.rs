@@ -4,7 +4,7 @@
 use super::action::{IdentityFailure, IdentityTrouble};
 use super::only_voter::OnlyVoter;
 use super::timer::PROOF_OF_LIFE_TICKS;
-use super::{Action, FrameKind, Identity, IdentityTimer, Step};
+use super::{Action, FrameKind, Identity, IdentityTimer, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::{ReplicaRecord, Standing};
 use crate::wire::cluster_id::ClusterId;
@@ -14,7 +14,7 @@ use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 impl Identity {
     /// Takes a leader's request, which ends the wait of an empty replica if it is addressed to it,
     /// or shows that the group has been created anew.
-    pub(super) fn follow_leader(&mut self, stamp: Stamp, step: &mut Step<'_>) {
+    pub(super) fn follow_leader(&mut self, stamp: Stamp, step: &mut StepContext<'_>) {
         if self.record.standing != Standing::Waiting {
             return;
         }
@@ -36,7 +36,12 @@ impl Identity {
     }
 
     /// Takes a request for another replica of this member.
-    pub(super) fn answer_misaddressed(&mut self, sender: FrameSender, kind: FrameKind, step: &mut Step<'_>) {
+    pub(super) fn answer_misaddressed(
+        &mut self,
+        sender: FrameSender,
+        kind: FrameKind,
+        step: &mut StepContext<'_>,
+    ) {
         let is_from_leader = kind == FrameKind::LeaderRequest;
         if self.credentials.is_only_voter && self.leads(step) {
             // It may have committed entries of its own, so that leader must not register it.
@@ -69,7 +74,7 @@ impl Identity {
 
     /// Follows the evidence that the group has a registry without this replica. Returns the
     /// announcement to answer with, if the replica is ready for that.
-    fn meet_registry(&mut self, stamp: Stamp, step: &mut Step<'_>) -> Option<Announcement> {
+    fn meet_registry(&mut self, stamp: Stamp, step: &mut StepContext<'_>) -> Option<Announcement> {
         self.misaddressed_ticks = (self.misaddressed_ticks + 1).min(PROOF_OF_LIFE_TICKS);
         let may_be_late = self.misaddressed_ticks < PROOF_OF_LIFE_TICKS;
         if !step.is_log_empty() && self.stamp().cluster_id.is_none() {
@@ -101,7 +106,7 @@ impl Identity {
     }
 
     /// Makes an empty replica wait to be registered, under an id that has made no promises.
-    fn wait_for(&mut self, cluster_id: Option<ClusterId>, step: &mut Step<'_>) {
+    fn wait_for(&mut self, cluster_id: Option<ClusterId>, step: &mut StepContext<'_>) {
         let nonce = self.draw_random();
         self.start_timer(IdentityTimer::GroupSilence, step);
         self.store(ReplicaRecord { nonce, standing: Standing::Waiting, cluster_id, ..self.record }, step);
@@ -111,7 +116,7 @@ impl Identity {
         &mut self,
         sender: FrameSender,
         message: Registration,
-        step: &mut Step<'_>,
+        step: &mut StepContext<'_>,
     ) {
         let is_addressed = sender.stamp.to == Addressee::Replica(self.credentials.id);
         match (message, sender.stamp.sender) {
@@ -141,7 +146,7 @@ impl Identity {
     /// Takes a leader's word that this replica is of a timeline that the group has left. A
     /// registered replica believes neither a host that is no member, nor a member while another one
     /// leads it: that host may have been restored by mistake.
-    fn receive_refusal(&mut self, leader: FrameSender, step: &mut Step<'_>) {
+    fn receive_refusal(&mut self, leader: FrameSender, step: &mut StepContext<'_>) {
         let is_registered = self.credentials.electorate() == Electorate::Registered;
         let is_believed = self.is_peer(leader.member) && !self.has_leader_besides(leader.member, step);
         if is_believed || !is_registered {

@@ -4,7 +4,7 @@
 //! removed member. And an entry that does arrive may be history, if the member was added again
 //! later. So a replica that is in doubt asks its peers, which answer after a read barrier.
 
-use super::{Action, Identity, IdentityTimer, Step};
+use super::{Action, Identity, IdentityTimer, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::wire::registration::Registration;
 use crate::wire::stamp::{Addressee, FrameSender};
@@ -33,18 +33,18 @@ impl Removal {
 
 /// The asking side.
 impl Identity {
-    pub(super) fn hear_leader(&mut self, step: &mut Step<'_>) {
+    pub(super) fn hear_leader(&mut self, step: &mut StepContext<'_>) {
         self.start_timer(IdentityTimer::LeaderSilence, step);
         self.postpone_questions(step);
     }
 
-    pub(super) fn postpone_questions(&mut self, step: &mut Step<'_>) {
+    pub(super) fn postpone_questions(&mut self, step: &mut StepContext<'_>) {
         self.start_timer(IdentityTimer::Question, step);
         self.start_timer(IdentityTimer::UrgentQuestion, step);
     }
 
     /// Whether the group has a working leader other than `member`, which may be this replica.
-    pub(super) fn has_leader_besides(&self, member: u64, step: &Step<'_>) -> bool {
+    pub(super) fn has_leader_besides(&self, member: u64, step: &StepContext<'_>) -> bool {
         // A learner remembers a dead leader, and a quiescent replica does not hear a live one.
         let is_alive =
             self.leads(step) || step.raft.is_quiescent || self.timers.contains(IdentityTimer::LeaderSilence);
@@ -57,7 +57,7 @@ impl Identity {
             || (self.members.contains(&self.credentials.member) && !self.record.is_removed)
     }
 
-    pub(super) fn check_removal(&mut self, is_listed: bool, step: &mut Step<'_>) {
+    pub(super) fn check_removal(&mut self, is_listed: bool, step: &mut StepContext<'_>) {
         self.removal.is_unconfirmed &= !is_listed;
         if self.removal.is_unconfirmed {
             let is_current = self.removal.leader_commit.is_some_and(|commit| step.raft.applied >= commit);
@@ -81,7 +81,7 @@ impl Identity {
 
     /// Takes the word of `host` that this member is not in the group. A host that was restored by
     /// mistake says that of every real member, so a replica whose group works does not believe it.
-    pub(super) fn receive_removal(&mut self, host: u64, step: &mut Step<'_>) {
+    pub(super) fn receive_removal(&mut self, host: u64, step: &mut StepContext<'_>) {
         if !self.may_be_removed() {
             return;
         }
@@ -99,7 +99,12 @@ impl Identity {
 /// The answering side.
 impl Identity {
     /// Takes a question, or an announcement of a host that is no member, which asks the same.
-    pub(super) fn receive_question(&self, asker: FrameSender, message: Registration, step: &mut Step<'_>) {
+    pub(super) fn receive_question(
+        &self,
+        asker: FrameSender,
+        message: Registration,
+        step: &mut StepContext<'_>,
+    ) {
         let stamp = asker.stamp;
         // Several hosts may each have a group of their own under one group id.
         let is_about_any_group = stamp.cluster_id.is_none() && stamp.to == Addressee::Restored;
@@ -118,7 +123,7 @@ impl Identity {
         }
     }
 
-    pub(super) fn answer_question(&self, asker: FrameSender, step: &mut Step<'_>) {
+    pub(super) fn answer_question(&self, asker: FrameSender, step: &mut StepContext<'_>) {
         // A stray would disown the real members, and those without a leader would believe it. An
         // asker that knows this very replica shares its history.
         let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
