@@ -1,4 +1,4 @@
-//! What a directory remembers about its replica of a group, and how that changes while no replica
+//! The stored record of a directory's replica of a group, and how it changes while no replica
 //! runs. The [`machine`](super::machine) changes it while one does.
 //!
 //! ```text

@@ -8,7 +8,7 @@ use crate::wire::registration::Registration;
 use crate::wire::registry::Registry;
 use crate::wire::stamp::FrameSender;
 
-/// What a replica finds in its directory when it starts.
+/// The stored state from which a replica starts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Boot {
     pub(crate) member: u64,

@@ -7,7 +7,7 @@ use crate::identity::credentials::Electorate;
 use crate::wire::registry::{RegistryChange, Timeline};
 use crate::wire::stamp::{FrameSender, ReplicaId};
 
-/// What a leader has learned in its term.
+/// The announcements and responses that a leader has received in its term.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Registrar {
     /// The members that have responded, with their replica ids if they speak protocol 3. Only a

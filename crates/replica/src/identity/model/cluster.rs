@@ -231,7 +231,8 @@ impl Transition<'_> {
             replica.lineage = Lineage::Restored;
         }
         replica.propose(Content::Empty);
-        let (lineage, term) = (replica.lineage, replica.term);
+        let lineage = replica.lineage;
+        let term = replica.term;
         self.cluster.history.record_election(lineage, term);
         self.set_role(candidate, Role::Leader { matched: BTreeMap::new() });
     }
