@@ -35,7 +35,7 @@ pub mod record;
 pub mod segment;
 pub mod superblock;
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
@@ -130,11 +130,21 @@ fn mix(x: u64) -> u64 {
 #[inline(never)]
 #[must_use]
 pub fn crc32(bytes: &[u8]) -> u32 {
-    // Creating a hasher detects the CPU's features, which takes longer than checksumming a header.
-    static NEW: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
-    let mut hasher = NEW.clone();
+    let Some(new) = NEW_HASHER.get() else { return first_crc32(bytes) };
+    let mut hasher = new.clone();
     hasher.update(bytes);
     hasher.finalize()
+}
+
+/// Creating a hasher detects the CPU's features, which takes longer than checksumming a header.
+static NEW_HASHER: OnceLock<crc32fast::Hasher> = OnceLock::new();
+
+/// A function of its own, so that [`crc32`] needs no stack frame.
+#[cold]
+#[inline(never)]
+fn first_crc32(bytes: &[u8]) -> u32 {
+    NEW_HASHER.get_or_init(crc32fast::Hasher::new);
+    crc32fast::hash(bytes)
 }
 
 /// The checksum of a header's fields. `codec` names the header, for mutants (bugs injected by
@@ -188,10 +198,20 @@ pub fn is_zero(bytes: &[u8]) -> bool {
 /// Strips trailing zeros.
 #[must_use]
 pub fn trim_zeros(bytes: &[u8]) -> &[u8] {
-    let (_, many) = bytes.as_rchunks::<128>();
-    let zeros = many.iter().rev().take_while(|c| is_zero(*c)).count() * 128;
-    let bytes = bytes.split_at(bytes.len() - zeros).0;
+    // Recovery strips all unused space with this, so it tests large chunks first.
+    let bytes = trim_zero_chunks::<128>(trim_zero_chunks::<1024>(bytes));
     bytes.split_at(bytes.iter().rposition(|b| *b != 0).map_or(0, |last| last + 1)).0
+}
+
+/// Strips trailing chunks of `N` zeros. `N` is a multiple of 8.
+fn trim_zero_chunks<const N: usize>(bytes: &[u8]) -> &[u8] {
+    let all_bits = |chunk: &[u8; N]| {
+        let (words, _) = chunk.as_chunks::<8>();
+        words.iter().fold(0, |all, word| all | u64::from_ne_bytes(*word))
+    };
+    let (_, chunks) = bytes.as_rchunks::<N>();
+    let zeros = chunks.iter().rev().take_while(|chunk| all_bits(chunk) == 0).count() * N;
+    bytes.split_at(bytes.len() - zeros).0
 }
 
 #[cfg(test)]
@@ -201,6 +221,16 @@ mod tests {
     #[test]
     fn crc_is_the_ieee_one() {
         assert_eq!(crc32(b"123456789"), 0xCBF4_3926);
+    }
+
+    #[test]
+    fn trailing_zeros_of_any_length_are_stripped() {
+        for last in 0..2400 {
+            let mut bytes = vec![0; 2400];
+            bytes[last] = 1;
+            assert_eq!(trim_zeros(&bytes).len(), last + 1);
+        }
+        assert!(trim_zeros(&[0; 2400]).is_empty());
     }
 
     #[test]
