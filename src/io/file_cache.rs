@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::Mutex;
 
 use super::process::open_file_limit;
-use super::{Access, Allocated, Disk, File, Unprobed};
+use super::{Access, Allocated, Disk, File, Timeouts, Unprobed};
 use crate::error::Error;
 
 /// The number of files that one cache keeps open: an eighth of the process's limit, within bounds.
@@ -103,6 +103,7 @@ pub(crate) struct CachedFile {
     state: Mutex<State>,
     origin: OnceLock<Origin>,
     is_mappable: bool,
+    timeouts: Option<Timeouts>,
 }
 
 #[derive(Debug)]
@@ -156,11 +157,19 @@ struct Origin {
 impl CachedFile {
     pub(crate) fn new(file: Arc<dyn File>) -> Arc<Self> {
         let is_mappable = file.as_std().is_some();
+        let timeouts = file.timeouts();
         Arc::new(CachedFile {
             state: Mutex::new(State::Original(file)),
             origin: OnceLock::new(),
             is_mappable,
+            timeouts,
         })
+    }
+
+    /// Whether calls on this file have a timeout. Every commit asks, so this takes no lock.
+    #[inline]
+    pub(crate) fn has_timeout(&self) -> bool {
+        self.timeouts.as_ref().is_some_and(Timeouts::are_enabled)
     }
 
     /// Whether [`File::as_std`] of this file's handles returns a file.
@@ -295,9 +304,8 @@ impl File for CachedFile {
         self.if_open()?.unprobed()
     }
 
-    #[inline]
-    fn has_timeout(&self) -> bool {
-        self.if_open().is_some_and(|file| file.has_timeout())
+    fn timeouts(&self) -> Option<Timeouts> {
+        self.timeouts.clone()
     }
 
     /// A borrowed descriptor could be closed at any time: use [`CachedFile::handle`].

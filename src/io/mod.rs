@@ -46,6 +46,8 @@ pub(crate) use real::make_directory;
 pub use real::{RealDisk, open_directory, sync_file};
 #[doc(hidden)]
 pub use standby::pair::{Failover, Pair};
+#[doc(hidden)]
+pub use standby::timeout::Timeouts;
 #[cfg(all(test, shuttle))]
 pub(crate) use standby::timeout::{TimedCalls, UrgencyCheck};
 pub(crate) use standby::timeout::{Urgent, extend_timeouts, reset_timeouts};
@@ -280,10 +282,10 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// Whether calls on this file have a timeout, so that the log can abandon a stalled call.
+    /// Set if calls on this file can have a timeout, so that the log can abandon a stalled call.
     #[doc(hidden)]
-    fn has_timeout(&self) -> bool {
-        false
+    fn timeouts(&self) -> Option<Timeouts> {
+        None
     }
 
     /// The operating system's file, if it can be mapped into memory.

@@ -248,7 +248,7 @@ impl Run {
     }
 
     /// Appends as many entries as fit, if they directly follow the run. Returns the rest.
-    #[inline]
+    #[inline(always)]
     pub(in crate::groups) fn take<'a>(&mut self, entries: Adjacent<'a>) -> Adjacent<'a> {
         let Adjacent { first, lsn, mut sizes } = entries;
         let follows = first == self.end();

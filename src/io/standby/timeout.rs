@@ -141,6 +141,17 @@ impl TimedDisk {
     }
 }
 
+/// Tells whether the calls of a disk have a timeout at present, without a call to any of its files.
+#[derive(Clone, Debug)]
+pub struct Timeouts(Arc<TimedCalls>);
+
+impl Timeouts {
+    #[inline]
+    pub(crate) fn are_enabled(&self) -> bool {
+        self.0.are_enabled()
+    }
+}
+
 /// Runs the calls of one disk with a timeout.
 pub(crate) struct TimedCalls {
     timeout: Duration,
@@ -550,8 +561,8 @@ impl File for TimedFile {
         self.file.unprobed()
     }
 
-    fn has_timeout(&self) -> bool {
-        self.calls.are_enabled()
+    fn timeouts(&self) -> Option<Timeouts> {
+        Some(Timeouts(Arc::clone(&self.calls)))
     }
 
     fn sync_data(&self) -> io::Result<()> {

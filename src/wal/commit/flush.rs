@@ -10,7 +10,7 @@ use super::unsynced::{WriteGuard, WrittenPrefix, write_block, write_header_page}
 use super::waiter::{UserCalls, Waiters, WakeOnDrop};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::io::{File as _, Urgent, Watched, extend_timeouts};
+use crate::io::{File, Urgent, Watched, extend_timeouts};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
@@ -127,13 +127,13 @@ impl InFlightBlock {
     /// Writes `bytes`, the block's final encoding, and the segment's header page if the block is
     /// the first in its segment.
     #[inline(always)]
-    fn write_to_file(&self, bytes: &[u8]) -> Result<()> {
+    fn write_to_file(&self, file: &dyn File, bytes: &[u8]) -> Result<()> {
         let header =
             || if self.starts_segment() { write_header_page(&self.segment, self.before) } else { Ok(()) };
         if !self.is_moved {
             header()?;
         }
-        write_block(&self.segment, self.lsn, bytes, self.prefix.as_deref())?;
+        write_block(&self.segment, file, self.lsn, bytes, self.prefix.as_deref())?;
         // After a failover the header page goes last. It seals the old segment before this block,
         // so if the process were killed between the two writes, the only copy of the block would
         // lie beyond the sealed end and be ignored.
@@ -397,6 +397,9 @@ impl Pipeline {
         write_guard: &mut Option<WriteGuard<'_>>,
     ) -> Result<Timing> {
         let segment = &*block.segment;
+        // A sync reports only the failed writes of its own descriptor.
+        let handle = segment.file.writable().map_err(Error::at("open", &segment.path))?;
+        let file = &*handle;
         // A block that is partly in the file already cannot be compressed.
         let mode = block.prefix.is_none().then_some(self.options.compression);
         let mut session = mode.and_then(|mode| self.compressor.begin(segment, &block.bytes, mode));
@@ -413,10 +416,10 @@ impl Pipeline {
             // block before it is in the page cache: see `unsynced::is_in_flight_written`.
             *write_guard = None;
         }
-        let result = block.write_to_file(encoded);
+        let result = block.write_to_file(file, encoded);
         drop(watched);
         if let Err(e) = result {
-            self.retry_on_full_disk(block, encoded, e)?;
+            self.retry_on_full_disk(block, file, encoded, e)?;
         }
         self.progress.publish_delivered(block.after.end);
         *write_guard = None;
@@ -425,10 +428,10 @@ impl Pipeline {
         // The durable LSN is published only after this sync, in `complete_flush`. The code after
         // the arrow is the opposite bug, compiled only for mutation testing.
         mutant!(
-            self.sync(block),
+            self.sync(block, file),
             PublishEarly => {
                 self.progress.publish(block.after.end);
-                self.sync(block)
+                self.sync(block, file)
             }
         )?;
         let durable_at = Instant::now();
@@ -441,9 +444,9 @@ impl Pipeline {
     }
 
     #[inline(always)]
-    fn sync(&self, block: &InFlightBlock) -> Result<()> {
+    fn sync(&self, block: &InFlightBlock, file: &dyn File) -> Result<()> {
         let _watched = self.arm_watchdog(block);
-        block.segment.file.sync_data().map_err(Error::at("fdatasync", &block.segment.path))
+        file.sync_data().map_err(Error::at("fdatasync", &block.segment.path))
     }
 
     /// Puts this thread's disk calls under the watchdog (the thread that takes over when one times
@@ -460,14 +463,20 @@ impl Pipeline {
 
     /// Frees disk space and retries the write, for as long as it fails with `ENOSPC`.
     #[cold]
-    fn retry_on_full_disk(&self, block: &InFlightBlock, encoded: &[u8], mut error: Error) -> Result<()> {
+    fn retry_on_full_disk(
+        &self,
+        block: &InFlightBlock,
+        file: &dyn File,
+        encoded: &[u8],
+        mut error: Error,
+    ) -> Result<()> {
         let mut no_preallocation = None;
         while error.is_full() {
             no_preallocation.get_or_insert_with(|| self.segments.pause_preallocation());
             if !mutant!(self.free_disk_space(), MakeRoom => false) {
                 break;
             }
-            match block.write_to_file(encoded) {
+            match block.write_to_file(file, encoded) {
                 Ok(()) => return Ok(()),
                 Err(e) => error = e,
             }

@@ -31,7 +31,7 @@ use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
 use crate::format::partial_block::{TRAILER, Trailer};
 use crate::format::segment::SegmentHeader;
-use crate::io::{Urgent, write_all_at};
+use crate::io::{File, Urgent, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::{Mutex, MutexGuard, thread};
@@ -263,12 +263,13 @@ impl PartialWrite {
         if let Some(before) = self.predecessor {
             write_header_page(&self.segment, before)?;
         }
+        let file = &*self.segment.file;
         if let Some(header) = &self.header_before {
-            write_at(&self.segment, self.lsn, header)?;
+            write_at(&self.segment, file, self.lsn, header)?;
         }
-        write_at(&self.segment, self.lsn.plus(self.offset as u64), bytes)?;
+        write_at(&self.segment, file, self.lsn.plus(self.offset as u64), bytes)?;
         match &self.header_after {
-            Some(header) => write_at(&self.segment, self.lsn, header),
+            Some(header) => write_at(&self.segment, file, self.lsn, header),
             None => Ok(()),
         }
     }
@@ -294,6 +295,7 @@ impl WrittenPrefix {
 #[inline(always)]
 pub(super) fn write_block(
     segment: &Segment,
+    file: &dyn File,
     lsn: Lsn,
     block: &[u8],
     prefix: Option<&WrittenPrefix>,
@@ -302,11 +304,11 @@ pub(super) fn write_block(
         Some(prefix) if !is_within_a_page(segment.offset(lsn), block.len()) => {
             let header = block.split_at(BLOCK_HEADER).0;
             let rest = block.split_at(prefix.len).1;
-            write_at(segment, lsn, mutant!(&prefix.header, HeaderFirst => header))?;
-            write_at(segment, lsn.plus(prefix.len as u64), rest)?;
-            write_at(segment, lsn, header)
+            write_at(segment, file, lsn, mutant!(&prefix.header, HeaderFirst => header))?;
+            write_at(segment, file, lsn.plus(prefix.len as u64), rest)?;
+            write_at(segment, file, lsn, header)
         }
-        _ => write_at(segment, lsn, block),
+        _ => write_at(segment, file, lsn, block),
     }
 }
 
@@ -333,7 +335,8 @@ fn is_within_a_page(at: u64, len: usize) -> bool {
     at % PAGE as u64 + len as u64 <= PAGE as u64
 }
 
+/// Writes through `file`, which is a handle of the segment's file.
 #[inline]
-fn write_at(segment: &Segment, lsn: Lsn, bytes: &[u8]) -> Result<()> {
-    write_all_at(&*segment.file, bytes, segment.offset(lsn)).map_err(Error::at("write", &segment.path))
+fn write_at(segment: &Segment, file: &dyn File, lsn: Lsn, bytes: &[u8]) -> Result<()> {
+    write_all_at(file, bytes, segment.offset(lsn)).map_err(Error::at("write", &segment.path))
 }

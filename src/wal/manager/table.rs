@@ -133,7 +133,7 @@ impl SegmentTable {
     }
 
     /// The segment that the byte at `lsn` belongs to, ready to be read.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, lsn: Lsn) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
         let after = segments.partition_point(|s| s.first_lsn() <= lsn);

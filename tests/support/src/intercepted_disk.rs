@@ -220,8 +220,8 @@ impl<I: Interceptor> File for InterceptedFile<I> {
     fn unprobed(&self) -> Option<Unprobed> {
         self.inner.unprobed()
     }
-    fn has_timeout(&self) -> bool {
-        self.inner.has_timeout()
+    fn timeouts(&self) -> Option<seawall::io::Timeouts> {
+        self.inner.timeouts()
     }
     fn as_std(&self) -> Option<&std::fs::File> {
         self.inner.as_std()

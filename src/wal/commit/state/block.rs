@@ -52,7 +52,7 @@ pub(crate) struct StagedBlock {
 impl StagedBlock {
     /// An empty block. A marker block, which only proves the previous block durable, stays empty. A
     /// data block must get a batch at once, because recovery treats an empty one as corrupt.
-    #[inline]
+    #[inline(always)]
     pub(super) fn new(
         seq: BlockSeq,
         kind: BlockKind,

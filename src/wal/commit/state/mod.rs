@@ -131,7 +131,7 @@ impl State {
     }
 
     /// Opens a data block in `segment`. The caller must append a batch before it unlocks.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn open_block(&mut self, segment: Arc<Segment>) {
         self.leader.cancel_sync_delay();
         self.staging.open_block(BlockKind::Data, segment);

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::format::block::BLOCK_HEADER;
-use crate::io::File as _;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Segment, SegmentSource, SpacePool};
 

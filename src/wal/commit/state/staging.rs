@@ -16,7 +16,6 @@ use super::block::{BlockSeq, StagedBlock};
 use super::recent_batches::RecentBatches;
 use crate::format::block::BlockKind;
 use crate::format::partial_block::Trailer;
-use crate::io::File as _;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::commit::batch::{Batch, Placement};
 use crate::wal::commit::buffer::{Buffer, MAX_RETAINED};
@@ -123,6 +122,7 @@ impl Staging {
     }
 
     /// Whether the next block goes to a disk whose calls time out, because the log can fail over.
+    #[inline]
     pub(crate) fn next_has_timeout(&self) -> bool {
         self.next_to_flush().is_some_and(|next| next.segment().file.has_timeout())
     }
