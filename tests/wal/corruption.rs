@@ -388,3 +388,60 @@ fn w4_verify_cost_is_independent_of_corruption() {
     let much = read_with(200);
     assert!(much < 2 * little, "{much} bytes were read, and {little} for one damaged block");
 }
+
+/// The files of a killed log whose last block has these payloads, and that block's bytes in its file.
+fn killed_after(options: &Options, payloads: &[&[u8]]) -> (Files, String, std::ops::Range<usize>) {
+    let disk = SimDisk::new();
+    let wal = open(options, &disk).unwrap();
+    wal.append(b"earlier").unwrap();
+    let before = files_of(&disk);
+    let mut batch = Batch::new();
+    for (sequence, payload) in (0..).zip(payloads) {
+        batch.push_labelled(Label { kind: 1, stream: 7, sequence, extra: 0 }, &[payload]);
+    }
+    wal.commit(&batch).unwrap();
+    let files = files_of(&disk);
+    let (name, bytes) = files.iter().find(|(name, bytes)| before[*name] != **bytes).unwrap();
+    let differs = |at: &usize| bytes[*at] != before[name][*at];
+    let start = (0..bytes.len()).find(differs).unwrap() / 512 * 512;
+    let end = (0..bytes.len()).rfind(differs).unwrap() + 1;
+    (files.clone(), name.clone(), start..end)
+}
+
+fn reports_flipped_bit(options: &Options, files: &Files) -> Option<bool> {
+    open(options, &disk_of(files)).unwrap().recovery().cut.first().map(|cut| cut.has_flipped_bit)
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_block_is_told_from_a_torn_write() {
+    let text = b"some text that can be compressed. ".repeat(200);
+    let plain = options().compression(seawall::Compression::Never);
+    let compressed = options().compression(seawall::Compression::Always);
+    for (options, len) in [(plain, 601), (compressed, 6000)] {
+        let (files, name, block) = killed_after(&options, &[&text[..len], &[0; 3], b"last"]);
+        assert!(block.len() < 2000, "{block:?}");
+        let mut cuts = 0;
+        for at in block.clone() {
+            let mut flipped = files.clone();
+            flipped.get_mut(&name).unwrap()[at] ^= 1 << (at % 8);
+            let reported = reports_flipped_bit(&options, &flipped);
+            assert_ne!(reported, Some(false), "byte {at} of {block:?}");
+            cuts += usize::from(reported.is_some());
+        }
+        assert!(cuts > block.len() * 3 / 4, "{cuts} of {block:?}");
+        for sector in block.step_by(512) {
+            let mut torn = files.clone();
+            torn.get_mut(&name).unwrap()[sector..sector + 512].fill(0);
+            assert_ne!(reports_flipped_bit(&options, &torn), Some(true), "sector {sector}");
+        }
+    }
+}
+
+#[test]
+fn an_unwritten_sector_that_lacks_one_bit_is_torn() {
+    let options = options().compression(seawall::Compression::Never);
+    let payload = [&[0; 1000][..], &[4]].concat();
+    let (mut files, name, block) = killed_after(&options, &[&payload]);
+    files.get_mut(&name).unwrap()[block.end - 1] = 0;
+    assert_eq!(reports_flipped_bit(&options, &files), Some(false));
+}

@@ -181,6 +181,11 @@ impl Piece {
         stored.len() == self.stored && crc32(stored) == self.crc
     }
 
+    /// The checksum of the piece as it is stored.
+    pub(crate) fn crc(&self) -> u32 {
+        self.crc
+    }
+
     /// The LSN after the piece's last record.
     #[must_use]
     pub fn end(&self) -> Lsn {

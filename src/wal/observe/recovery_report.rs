@@ -74,6 +74,10 @@ pub struct Cut {
     pub proven: Lsn,
     /// The streams of the truncated records, as far as intact headers show them.
     pub streams: Vec<StreamRange>,
+    /// The first truncated block is valid apart from one bit, which no torn write explains. It was
+    /// written completely, so its records may have been acknowledged. Larger corruption cannot be
+    /// told from a torn write, and leaves this `false`.
+    pub has_flipped_bit: bool,
 }
 
 impl fmt::Display for Cut {
@@ -88,7 +92,13 @@ impl fmt::Display for Cut {
             self.lsns.end,
             self.reason,
             self.proven
-        )
+        )?;
+        if self.has_flipped_bit {
+            f.write_str(
+                "; the block was complete apart from one flipped bit, and may have been acknowledged",
+            )?;
+        }
+        Ok(())
     }
 }
 

@@ -36,6 +36,7 @@
 mod broken_chain;
 mod file_classification;
 mod find_corruption;
+mod flipped_bit;
 mod history;
 mod intact_prefix;
 mod listing;

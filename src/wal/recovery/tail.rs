@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::flipped_bit::has_flipped_bit;
 use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
 use super::scan::{BlockBoundary, Scan, Stop, scan, scan_accepting};
 use super::segment_catalog::{Catalog, ChainSegment};
@@ -453,6 +454,7 @@ fn cut(segment: &Segment, scan: &Scan, reason: CorruptionReason, proven: Lsn) ->
         reason,
         proven,
         streams: streams(segment, scan.end, end)?,
+        has_flipped_bit: has_flipped_bit(segment, scan.end)?,
     })
 }
 
@@ -513,7 +515,17 @@ fn check_strays(
                 .into());
         }
         let bytes = block_end.since(start);
-        tail_scan.cuts.push(Cut { file, offset, bytes, lsns: start..block_end, reason, proven, streams });
+        let lsns = start..block_end;
+        tail_scan.cuts.push(Cut {
+            file,
+            offset,
+            bytes,
+            lsns,
+            reason,
+            proven,
+            streams,
+            has_flipped_bit: false,
+        });
     }
     Ok(())
 }
