@@ -96,6 +96,7 @@ pub enum Error {
     },
 
     /// This replica has failed. The host's other groups keep running.
+    /// [`Host::failure`](crate::Host::failure) gives the reason as a value.
     #[error("group {group}: this replica has failed: {why}. Fix the cause, then restart the process")]
     Failed {
         /// The group.

@@ -17,6 +17,7 @@ use crate::context::telemetry::{Metrics, event};
 use crate::error::Error;
 use crate::network::transport::{AnyTransport, Tcp, Transport};
 use crate::network::{self, Link};
+use crate::reason::TroubleReason;
 use crate::rebuild::open_log;
 use crate::wire::introduction::MAX_TEXT;
 use crate::wire::protocol::Protocol;
@@ -367,7 +368,7 @@ fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) ->
         let path = wal.disk().path_of(&directory).display().to_string();
         event!(error, "a corrupt log was set aside", member = id, directory = path);
         context.metrics.rebuilds.increment(1);
-        context.troubles.record(format_args!(
+        context.troubles.record(TroubleReason::Rebuilt, format_args!(
             "the log was corrupt, and is rebuilt from the other members. Its files are in {path}: check the \
              disk, and remove them once all groups have caught up"
         ));

@@ -108,6 +108,7 @@ mod mailbox;
 mod member;
 mod network;
 mod partitions;
+mod reason;
 mod rebuild;
 mod util;
 mod wire;
@@ -130,6 +131,7 @@ pub use network::tls::Tls;
 pub use network::transport::{Tcp, Transport};
 pub use partitions::Partitions;
 pub use partitions::factory::Factory;
+pub use reason::{FailureReason, TroubleReason};
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

@@ -120,7 +120,7 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         log_problem: log_problem(host),
         is_certificate_expiring,
         certificate_problem,
-        troubles: context.troubles.lines(),
+        troubles: context.troubles.recent().into_iter().map(|trouble| trouble.line).collect(),
         peers: network.peer_ids().into_iter().filter_map(peer).collect(),
         replicas: replicas.collect(),
         next_group,

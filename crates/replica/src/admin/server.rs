@@ -16,6 +16,7 @@ use crate::api::running_host::RunningHost;
 use crate::error::Error;
 use crate::network::Network;
 use crate::network::transport::Connection;
+use crate::reason::TroubleReason;
 use crate::wire::frame::{read_frame, write_frame};
 
 const MAX_ADMIN_CONNECTIONS: usize = 128;
@@ -58,7 +59,10 @@ pub(crate) async fn serve(listener: TcpListener, host: Weak<RunningHost>, networ
         let (stream, caller) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(e) => {
-                context.troubles.record(format_args!("cannot accept an admin connection: {e}"));
+                context.troubles.record(
+                    TroubleReason::Connection,
+                    format_args!("cannot accept an admin connection: {e}"),
+                );
                 sleep(LISTENER_BACKOFF).await;
                 continue;
             }
@@ -73,7 +77,11 @@ pub(crate) async fn serve(listener: TcpListener, host: Weak<RunningHost>, networ
                 let context = network.context();
                 context.metrics.refused_connections.increment(1);
                 let caller = caller.to_string();
-                context.troubles.record_from(Some(&caller), format_args!("refused an admin connection: {e}"));
+                context.troubles.record_from(
+                    Some(&caller),
+                    TroubleReason::Connection,
+                    format_args!("refused an admin connection: {e}"),
+                );
             }
             drop(permit);
         });

@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::network::tls::{Expiry, Tls};
+use crate::reason::TroubleReason;
 
 const CERTIFICATE_TICKS: u64 = 100;
 
@@ -22,7 +23,7 @@ pub(crate) fn run(tls: Tls, context: Arc<Context>) -> impl Future<Output = ()> {
                 remaining.set(expiry.remaining as f64);
                 expiring.set(f64::from(u8::from(expiry.is_near)));
                 if expiry.is_near {
-                    context.troubles.record(warning(expiry));
+                    context.troubles.record(TroubleReason::Certificate, warning(expiry));
                 }
             }
             sleep(context.settings.ticks(CERTIFICATE_TICKS)).await;
@@ -38,7 +39,9 @@ async fn reload(tls: Tls, context: &Context) {
     match context.tasks.block(move || tls.reload(member)).await.unwrap_or_else(|e| Err(Error::invalid(e))) {
         Ok(true) => event!(info, "certificates reloaded", member = member),
         Ok(false) => {}
-        Err(e) => context.troubles.record(format_args!("the previous certificates stay in use: {e}")),
+        Err(e) => context
+            .troubles
+            .record(TroubleReason::Certificate, format_args!("the previous certificates stay in use: {e}")),
     }
 }
 

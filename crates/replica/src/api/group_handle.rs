@@ -95,7 +95,7 @@ impl GroupHandle {
     pub(crate) async fn status(&self, snapshots_received: impl FnOnce() -> u64) -> Result<Status, Error> {
         let mut status = self.status_from(self.report().await?);
         status.snapshots_received = snapshots_received();
-        status.troubles.extend(self.context().troubles.lines());
+        status.add_troubles(&self.context().troubles);
         Ok(status)
     }
 

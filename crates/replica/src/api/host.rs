@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::identity::GroupStart;
 use crate::mailbox::view::View;
 use crate::network::Source;
+use crate::reason::FailureReason;
 
 /// One process of a cluster: a log, connections to the other members, and any number of groups.
 /// Clones are handles on the same host.
@@ -159,6 +160,13 @@ impl Host {
         replicas.map(|(group, handle)| (group, handle.and_then(|handle| handle.view()))).collect()
     }
 
+    /// Why this host's replica of a group has failed, or could not be started with
+    /// [`Error::Failed`]. `None` once the replica is started again or deleted.
+    #[must_use]
+    pub fn failure(&self, group: u64) -> Option<FailureReason> {
+        self.runtime.failure(group)
+    }
+
     /// Replaces member `old` by member `new` in all groups that run on this host, 16 at a time, and
     /// calls `progress` after each. The new host must run [`Partitions`](crate::Partitions), or
     /// join the groups. Call this on the old host, or if that is dead, on each of the others.
@@ -267,12 +275,7 @@ impl Host {
             let _lock = lock;
             let start = if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
             let storage = storage_of(&runtime, &log, group, if_missing)?;
-            let started = runtime.start_group(storage, start, machine).inspect_err(|e| {
-                // Otherwise the group may be in use by a concurrent start, or by the application.
-                if matches!(e, Error::Failed { .. }) {
-                    runtime.start_failed(group, e);
-                }
-            })?;
+            let started = runtime.start_group(storage, start, machine)?;
             Ok(Replica::new(runtime, started))
         });
         starting.await.map_err(|e| Error::failed(group, e))?

@@ -21,6 +21,7 @@ use crate::mailbox::route::Route;
 use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
+use crate::reason::FailureReason;
 use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
@@ -359,6 +360,12 @@ impl<M: StateMachine> Replica<M> {
         self.shared.mailbox.finished().await;
         self.shared.applier.close().await;
         self.shared.mailbox.end_reason()
+    }
+
+    /// Why this replica has ended with [`Error::Failed`], if it has.
+    #[must_use]
+    pub fn failure(&self) -> Option<FailureReason> {
+        self.shared.mailbox.failure()
     }
 
     /// Whether this member believes that it leads. Another may have been elected in the meantime.

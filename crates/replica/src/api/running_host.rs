@@ -25,6 +25,7 @@ use crate::mailbox::Mailbox;
 use crate::mailbox::route::{EventKind, Route};
 use crate::member::{Member, Parts};
 use crate::network::Network;
+use crate::reason::{FailureReason, TroubleReason};
 use crate::wire::envelope::COMMAND_OVERHEAD;
 use crate::wire::protocol::Protocol;
 
@@ -47,7 +48,12 @@ pub(crate) struct RunningHost {
     groups: Mutex<HashMap<u64, HostedGroup>>,
     locks: Arc<GroupLocks>,
     /// The groups in the log whose start has failed, with the cause.
-    unstartable: Mutex<HashMap<u64, Error>>,
+    unstartable: Mutex<HashMap<u64, FailedStart>>,
+}
+
+struct FailedStart {
+    reason: FailureReason,
+    error: Error,
 }
 
 /// The latest replica of a group on this host, which may have ended.
@@ -110,7 +116,13 @@ impl RunningHost {
     ) -> Result<Started<M>, Error> {
         let context = self.context();
         let group = storage.id();
-        let failed = |e: ApplyError| Error::failed(group, format_args!("its state cannot be loaded: {e}"));
+        let failed = |e: ApplyError| {
+            self.start_failed(
+                group,
+                e.reason(),
+                Error::failed(group, format_args!("its state cannot be loaded: {e}")),
+            )
+        };
         let repairs = context.settings.max_protocol.includes(Protocol::V2);
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
         // replace is verified in full before it is loaded.
@@ -136,7 +148,9 @@ impl RunningHost {
         let has_new_id = is_empty && context.incarnations.start_empty(group, start);
         // A directory that loses its id in a crash would count as having lost this replica's data.
         if has_new_id || (is_empty && !context.directories.has_stored_id()) {
-            context.sync_identity_blocking().map_err(|e| Error::failed(group, e))?;
+            context
+                .sync_identity_blocking()
+                .map_err(|e| self.start_failed(group, FailureReason::Storage, Error::failed(group, e)))?;
         }
 
         let number = self.started.fetch_add(1, Ordering::Relaxed);
@@ -186,8 +200,15 @@ impl RunningHost {
         Some(route)
     }
 
-    pub(crate) fn start_failed(&self, group: u64, why: &Error) {
-        self.unstartable.lock().insert(group, why.clone());
+    /// Records why a group in the log cannot be started, and returns the error.
+    pub(crate) fn start_failed(&self, group: u64, reason: FailureReason, error: Error) -> Error {
+        self.unstartable.lock().insert(group, FailedStart { reason, error: error.clone() });
+        error
+    }
+
+    pub(crate) fn failure(&self, group: u64) -> Option<FailureReason> {
+        let at_start = self.unstartable.lock().get(&group).map(|failed| failed.reason);
+        at_start.or_else(|| self.handle(group)?.mailbox().failure())
     }
 
     pub(crate) fn has_failed_to_start(&self, group: u64) -> bool {
@@ -226,7 +247,7 @@ impl RunningHost {
             Some(handle) => handle.mailbox().end_reason(),
             None => Error::Stopped { group },
         };
-        Err(self.unstartable.lock().get(&group).cloned().unwrap_or(ended))
+        Err(self.unstartable.lock().get(&group).map_or(ended, |failed| failed.error.clone()))
     }
 
     /// Forgets a group that has been stopped.
@@ -308,8 +329,12 @@ async fn purge(log: RaftLog, context: Arc<Context>) {
         let log = log.clone();
         match context.tasks.block(move || log.purge()).await {
             Ok(Ok(report)) => clean_at = (report.segments_freed == 0 && !report.no_room).then_some(end),
-            Ok(Err(e)) => context.troubles.record(format_args!("cannot free log segments: {e}")),
-            Err(e) => context.troubles.record(format_args!("cannot free log segments: {e}")),
+            Ok(Err(e)) => {
+                context.troubles.record(TroubleReason::Storage, format_args!("cannot free log segments: {e}"))
+            }
+            Err(e) => {
+                context.troubles.record(TroubleReason::Storage, format_args!("cannot free log segments: {e}"))
+            }
         }
     }
 }

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use seawall::raft::{Membership, NodeStatus, PeerState};
 
+use crate::context::troubles::Troubles;
 use crate::mailbox::Mailbox;
 use crate::mailbox::route::Report;
 use crate::network::Network;
+use crate::reason::TroubleReason;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::protocol::Protocol;
 
@@ -42,6 +44,8 @@ pub struct Status {
     /// address if there is one. Those of the group come first, then those of the host, up to 8
     /// each.
     pub troubles: Vec<String>,
+    /// The reason of each of the `troubles`, in the same order.
+    pub trouble_reasons: Vec<TroubleReason>,
     /// The status of the Raft node.
     pub node: NodeStatus,
     /// The group's cluster id in hexadecimal. It is assigned once all members speak protocol 2.
@@ -57,7 +61,7 @@ pub struct Status {
     pub required_protocol: u8,
     /// Whether the group records which replica counts for each member, so that it notices every
     /// replaced or restored directory. It begins to once a leader has heard from all members in
-    /// protocol 3.
+    /// protocol 3. If all founders of a new group are up, that is before its first command.
     pub is_protected: bool,
 }
 
@@ -128,7 +132,7 @@ impl Status {
                 why_no_leader(&node, &members, &unregistered, &silent, since.elapsed())
             }
         });
-        Status {
+        let mut status = Status {
             group: node.group,
             id: node.id,
             leader: node.leader,
@@ -138,13 +142,23 @@ impl Status {
             unapplied: node.commit.saturating_sub(node.applied),
             snapshots_received: 0,
             members,
-            troubles: mailbox.troubles().lines(),
+            troubles: Vec::new(),
+            trouble_reasons: Vec::new(),
             node,
             cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,
             is_quiescent,
             required_protocol: protocol.0,
             is_protected: protocol.includes(Protocol::V3),
+        };
+        status.add_troubles(mailbox.troubles());
+        status
+    }
+
+    pub(crate) fn add_troubles(&mut self, troubles: &Troubles) {
+        for trouble in troubles.recent() {
+            self.troubles.push(trouble.line);
+            self.trouble_reasons.push(trouble.reason);
         }
     }
 }

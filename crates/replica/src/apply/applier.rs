@@ -32,6 +32,7 @@ use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::mailbox::admission::AppliedBatch;
 use crate::mailbox::{Activity, Mailbox};
+use crate::reason::TroubleReason;
 
 /// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
 /// handing them to a separate task.
@@ -181,7 +182,7 @@ impl<M: StateMachine> Applier<M> {
                 }
             };
             if let Err(why) = done {
-                self.mailbox.fail(why);
+                self.mailbox.fail(why.reason(), why);
                 return self.close().await;
             }
             self.mailbox.wakeup().wake_driver();
@@ -273,7 +274,7 @@ impl<M: StateMachine> Applier<M> {
         let applied = state.apply(entries, self.mailbox.session_id(), time);
         // Fail the replica while the lock on the state is held, so that the next reader learns the
         // reason.
-        let effects = applied.inspect_err(|why| self.mailbox.fail(why))?;
+        let effects = applied.inspect_err(|why| self.mailbox.fail(why.reason(), why))?;
         let elapsed = started.elapsed();
         let count = effects.entries;
         self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
@@ -285,7 +286,10 @@ impl<M: StateMachine> Applier<M> {
         queue.is_snapshot_requested |= !effects.skipped.is_empty();
         drop(queue);
         for index in &effects.skipped {
-            self.mailbox.troubles().record(format!("skipped the command at index {index}, as configured"));
+            self.mailbox.troubles().record(
+                TroubleReason::CommandSkipped { index: *index },
+                format!("skipped the command at index {index}, as configured"),
+            );
         }
         self.mailbox.applied(state.applied().index, effects);
         Ok(AppliedBatch { elapsed, entries: count })
@@ -303,7 +307,7 @@ impl<M: StateMachine> Applier<M> {
             let mut state = this.state.blocking_write();
             let state = state.as_mut().ok_or(ApplyError::Ended)?;
             let loaded = state.load(Position { index, term: snapshot.term() }, &mut data);
-            loaded.map_err(failed).inspect_err(|e| this.mailbox.fail(e))?;
+            loaded.map_err(failed).inspect_err(|e| this.mailbox.fail(e.reason(), e))?;
             let mut queue = this.queue.lock();
             queue.growth = LogGrowth::after_snapshot(length);
             queue.snapshots_received += 1;
@@ -430,7 +434,10 @@ impl<M: StateMachine> Applier<M> {
             Err(_) if is_obsolete => {}
             Err(why) => {
                 context.metrics.snapshots_failed.increment(1);
-                self.mailbox.troubles().record(format!("no snapshot was saved at {index}: {why}"));
+                self.mailbox.troubles().record(
+                    TroubleReason::SnapshotNotSaved,
+                    format!("no snapshot was saved at {index}: {why}"),
+                );
             }
         }
     }

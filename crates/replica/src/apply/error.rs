@@ -5,6 +5,7 @@ use std::io;
 use seawall::raft::{Error as StoreError, NodeError};
 use tokio::task::JoinError;
 
+use crate::reason::FailureReason;
 use crate::wire::envelope::EnvelopeError;
 
 const RUNBOOK: &str = "Deploy a fix, or skip the command on every member with `HostOptions::skip_command`";
@@ -77,4 +78,29 @@ pub(crate) enum ApplyError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Task(#[from] JoinError),
+}
+
+impl ApplyError {
+    pub(crate) fn reason(&self) -> FailureReason {
+        match self {
+            ApplyError::Undecodable { index, .. }
+            | ApplyError::DecoderPanic { index, .. }
+            | ApplyError::ApplyPanic { index, .. }
+            | ApplyError::CommitOfCommand { index, .. } => FailureReason::Command { index: *index },
+            ApplyError::FailedEarlier
+            | ApplyError::DigestPanic(_)
+            | ApplyError::Begin(_)
+            | ApplyError::CommitOfSnapshot(_)
+            | ApplyError::CommitOfBatch { .. }
+            | ApplyError::Application(_) => FailureReason::StateMachine,
+            ApplyError::OldApplication { required, .. } => {
+                FailureReason::OldApplication { required: *required }
+            }
+            ApplyError::Position(_) | ApplyError::Entry { .. } => FailureReason::UnknownFormat,
+            ApplyError::Install { source, .. } => source.reason(),
+            ApplyError::Io(_) | ApplyError::Store(_) => FailureReason::Storage,
+            ApplyError::Node(e) => FailureReason::of_node(e),
+            ApplyError::Ended | ApplyError::ObsoleteSnapshot | ApplyError::Task(_) => FailureReason::Internal,
+        }
+    }
 }

@@ -28,6 +28,7 @@ use self::telemetry::Metrics;
 use self::troubles::Troubles;
 use crate::balance::Balancer;
 use crate::identity::{Directories, IdentityError, IdentityFile, Incarnations, IncarnationsFile, is_corrupt};
+use crate::reason::TroubleReason;
 use crate::rebuild::{Inventory, InventoryFile, SetAsideLogs};
 
 /// The pause before a failed write of the identity files is repeated.
@@ -72,11 +73,13 @@ impl Context {
     ) -> Result<Arc<Context>, IdentityError> {
         let troubles = Troubles::default();
         if is_corrupt::<InventoryFile>(&**disk) {
-            troubles.record("`replica/groups` was corrupt: if this host was drained, drain it again");
+            troubles.record(
+                TroubleReason::CorruptFile,
+                "`replica/groups` was corrupt: if this host was drained, drain it again",
+            );
         }
         if is_corrupt::<IdentityFile>(&**disk) || is_corrupt::<IncarnationsFile>(&**disk) {
-            troubles.record(
-                "a file in `replica/` was corrupt: this host has forgotten which partitions were deleted, and its \
+            troubles.record(TroubleReason::CorruptFile, "a file in `replica/` was corrupt: this host has forgotten which partitions were deleted, and its \
                  replicas do not vote until they are registered again",
             );
         }
@@ -124,7 +127,7 @@ impl Context {
 
     pub(crate) fn sync_identity_blocking(&self) -> Result<(), IdentityError> {
         self.directories.sync().and_then(|()| self.incarnations.sync()).inspect_err(|why| {
-            self.troubles.record(why);
+            self.troubles.record(TroubleReason::Storage, why);
             self.sync_identity_soon();
         })
     }
@@ -155,7 +158,10 @@ impl Context {
             let this = Arc::clone(&self);
             let scrub = move || [this.directories.scrub(), this.incarnations.scrub(), this.inventory.scrub()];
             for path in self.tasks.block(scrub).await.into_iter().flatten().flatten() {
-                self.troubles.record(format_args!("{path} was corrupt or missing, and is written again"));
+                self.troubles.record(
+                    TroubleReason::CorruptFile,
+                    format_args!("{path} was corrupt or missing, and is written again"),
+                );
                 self.sync_identity_soon();
             }
         }
@@ -168,7 +174,7 @@ impl Context {
         }
         let this = Arc::clone(self);
         self.tasks.block(move || this.inventory.sync()).await?.inspect_err(|why| {
-            self.troubles.record(why);
+            self.troubles.record(TroubleReason::Storage, why);
             self.sync_identity_soon();
         })
     }
@@ -176,7 +182,7 @@ impl Context {
     /// Writes the changes that were left to the background. Blocks.
     pub(crate) fn flush_identity(&self) {
         if let Err(why) = self.directories.sync().and(self.incarnations.sync()).and(self.inventory.sync()) {
-            self.troubles.record(why);
+            self.troubles.record(TroubleReason::Storage, why);
         }
     }
 

@@ -9,6 +9,7 @@ use crate::context::telemetry::event;
 use crate::identity::{Action, IdentityEvent};
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
+use crate::reason::TroubleReason;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, StoredAddress};
@@ -174,7 +175,7 @@ fn common_protocol(group: &LedGroup<'_>) -> Option<Protocol> {
             let problem = format!(
                 "the group requires protocol {required}, and member {peer} speaks protocol {spoken}: upgrade it"
             );
-            group.mailbox.troubles().record(problem);
+            group.mailbox.troubles().record(TroubleReason::OldProtocol, problem);
         }
         common = common.min(spoken);
     }

@@ -40,6 +40,7 @@ use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
+use crate::reason::FailureReason;
 use crate::util::mutant::mutant;
 use crate::util::timestamp::Timestamp;
 use crate::wire::dedup::CommandHeader;
@@ -90,6 +91,8 @@ struct Inner {
     /// New commands and reads are refused.
     is_closing: bool,
     ended: Option<Error>,
+    /// Set if `ended` is a failure.
+    failure: Option<FailureReason>,
     /// Whether the [`Activity`] has been dropped, so that neither the driver nor the applier works
     /// on the group any more.
     is_finished: bool,
@@ -125,7 +128,7 @@ pub(crate) struct FailOnDrop(pub(crate) Arc<Mailbox>);
 impl Drop for FailOnDrop {
     fn drop(&mut self) {
         if !self.0.has_ended() {
-            self.0.fail("its driver task ended unexpectedly; see the panic message");
+            self.0.fail(FailureReason::Internal, "its driver task ended unexpectedly; see the panic message");
         }
     }
 }
@@ -144,6 +147,7 @@ impl Mailbox {
             progress: Progress { applied, ..Progress::default() },
             is_closing: false,
             ended: None,
+            failure: None,
             is_finished: false,
         };
         let context = Arc::clone(context);
@@ -207,19 +211,30 @@ impl Mailbox {
         inner.session.is_idle() && inner.readers.is_empty() && inner.waiting.is_empty()
     }
 
-    pub(crate) fn fail(&self, why: impl Display) {
+    pub(crate) fn failure(&self) -> Option<FailureReason> {
+        self.inner.lock().failure
+    }
+
+    pub(crate) fn fail(&self, reason: FailureReason, why: impl Display) {
         let why = why.to_string();
         if !self.has_ended() {
             self.context.metrics.failures.increment(1);
             event!(error, "replica failed", member = self.context.id, group = self.group, error = why);
         }
-        self.end(&Error::Failed { group: self.group, why });
+        self.end_with(&Error::Failed { group: self.group, why }, Some(reason));
     }
 
     /// Ends the replica and fails everything that is pending. The first reason is kept.
     pub(crate) fn end(&self, why: &Error) {
+        self.end_with(why, None);
+    }
+
+    fn end_with(&self, why: &Error, failure: Option<FailureReason>) {
         let mut inner = self.inner.lock();
-        inner.ended.get_or_insert_with(|| why.clone());
+        if inner.ended.is_none() {
+            inner.ended = Some(why.clone());
+            inner.failure = failure;
+        }
         self.has_ended.store(true, Ordering::Release);
         inner.session.fail_all(why);
         inner.progress.save = None;

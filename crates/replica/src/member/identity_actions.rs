@@ -129,9 +129,9 @@ impl Member {
             }
             Action::ConfirmMembers { asker } => self.questions.push(asker, &self.mailbox, self.now),
             Action::NoteUnregistered(member) => self.liveness.record_announcement(member, self.now),
-            Action::Report(trouble) => self.mailbox.troubles().record(trouble),
+            Action::Report(trouble) => self.mailbox.troubles().record(trouble.reason(), trouble),
             Action::EndAsRemoved => self.mailbox.end(&Error::Removed { group }),
-            Action::Fail(failure) => self.mailbox.fail(failure),
+            Action::Fail(failure) => self.mailbox.fail(failure.reason(), failure),
             Action::AppendFence | Action::Propose(_) => {
                 debug_assert!(false, "only the leader's controller asks for {action:?}");
             }

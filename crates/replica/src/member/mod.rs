@@ -62,6 +62,7 @@ use crate::mailbox::route::{EventKind, Report, Route};
 use crate::mailbox::session::Pause;
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::network::{Network, Source};
+use crate::reason::{FailureReason, TroubleReason};
 use crate::wire::admin_request::{Operation, Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
@@ -220,9 +221,9 @@ impl Member {
             // Backpressure is not a problem.
             Ok(()) | Err(NodeError::Busy { .. }) => {}
             // This member would serve a history that the group has abandoned.
-            Err(e @ NodeError::Diverged { .. }) => self.mailbox.fail(e),
+            Err(e @ NodeError::Diverged { .. }) => self.mailbox.fail(FailureReason::OtherHistory, e),
             Err(NodeError::Failed { .. }) if self.restart_at.is_some() => {}
-            Err(e) => self.mailbox.troubles().record(e),
+            Err(e) => self.mailbox.troubles().record(TroubleReason::Raft, e),
         }
     }
 
@@ -401,7 +402,7 @@ impl Member {
             event!(error, "state diverged", group = self.node.group(), peer = member, index = index);
             let problem =
                 format!("the state of member {member} has diverged: its digest at index {index} differs");
-            self.mailbox.troubles().record(problem);
+            self.mailbox.troubles().record(TroubleReason::Diverged { member }, problem);
         }
         self.gauges.set_diverged(digests.diverged().next().is_some());
     }

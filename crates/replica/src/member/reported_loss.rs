@@ -5,6 +5,7 @@ use seawall::raft::{Forgotten, Node, NodeResult};
 
 use crate::context::Context;
 use crate::context::troubles::Troubles;
+use crate::reason::TroubleReason;
 
 #[derive(Default)]
 pub(super) struct ReportedLoss {
@@ -51,8 +52,7 @@ impl ReportedLoss {
         self.is_recovering = true;
         let declared = node.declare_data_loss();
         self.unrecorded = node.status().forgotten;
-        troubles.record(
-            "this member's directory is not the one that its peers remember: it has lost its data, and does not \
+        troubles.record(TroubleReason::LostData, "this member's directory is not the one that its peers remember: it has lost its data, and does not \
              vote until it has caught up",
         );
         declared

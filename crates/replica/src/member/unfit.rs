@@ -6,6 +6,7 @@ use super::driver_clock::DriverClock;
 use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
+use crate::reason::{FailureReason, TroubleReason};
 use crate::wire::frame::Body;
 use seawall::groups::Position;
 use seawall::raft::{NodeError, PeerStatus};
@@ -19,13 +20,14 @@ impl Member {
         let cause = if let NodeError::Failed { cause, .. } = error { cause } else { error };
         let is_full = matches!(cause, NodeError::Storage(e) if e.is_full());
         if !is_full || self.node.storage().log().wal().poisoned().is_some() {
-            self.mailbox.fail(error);
+            self.mailbox.fail(FailureReason::of_node(error), error);
         } else if self.restart_at.is_none() {
             self.restart_at = Some(self.now + RESTART_TICKS);
             self.context().balancer.set_unready();
-            self.mailbox
-                .troubles()
-                .record(format_args!("this replica pauses until the disk has space: {cause}"));
+            self.mailbox.troubles().record(
+                TroubleReason::FullDisk,
+                format_args!("this replica pauses until the disk has space: {cause}"),
+            );
             self.check_leader();
         }
     }
@@ -63,7 +65,7 @@ impl Member {
     pub(super) fn withholds_snapshot(&self, receiver: u64) -> bool {
         let is_diverged = self.is_outvoted(self.node.id());
         if is_diverged {
-            self.mailbox.troubles().record(format_args!(
+            self.mailbox.troubles().record(TroubleReason::SnapshotWithheld { member: receiver }, format_args!(
                 "the snapshot for member {receiver} is withheld, because this member's state has diverged. Another \
                  voter that is up to date must send it: start one, or promote a learner. If no other copy is left, \
                  restart this member to accept its state"

@@ -7,6 +7,7 @@ use seawall::raft::NodeError;
 use tokio::task::JoinError;
 
 use crate::identity::IdentityError;
+use crate::reason::TroubleReason;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::UnloadableSnapshot;
 use crate::wire::protocol::Protocol;
@@ -143,4 +144,48 @@ pub(crate) enum CallerError {
     Snapshot { peer: u64, source: TransferError },
     #[error("member {peer}: {source}")]
     InvalidFrame { peer: u64, source: io::Error },
+}
+
+impl Refusal {
+    pub(super) fn reason(&self) -> TroubleReason {
+        match self {
+            Refusal::InvalidHello | Refusal::InvalidIntroduction { .. } => TroubleReason::Connection,
+            Refusal::WrongMember { .. } | Refusal::DuplicateMember { .. } | Refusal::UnknownMember { .. } => {
+                TroubleReason::WrongAddress
+            }
+            Refusal::NoCommonProtocol { .. } | Refusal::OldProtocol { .. } => TroubleReason::OldProtocol,
+            Refusal::OtherClusterName { .. }
+            | Refusal::OtherDirectories { .. }
+            | Refusal::OtherClusterId { .. } => TroubleReason::OtherCluster,
+            Refusal::UnverifiedDirectory { .. }
+            | Refusal::RolledBack { .. }
+            | Refusal::DirectoryChanged { .. } => TroubleReason::PeerLostData,
+            Refusal::UnstoredDirectory { .. } | Refusal::Identity(_) => TroubleReason::Storage,
+            #[cfg(feature = "tls")]
+            Refusal::Certificate(_) => TroubleReason::Certificate,
+        }
+    }
+}
+
+impl TransferError {
+    pub(super) fn reason(&self) -> TroubleReason {
+        match self {
+            TransferError::Unloadable(UnloadableSnapshot::Protocol { .. }) => TroubleReason::OldProtocol,
+            TransferError::Unloadable(UnloadableSnapshot::Application { .. }) => {
+                TroubleReason::OldApplication
+            }
+            TransferError::Refused(refusal) => refusal.reason(),
+            _ => TroubleReason::SnapshotTransfer,
+        }
+    }
+}
+
+impl CallerError {
+    pub(super) fn reason(&self) -> TroubleReason {
+        match self {
+            CallerError::Handshake(ConnectionError::Refused(refusal)) => refusal.reason(),
+            CallerError::Handshake(_) | CallerError::InvalidFrame { .. } => TroubleReason::Connection,
+            CallerError::Snapshot { source, .. } => source.reason(),
+        }
+    }
 }

@@ -27,6 +27,7 @@ use super::peer::{Dialed, Peer, Versions};
 use super::runs::RunConnection;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;
+use crate::reason::TroubleReason;
 use crate::util::mutant::mutant;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
 use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
@@ -264,7 +265,7 @@ async fn call(
     }
     if is_replaced {
         event!(warn, "a member has a new directory", member = context.id, peer = peer);
-        context.troubles.record(format!(
+        context.troubles.record(TroubleReason::PeerLostData, format!(
             "member {peer} has a new directory, so it has lost its data; it does not vote until it has caught up"
         ));
     }

@@ -20,6 +20,7 @@ use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, Route};
 use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
+use crate::reason::TroubleReason;
 use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
@@ -182,15 +183,16 @@ impl Network {
     pub(super) fn check_rollback(&self, peer: u64, remembered: Start) {
         let context = &self.context;
         if let Err(why) = context.set_aside.check_rollback(remembered) {
-            context
-                .troubles
-                .record(format_args!("a log that was set aside is outdated; never put it back: {why}"));
+            context.troubles.record(
+                TroubleReason::Storage,
+                format_args!("a log that was set aside is outdated; never put it back: {why}"),
+            );
         }
         let log = self.log.lock().clone();
         let may_exist = |group| log.as_ref().is_none_or(|log| log.group(group).is_some());
         if mutant!(context.incarnations.check_rollback(remembered, may_exist), AnyReplica => false) {
             event!(error, "this directory was rolled back", member = context.id, peer = peer);
-            context.troubles.record(format_args!(
+            context.troubles.record(TroubleReason::LostData, format_args!(
                 "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"
             ));
             context.directories.mark_lost(&self.unprotected_groups_with(context.id));

@@ -17,6 +17,7 @@ use super::{address_lookup, snapshots};
 use crate::context::invitations::Invitation;
 use crate::mailbox::route::EventKind;
 use crate::network::transport::Connection;
+use crate::reason::TroubleReason;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
@@ -53,20 +54,26 @@ async fn accept(network: Arc<Network>, connections: Arc<Semaphore>) {
         let (connection, address) = match network.transport().next().await {
             Ok(accepted) => accepted,
             Err(e) => {
-                context.troubles.record(format!("cannot accept a connection: {e}"));
+                context
+                    .troubles
+                    .record(TroubleReason::Connection, format!("cannot accept a connection: {e}"));
                 sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         let Ok(permit) = Arc::clone(&connections).try_acquire_owned() else {
             context.metrics.refused_connections.increment(1);
-            context.troubles.record_from(address.as_deref(), "refused a connection: too many are open");
+            context.troubles.record_from(
+                address.as_deref(),
+                TroubleReason::Connection,
+                "refused a connection: too many are open",
+            );
             continue;
         };
         let network = Arc::clone(&network);
         context.tasks.spawn(async move {
             if let Err(why) = serve(&network, connection, address.as_deref()).await {
-                network.context().troubles.record_from(address.as_deref(), why);
+                network.context().troubles.record_from(address.as_deref(), why.reason(), why);
             }
             drop(permit);
         });
@@ -148,7 +155,7 @@ async fn read(
                 frame => deliver(network, &mut caller, frame).await,
             };
             if let Err(why) = delivered {
-                network.context().troubles.record_from(address, why);
+                network.context().troubles.record_from(address, why.reason(), why);
             }
         }
         if caller.unconfirmed_address.is_some() {
@@ -219,7 +226,9 @@ fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
     if caller.unconfirmed_address.is_none() {
         context.invitations.deliver(invitation);
     } else if context.invitations.has_subscriber() {
-        context.troubles.record(Refusal::UnknownMember { own: context.id, peer: caller.id });
+        context
+            .troubles
+            .record(TroubleReason::WrongAddress, Refusal::UnknownMember { own: context.id, peer: caller.id });
     }
 }
 

@@ -56,9 +56,10 @@ pub(crate) fn send_snapshot(network: &Arc<Network>, origin: SnapshotOrigin, snap
             Ok(()) => context.metrics.snapshots_sent.increment(1),
             Err(why) => {
                 context.metrics.snapshots_failed.increment(1);
-                context
-                    .troubles
-                    .record(format!("cannot send a snapshot of group {group} to member {to}: {why}"));
+                context.troubles.record(
+                    why.reason(),
+                    format!("cannot send a snapshot of group {group} to member {to}: {why}"),
+                );
                 sleep(RETRY_AFTER).await;
             }
         }

@@ -30,6 +30,7 @@ use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::identity::{ReplicaRecord, Standing};
 use crate::mailbox::Mailbox;
+use crate::reason::{FailureReason, TroubleReason};
 
 /// Groups share this many locks, which also limits the operations that run at a time.
 const GROUP_LOCKS: u64 = 64;
@@ -129,7 +130,7 @@ impl<M: StateMachine> Supervisor<M> {
         let opening: Vec<_> = stored.map(|group| this.run(group, move |this| this.reopen(group))).collect();
         for opened in opening {
             if let Err(e) = opened.await {
-                context.troubles.record(e);
+                context.troubles.record(TroubleReason::Partition, e);
             }
         }
         context.tasks.spawn(Self::accept_invitations(
@@ -233,6 +234,7 @@ impl<M: StateMachine> Supervisor<M> {
 
     async fn start_replica(self: &Arc<Self>, group: u64, beginning: Beginning) -> Result<Replica<M>, Error> {
         let machine = self.call_factory(group, "opened", move |factory| factory.open(group)).await;
+        let has_machine = machine.is_ok();
         let started = match (machine, beginning) {
             (Err(e), _) => Err(e),
             (Ok(machine), Beginning::Open) => self.host.open(group, machine).await,
@@ -241,7 +243,12 @@ impl<M: StateMachine> Supervisor<M> {
         };
         let replica = started.inspect_err(|e| {
             if self.is_stored(group) {
-                self.host.runtime().start_failed(group, e);
+                let reason = match e {
+                    _ if !has_machine => Some(FailureReason::StateMachine),
+                    Error::Failed { .. } => self.host.failure(group),
+                    _ => None,
+                };
+                self.host.runtime().start_failed(group, reason.unwrap_or(FailureReason::Storage), e.clone());
                 self.suspects.add(group);
             }
         })?;
@@ -302,7 +309,7 @@ impl<M: StateMachine> Supervisor<M> {
             }
             let decision = policy.decide(invitation, predecessor);
             if decision == Decision::Decline {
-                context.troubles.record(format_args!(
+                context.troubles.record(TroubleReason::DeletedHere { group }, format_args!(
                     "group {group} was deleted on this host, and others still run it. Delete it there too, or \
                      move this host's replica to another host"
                 ));
@@ -315,7 +322,9 @@ impl<M: StateMachine> Supervisor<M> {
             let shared = Arc::clone(&context);
             context.tasks.spawn(async move {
                 if let Err(e) = joined.await {
-                    shared.troubles.record(format_args!("cannot join a group: {e}"));
+                    shared
+                        .troubles
+                        .record(TroubleReason::Partition, format_args!("cannot join a group: {e}"));
                     sleep(shared.settings.ticks(REPEAT_TICKS)).await;
                 }
                 this.upgrade().map(|this| this.joining.lock().remove(&group));
@@ -384,10 +393,12 @@ impl<M: StateMachine> Supervisor<M> {
                 return Ok(());
             }
             Arc::clone(&this).delete_replica(group, DeletionCause::Removal).await.inspect_err(|e| {
-                this.context().troubles.record(format_args!("cannot delete a removed replica: {e}"));
+                this.context()
+                    .troubles
+                    .record(TroubleReason::Partition, format_args!("cannot delete a removed replica: {e}"));
                 // The next round then repeats the deletion.
                 if this.is_stored(group) {
-                    this.host.runtime().start_failed(group, e);
+                    this.host.runtime().start_failed(group, FailureReason::Storage, e.clone());
                     this.suspects.add(group);
                 }
             })
@@ -416,7 +427,9 @@ impl<M: StateMachine> Supervisor<M> {
             let cleaned = this.run(group, move |this| this.clean_up(ended, deletion));
             drop(this);
             let Err(e) = cleaned.await else { return };
-            context.troubles.record(format_args!("cannot delete a removed replica: {e}"));
+            context
+                .troubles
+                .record(TroubleReason::Partition, format_args!("cannot delete a removed replica: {e}"));
             sleep(context.settings.ticks(REPEAT_TICKS)).await;
         }
     }

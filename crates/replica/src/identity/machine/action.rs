@@ -2,6 +2,7 @@
 
 use super::timer::IdentityTimer;
 use crate::identity::record::ReplicaRecord;
+use crate::reason::{FailureReason, TroubleReason};
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registration::Registration;
 use crate::wire::registry::RegistryChange;
@@ -96,4 +97,26 @@ pub(crate) enum IdentityFailure {
          copy of this directory, then call `Host::delete_group`"
     )]
     LedAfterRemoval,
+}
+
+impl IdentityTrouble {
+    pub(crate) fn reason(self) -> TroubleReason {
+        match self {
+            IdentityTrouble::Displaced => TroubleReason::LostData,
+            IdentityTrouble::TwoGroups { .. } | IdentityTrouble::OtherHistory { .. } => {
+                TroubleReason::OtherHistory
+            }
+        }
+    }
+}
+
+impl IdentityFailure {
+    pub(crate) fn reason(self) -> FailureReason {
+        match self {
+            IdentityFailure::Rivalled { .. } | IdentityFailure::OtherTimeline { .. } => {
+                FailureReason::OtherHistory
+            }
+            IdentityFailure::LedAfterRemoval => FailureReason::LedAfterRemoval,
+        }
+    }
 }
