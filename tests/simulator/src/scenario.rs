@@ -8,9 +8,6 @@ use seawall_replica::HostOptions;
 
 use crate::random::Random;
 
-/// Whether the product has the calls and options that 641c9905 lacks.
-const IS_CURRENT: bool = cfg!(not(feature = "earlier-release"));
-
 /// `retained_bytes` and `max_log_bytes` of a short log.
 pub const SHORT_LOG_BYTES: u64 = 100_000;
 
@@ -50,13 +47,11 @@ pub struct Scenario {
     pub timeout: Duration,
     pub max_pending_bytes: u64,
     /// Whether the queues are so short that a few small commands fill them.
-    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub has_tiny_limits: bool,
     /// Whether the limits on the bytes in the log are so low that a run reaches them.
     pub has_short_log: bool,
     /// Whether the hosts leave it to `Partitions` to open, join and delete replicas.
     pub uses_partitions: bool,
-    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub is_encrypted: bool,
     pub has_tls: bool,
     pub drivers: usize,
@@ -97,8 +92,8 @@ impl Scenario {
             timeout: Duration::from_secs(random.one_of([1, 5, 5, 5, 60])),
             max_pending_bytes: random.one_of([128 << 20, 16 * largest_command + 10_000]),
             has_tiny_limits: largest_command <= 1000 && random.one_in(2),
-            has_short_log: random.one_in(3) && IS_CURRENT,
-            uses_partitions: random.one_in(4) && IS_CURRENT,
+            has_short_log: random.one_in(3),
+            uses_partitions: random.one_in(4),
             is_encrypted: random.one_in(5),
             has_tls: random.one_in(20),
             drivers: random.one_of([1, 2, 2, 3]),
@@ -122,7 +117,7 @@ impl Scenario {
             largest_command,
             segment_size: self.segment_size.min(256 << 10),
             state_bytes: self.state_bytes.min(10_000),
-            uses_partitions: self.uses_partitions || (random.one_in(3) && IS_CURRENT),
+            uses_partitions: self.uses_partitions || random.one_in(3),
             ..self
         }
     }
@@ -132,11 +127,9 @@ impl Scenario {
     }
 
     /// The options of a member's log, without its id.
-    #[cfg_attr(feature = "earlier-release", allow(unused_variables))]
     pub fn wal_options(&self, member: u64) -> Options {
         // Bit rot is aimed at a command by its bytes, which compression would hide.
         let options = Options::new().segment_size(self.segment_size).compression(Compression::Never);
-        #[cfg(not(feature = "earlier-release"))]
         if self.is_encrypted {
             return options.encryption(crate::environment::keys::encryption_of(member));
         }
@@ -162,11 +155,9 @@ impl Scenario {
         if let Some(entries) = self.snapshot_every {
             options = options.snapshot_every(entries);
         }
-        #[cfg(not(feature = "earlier-release"))]
         if self.has_tiny_limits {
             options = options.tiny_limits();
         }
-        #[cfg(not(feature = "earlier-release"))]
         if self.has_short_log {
             options = options.retained_bytes(SHORT_LOG_BYTES).max_log_bytes(SHORT_LOG_BYTES);
         }

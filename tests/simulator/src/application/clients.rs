@@ -200,28 +200,23 @@ pub async fn propose(handle: &Handle, kind: CommandKind, padding: u64) -> Result
     outcome
 }
 
-/// The state of the member, however stale.
 /// Proposes a command, and checks that a task which waits for the state to change is woken.
 pub async fn propose_and_await(handle: &Handle) -> Result<Position, Error> {
     let proposing = propose(handle, CommandKind::Plain, 0);
-    #[cfg(feature = "earlier-release")]
-    return proposing.await;
-    #[cfg(not(feature = "earlier-release"))]
-    {
-        let before = local_state(handle).await.map_or(0, |state| state.commands);
-        report::called("Replica::wait_for");
-        let replica = handle.replica.clone();
-        let has_grown = move |journal: &Journal| (journal.position().commands > before).then_some(());
-        let mut waiting = tokio::task::JoinSet::new();
-        waiting.spawn(async move { replica.wait_for(has_grown).await });
-        let answer = proposing.await?;
-        if timeout(LATENESS, waiting.join_next()).await.is_err() {
-            fail(Property::CallsReturn, format!("`wait_for` on {} has missed a command", handle.boot.site));
-        }
-        Ok(answer)
+    let before = local_state(handle).await.map_or(0, |state| state.commands);
+    report::called("Replica::wait_for");
+    let replica = handle.replica.clone();
+    let has_grown = move |journal: &Journal| (journal.position().commands > before).then_some(());
+    let mut waiting = tokio::task::JoinSet::new();
+    waiting.spawn(async move { replica.wait_for(has_grown).await });
+    let answer = proposing.await?;
+    if timeout(LATENESS, waiting.join_next()).await.is_err() {
+        fail(Property::CallsReturn, format!("`wait_for` on {} has missed a command", handle.boot.site));
     }
+    Ok(answer)
 }
 
+/// The state of the member, however stale.
 pub async fn local_state(handle: &Handle) -> Option<Position> {
     handle.replica.read_within(Duration::MAX, Journal::position).await.ok()
 }

@@ -4,7 +4,6 @@ mod boot;
 pub mod clients;
 mod handle;
 mod journal;
-#[cfg(not(feature = "earlier-release"))]
 mod partitions;
 mod process;
 mod replicas;

@@ -11,7 +11,6 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::Boot;
-#[cfg(not(feature = "earlier-release"))]
 use super::partitions::PartitionSet;
 use super::replicas::Replicas;
 use crate::environment::Device;
@@ -35,9 +34,7 @@ pub struct Process {
     /// By member, the address that `Host::set_address` has put in place of the configured one.
     pub set_addresses: Mutex<BTreeMap<u64, String>>,
     /// The stage of the certificates in use, which `Host::set_tls` advances.
-    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub rotation_stage: Mutex<RotationStage>,
-    #[cfg(not(feature = "earlier-release"))]
     partition_set: PartitionSet,
     runtime: OnceLock<tokio::runtime::Handle>,
     service: Mutex<Option<Service>>,
@@ -60,17 +57,9 @@ async fn start_host(
     log: RaftOptions,
     addresses: Vec<(u64, String)>,
 ) -> Result<Service, Box<dyn std::error::Error>> {
-    #[cfg(not(feature = "earlier-release"))]
-    {
-        let host = options.start_on(disk, log, addresses).await?;
-        report::called("Host::log");
-        Ok(Service { log: host.log().ok_or("the host has no log")?, host })
-    }
-    #[cfg(feature = "earlier-release")]
-    {
-        let log = log.open_on(disk)?;
-        Ok(Service { host: options.start(log.clone(), addresses).await?, log })
-    }
+    let host = options.start_on(disk, log, addresses).await?;
+    report::called("Host::log");
+    Ok(Service { log: host.log().ok_or("the host has no log")?, host })
 }
 
 impl Process {
@@ -80,7 +69,6 @@ impl Process {
             rotation_stage: Mutex::new(boot.rotation_stage),
             boot,
             replicas: Replicas::default(),
-            #[cfg(not(feature = "earlier-release"))]
             partition_set: PartitionSet::default(),
             runtime: OnceLock::new(),
             service: Mutex::default(),
@@ -110,7 +98,6 @@ impl Process {
                     network::end_process(self.pid, Death::Kill);
                 }
             }
-            #[cfg(not(feature = "earlier-release"))]
             if self.boot.scenario.uses_partitions {
                 self.spawn(self.run_partitions());
             }
@@ -137,7 +124,6 @@ impl Process {
         Ok(service)
     }
 
-    #[cfg(not(feature = "earlier-release"))]
     pub(super) fn partition_set(&self) -> &PartitionSet {
         &self.partition_set
     }
@@ -200,7 +186,6 @@ impl Process {
     pub fn drop_handles(&self) {
         self.tasks.lock().abort_all();
         self.replicas.forget_all();
-        #[cfg(not(feature = "earlier-release"))]
         self.partition_set.close();
         let service = self.service.lock().take();
         drop(service);

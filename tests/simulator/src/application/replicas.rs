@@ -119,7 +119,6 @@ impl Process {
         if self.replicas.runs(incarnation) || !incarnation.is_placed_on(self.id()) {
             return self.replicas.runs(incarnation);
         }
-        #[cfg(not(feature = "earlier-release"))]
         if self.boot.scenario.uses_partitions && self.start_partition(incarnation).await {
             return true;
         }
@@ -255,7 +254,6 @@ impl Process {
     pub async fn delete_unplaced(&'static self, group: u64) -> bool {
         let _busy = self.replicas.lock(group).await;
         let Some(service) = self.service() else { return false };
-        #[cfg(not(feature = "earlier-release"))]
         if self.is_left_to_partitions(&service, group)
             && !matches!(service.host.replicas().get(&group), Some(Err(Error::Stopped { .. })))
         {
@@ -275,7 +273,6 @@ impl Process {
     }
 
     async fn delete_group(&'static self, service: &Service, group: u64) -> Result<(), Error> {
-        #[cfg(not(feature = "earlier-release"))]
         if self.boot.scenario.uses_partitions {
             return self.delete_partition(group).await;
         }

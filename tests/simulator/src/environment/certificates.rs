@@ -12,7 +12,6 @@ pub const STAGES_PER_ROTATION: usize = 3;
 pub struct RotationStage(usize);
 
 impl RotationStage {
-    #[cfg(not(feature = "earlier-release"))]
     pub fn next(self) -> RotationStage {
         RotationStage(self.0 + 1)
     }
@@ -24,7 +23,6 @@ impl RotationStage {
     }
 
     /// The member's certificate from an authority that no host in this stage trusts.
-    #[cfg(not(feature = "earlier-release"))]
     pub fn untrusted_tls_of(self, member: u64) -> Tls {
         self.issued_by(self.0 / STAGES_PER_ROTATION + 2, member)
     }

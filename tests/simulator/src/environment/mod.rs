@@ -3,7 +3,6 @@
 pub mod certificates;
 mod conditions;
 mod device;
-#[cfg(not(feature = "earlier-release"))]
 pub mod keys;
 pub mod network;
 mod volume;

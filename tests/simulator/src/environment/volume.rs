@@ -30,7 +30,6 @@ pub struct Volume {
     /// By member, the outdated address in the configuration file, or `None` if it lists none.
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
     /// The partitions that the application has deleted here, which do not return by themselves.
-    #[cfg_attr(feature = "earlier-release", allow(dead_code))]
     pub deleted: BTreeSet<u64>,
     pub has_bit_rot: bool,
     /// Whether the machine has ever run on another volume.

@@ -64,7 +64,6 @@ pub async fn request(
 }
 
 /// The changes that one call makes to a group.
-#[cfg(not(feature = "earlier-release"))]
 pub struct Changes {
     group: &'static Incarnation,
     changes: Vec<Change>,
@@ -72,7 +71,6 @@ pub struct Changes {
     count: Option<u64>,
 }
 
-#[cfg(not(feature = "earlier-release"))]
 impl Changes {
     pub fn begin(group: &'static Incarnation, changes: Vec<Change>) -> Changes {
         let mut membership = group.membership();

@@ -2,7 +2,6 @@
 
 mod actions;
 mod assessment;
-#[cfg(not(feature = "earlier-release"))]
 mod leader_placement;
 mod membership_calls;
 mod recovery;

@@ -198,7 +198,6 @@ async fn pick_new_leader(
     // A member that has diverged or is drained is refused as a leader.
     let id = random.choose(voters).filter(|_| random.one_in(2) && group.placement().tainted.is_empty())?;
     let process = world.server(id).process()?;
-    #[cfg(not(feature = "earlier-release"))]
     (!super::leader_placement::is_drained(process).await).then_some(())?;
     group.placement().transferred_to.insert(process.id());
     Some(id)

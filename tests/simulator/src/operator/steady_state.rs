@@ -43,15 +43,12 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
         await_members(world, group, Property::Quiesces, is_at_rest).await;
     }
     check_restart(world, random).await;
-    #[cfg(not(feature = "earlier-release"))]
     super::leader_placement::check_leader_placement(world).await;
-    #[cfg(not(feature = "earlier-release"))]
     check_strays(world).await;
     check_space(world).await;
 }
 
 /// `Partitions` deletes the replicas of the groups that a host has left, without the operator.
-#[cfg(not(feature = "earlier-release"))]
 async fn check_strays(world: &'static World) {
     if !world.scenario.deletes_strays() {
         return;
@@ -73,7 +70,6 @@ async fn check_strays(world: &'static World) {
 }
 
 /// Describes the replica of a host that is no member of its group.
-#[cfg(not(feature = "earlier-release"))]
 fn stray_replica(server: &Server, group: &Incarnation) -> Option<String> {
     if group.membership().newest().has(server.id) {
         return None;

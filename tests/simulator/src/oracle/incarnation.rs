@@ -60,7 +60,6 @@ impl Incarnation {
         INCARNATIONS.lock()[number]
     }
 
-    #[cfg(not(feature = "earlier-release"))]
     pub fn first_of(group: u64) -> &'static Incarnation {
         INCARNATIONS.lock().iter().find(|it| it.group == group).expect("only planned groups have leaders")
     }

@@ -48,7 +48,6 @@ impl Step {
         Some(())
     }
 
-    #[cfg(not(feature = "earlier-release"))]
     pub(super) async fn reencrypt(&mut self) -> Option<()> {
         self.world.scenario.is_encrypted.then_some(())?;
         let process = self.hit_server().process()?;

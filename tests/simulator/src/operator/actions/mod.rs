@@ -2,13 +2,11 @@
 //! it is still in progress.
 
 mod addresses;
-#[cfg(not(feature = "earlier-release"))]
 mod certificates;
 mod clients;
 mod disks;
 mod members;
 mod networks;
-#[cfg(not(feature = "earlier-release"))]
 mod placement;
 mod processes;
 mod state_machines;
@@ -179,17 +177,11 @@ impl Action {
             Action::Remove => step.remove().await,
             Action::ForceRemove => step.force_remove().await,
             Action::TransferLeader => step.transfer_leader().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::PreferLeader => step.prefer_leader().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::Drain => step.drain().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::SetMembers => step.set_members().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::ReplaceHost => step.replace_host().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::Reencrypt => step.reencrypt().await,
-            #[cfg(not(feature = "earlier-release"))]
             Action::RotateCertificates => step.rotate_certificates().await,
             Action::MoveReplica => step.move_replica().await,
             Action::ReplaceMember => step.replace_member().await,
@@ -234,8 +226,6 @@ impl Action {
             Action::ResetConnections => step.reset_connections(),
             Action::MoveAddress => step.move_address().await,
             Action::CrossAddress => step.cross_address().await,
-            #[cfg(feature = "earlier-release")]
-            _ => None,
         };
     }
 }
