@@ -361,6 +361,7 @@ fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) ->
     let wal = log.wal();
     let context = Context::load(id, settings, metrics, wal.disk(), wal.uuid(), &log.groups())
         .map_err(Error::invalid)?;
+    context.check_truncated_tail(log);
     if let Some(directory) = context.inventory.unfinished_rebuild() {
         // A group that is older than the identity files would count as restored.
         context.sync_identity_blocking().map_err(Error::invalid)?;

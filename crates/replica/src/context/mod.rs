@@ -10,6 +10,7 @@ pub(crate) mod settings;
 pub(crate) mod tasks;
 pub(crate) mod telemetry;
 pub(crate) mod troubles;
+mod truncated_tail;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -190,6 +190,12 @@ impl Incarnations {
         self.set_record(group, self.record(group).unwrap_or_default().deleted());
     }
 
+    /// Gives a replica that may have lost its latest writes another id.
+    pub(crate) fn mark_outdated(&self, group: u64) {
+        let record = self.record(group).unwrap_or_default().rolled_back();
+        self.set_record(group, ReplicaRecord { nonce: random_id(), ..record });
+    }
+
     /// Gives a replica that starts without entries another id than its predecessor had. Returns
     /// whether there was one; the file must then be synced before the replica starts.
     pub(crate) fn start_empty(&self, group: u64, start: GroupStart) -> bool {

@@ -37,7 +37,7 @@
 //!
 //! **Rolled-back directories.** A disk image keeps its replica ids. Hosts therefore remember each
 //! other's latest start, and a directory that has forgotten one takes new ids. So does one
-//! whose log `seawall repair` has truncated.
+//! whose log `seawall repair` has truncated, or whose last block had a flipped bit.
 
 mod credentials;
 mod directories;
