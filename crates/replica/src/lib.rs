@@ -132,6 +132,9 @@ pub use network::transport::{Tcp, Transport};
 pub use partitions::Partitions;
 pub use partitions::factory::Factory;
 pub use reason::{FailureReason, TroubleReason};
+#[cfg(feature = "test-hooks")]
+#[doc(hidden)]
+pub use util::hooks;
 
 /// The README's code is compiled with the tests.
 #[cfg(doctest)]

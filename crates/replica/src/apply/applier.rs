@@ -33,6 +33,7 @@ use crate::context::telemetry::event;
 use crate::mailbox::admission::AppliedBatch;
 use crate::mailbox::{Activity, Mailbox};
 use crate::reason::TroubleReason;
+use crate::util::hooks::{self, RareBranch};
 
 /// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
 /// handing them to a separate task.
@@ -277,7 +278,8 @@ impl<M: StateMachine> Applier<M> {
         let effects = applied.inspect_err(|why| self.mailbox.fail(why.reason(), why))?;
         let elapsed = started.elapsed();
         let count = effects.entries;
-        self.is_slow.store(elapsed >= SHORT_SLICE, Ordering::Relaxed);
+        self.is_slow
+            .store(elapsed >= SHORT_SLICE || hooks::takes(RareBranch::SlowStateMachine), Ordering::Relaxed);
         self.context().metrics.apply_seconds.record(elapsed);
         let mut queue = self.queue.lock();
         queue.growth.add(count, effects.bytes);

@@ -10,6 +10,7 @@ use crate::identity::{Action, IdentityEvent};
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::reason::TroubleReason;
+use crate::util::hooks::{self, Moment};
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, StoredAddress};
@@ -91,6 +92,7 @@ impl Controller {
         change.set_context(context.into());
         change.set_changes(vec![single].into());
         self.last_change = node.propose_conf_change(change, NO_TIMEOUT)?.position().0;
+        hooks::reach(node.group(), Moment::ChangeProposed);
         self.reviewed = None;
         Ok(())
     }

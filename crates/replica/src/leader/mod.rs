@@ -3,6 +3,7 @@
 pub(crate) mod admin_queue;
 mod controller;
 pub(crate) mod forwarded_commands;
+mod founding;
 mod lag_watch;
 pub(crate) mod led_group;
 mod placement;
@@ -18,10 +19,12 @@ use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
 use crate::leader::forwarded_commands::{ForwardedCommand, ForwardedCommands};
+use crate::leader::founding::Founding;
 use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
 use crate::mailbox::route::Seat;
+use crate::util::hooks::{self, RareBranch};
 use crate::wire::admin_request::{Request, Responder};
 
 #[derive(Clone, Copy)]
@@ -38,6 +41,7 @@ struct HeldSeat {
 
 pub(crate) struct Leader {
     controller: Controller,
+    founding: Option<Founding>,
     admin: AdminQueue,
     placement: Placement,
     lag_watch: LagWatch,
@@ -63,6 +67,7 @@ impl Leader {
     pub(crate) fn new(last_index: u64, limits: &Limits, now: u64) -> Leader {
         Leader {
             controller: Controller::new(last_index, now),
+            founding: Founding::begin(last_index, now),
             admin: AdminQueue::default(),
             placement: Placement::new(now),
             lag_watch: LagWatch::default(),
@@ -85,7 +90,9 @@ impl Leader {
         if forwarded.is_some_and(|command| self.forwarded.contains(command)) {
             return Ok(());
         }
-        if self.unapplied_bytes >= self.max_unapplied_bytes {
+        let is_full =
+            self.unapplied_bytes >= self.max_unapplied_bytes || hooks::takes(RareBranch::BusyLeader);
+        if is_full || self.founding.is_some() {
             return Err(Rejection::Busy);
         }
         let bytes = entry.len() as u64;
@@ -160,6 +167,7 @@ impl Leader {
     pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
         self.seats.retain(|held| group.now <= held.last_tick);
         self.controller.update_metadata(group);
+        self.founding.take_if(|founding| founding.is_over(group));
         self.admin.serve(group, &mut self.controller);
         if has_digest {
             self.controller.compare_digests(group);

@@ -10,6 +10,7 @@ use seawall::raft::raft::eraftpb::EntryType;
 use crate::apply::applier::AnyApplier;
 use crate::context::limits::Limits;
 use crate::mailbox::Activity;
+use crate::util::hooks::{self, RareBranch};
 
 /// The memory of an entry besides its data.
 const ENTRY_MEMORY: u64 = 128;
@@ -74,7 +75,7 @@ impl ApplyQueue {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes > self.limits().apply_queue_bytes
+        self.bytes > self.limits().apply_queue_bytes || hooks::takes(RareBranch::FullApplyQueue)
     }
 
     /// The whole ticks for which the oldest batch has waited.

@@ -11,6 +11,7 @@ mod handover;
 mod heartbeat_backoff;
 mod identity_actions;
 mod identity_timers;
+mod invariants;
 mod leadership;
 mod membership_questions;
 pub(crate) mod notice_timer;
@@ -63,6 +64,7 @@ use crate::mailbox::session::Pause;
 use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::network::{Network, Source};
 use crate::reason::{FailureReason, TroubleReason};
+use crate::util::hooks::{self, Moment};
 use crate::wire::admin_request::{Operation, Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
@@ -254,6 +256,10 @@ impl Member {
         let leader = self.node.leader().filter(|_| self.restart_at.is_none());
         let limits = &self.network.context().settings.limits;
         let Some(change) = self.leadership.update(&self.node, leader, limits, self.now) else { return };
+        if self.leadership.is_own() {
+            self.assert_may_lead();
+            hooks::reach(self.node.group(), Moment::Elected);
+        }
         self.tell_identity(IdentityEvent::LeaderChanged);
         self.stake.set_leading(self.leadership.is_own());
         self.quiescence.reset(&self.outbox);
@@ -432,6 +438,7 @@ impl Member {
             if !self.admit(sender, &event) {
                 return;
             }
+            self.assert_may_deliver(sender, event.frame_kind());
         }
         match event {
             EventKind::Registration(_) => {}

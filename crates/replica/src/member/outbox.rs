@@ -16,6 +16,7 @@ use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use crate::identity::Stamps;
 use crate::network::Network;
+use crate::util::hooks::{self, Moment};
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::registration::Registration;
@@ -58,6 +59,9 @@ impl Outbox {
 
     /// Answers the replica that has sent a frame, even if it is not registered.
     pub(crate) fn answer(&self, asker: FrameSender, message: Registration) {
+        if matches!(message, Registration::Announce(_)) {
+            hooks::reach(self.group, Moment::Announced);
+        }
         let stamp = self.stamps.for_answer(asker);
         self.network
             .send(asker.member, Frame { group: self.group, stamp, body: Body::Registration(message) });
@@ -102,6 +106,7 @@ impl Outbox {
         may_delay: bool,
         kind_of_request: impl FnOnce() -> HeartbeatKind,
     ) -> bool {
+        hooks::reach(self.group, Moment::Sending(&message));
         let to = message.to;
         let term = message.term;
         let commit = message.commit;

@@ -9,6 +9,7 @@ use crate::leader::Rejection;
 use crate::mailbox::effects::Digest;
 use crate::mailbox::session::Pause;
 use crate::network::{SnapshotOrigin, send_snapshot};
+use crate::util::hooks::{self, Commit, Moment, RareBranch};
 use crate::wire::frame::Body;
 use crate::wire::heartbeat::HeartbeatKind;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
@@ -57,6 +58,7 @@ impl Member {
             drop(reply.send(writer));
         }
         if let Some(index) = progress.saved {
+            hooks::reach(self.node.group(), Moment::SnapshotSaved);
             self.retention.snapshot_saved(index);
             self.compact();
         }
@@ -118,7 +120,8 @@ impl Member {
         let bytes = settings.retained_bytes.min(self.context().log_allowance());
         // A member that joins later has no option to skip a command, so it must get a snapshot.
         let above = settings.last_skipped(self.node.group());
-        let retained = Retained { entries: settings.retained_entries(), bytes, above };
+        let entries = if hooks::takes(RareBranch::NoRetention) { 0 } else { settings.retained_entries() };
+        let retained = Retained { entries, bytes, above };
         let Some(target) = self.retention.target(retained).filter(|target| *target <= self.queue.applied())
         else {
             return;
@@ -131,6 +134,10 @@ impl Member {
 
     fn apply(&mut self, work: Apply) {
         let (last_index, _) = work.last();
+        self.assert_may_apply(&work);
+        if hooks::are_installed() {
+            self.show_to_hooks(&work);
+        }
         match &work {
             Apply::Entries(entries) => self.retention.committed(last_index, log_space(entries)),
             Apply::Snapshot(_) => self.retention.snapshot_received(last_index),
@@ -148,6 +155,19 @@ impl Member {
         }
     }
 
+    fn show_to_hooks(&self, work: &Apply) {
+        if let Apply::Snapshot(_) = work {
+            return hooks::reach(self.node.group(), Moment::SnapshotReceived);
+        }
+        let (index, term) = work.last();
+        // A leader commits an entry of an earlier term only together with one of its own.
+        if self.node.is_leader() && term == self.node.status().term {
+            let voters = &self.node.conf_state().voters;
+            let commit = Commit { index, term, last_index: self.node.last_index(), voters };
+            hooks::reach(self.node.group(), Moment::Committed(commit));
+        }
+    }
+
     /// Whether this member should leave the current election to one that applies faster, or is not
     /// drained.
     fn defers_campaign(&self) -> bool {
@@ -158,7 +178,8 @@ impl Member {
         let settings = &self.context().settings;
         let is_slow = self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1));
         let waited = self.leadership.since().elapsed();
-        (is_slow && waited < settings.ticks(DEFER_CAMPAIGN_TICKS))
+        hooks::takes(RareBranch::DeferredCampaign)
+            || (is_slow && waited < settings.ticks(DEFER_CAMPAIGN_TICKS))
             || (self.context().balancer.is_drained() && waited < settings.ticks(DRAINED_CAMPAIGN_TICKS))
     }
 
@@ -172,6 +193,7 @@ impl Member {
             self.tell_identity(IdentityEvent::Answered);
         }
         self.review_quiescence(clock.hosts());
+        self.assert_may_rest();
         self.review_candidacy(clock);
     }
 

@@ -21,6 +21,7 @@ use crate::mailbox::route::{EventKind, Route};
 use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::reason::TroubleReason;
+use crate::util::hooks::{self, RareBranch};
 use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
@@ -315,7 +316,8 @@ impl Network {
 
     /// Queues a frame for a member without waiting. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: u64, frame: Frame) -> bool {
-        self.peers.read().get(&to).is_some_and(|peer| peer.send(frame))
+        !hooks::takes(RareBranch::FullSendQueue)
+            && self.peers.read().get(&to).is_some_and(|peer| peer.send(frame))
     }
 
     pub(crate) fn set_route(&self, group: u64, route: Route) {

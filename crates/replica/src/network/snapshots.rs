@@ -14,6 +14,7 @@ use super::handshake::{Caller, Outgoing, connect};
 use super::network::Network;
 use crate::mailbox::route::{EventKind, Route, Seat};
 use crate::network::transport::Connection;
+use crate::util::hooks::{self, Moment};
 use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
@@ -160,6 +161,7 @@ async fn store(
         )
         .await;
     let mut receiving = receiving.await.map_err(|_| TransferError::Stopped)??;
+    hooks::reach(frame.group, Moment::SnapshotBegins);
     loop {
         let fits = remaining.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());
         remaining = fits.ok_or(TransferError::WrongLength)?;

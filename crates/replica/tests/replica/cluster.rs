@@ -8,7 +8,9 @@ use std::time::Duration;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Options};
-use seawall_replica::{Data, Error, Host, HostOptions, Proposal, Replica, StateMachine, Status};
+use seawall_replica::{
+    Data, Error, Host, HostOptions, Proposal, Replica, StateMachine, Status, TroubleReason,
+};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
@@ -178,6 +180,11 @@ pub async fn status_when<M: StateMachine>(
     panic!("the condition was never met: {}", replica.status().await.unwrap());
 }
 
+pub async fn status_with<M: StateMachine>(replica: &Replica<M>, trouble: TroubleReason) -> Status {
+    status_when(replica, |status| status.trouble_reasons.contains(&trouble)).await
+}
+
+/// For the tests of what an operator reads.
 pub async fn status_says<M: StateMachine>(replica: &Replica<M>, text: &str) -> Status {
     status_when(replica, |status| status.to_string().contains(text)).await
 }

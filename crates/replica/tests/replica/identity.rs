@@ -6,11 +6,12 @@ use std::time::Duration;
 use seawall::io::Disk as _;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::RaftLog;
-use seawall_replica::{Error, Host, HostOptions};
+use seawall_replica::{Error, Host, HostOptions, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
     self, Cluster, GROUP, How, Journal, Note, Syncing, address, once, others, status_says, status_when,
+    status_with,
 };
 use crate::mesh::Mesh;
 
@@ -240,7 +241,7 @@ async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
         };
         cluster.start(victim, disk, How::Create(3)).await;
         cluster.start(stale, of_stale, How::Create(3)).await;
-        status_says(cluster.replica(victim), "it has lost its data").await;
+        status_with(cluster.replica(victim), TroubleReason::LostData).await;
         // The loss is remembered across a restart, although the peer now knows the new directory.
         cluster.restart(victim).await;
         sleep(Duration::from_secs(20)).await;
@@ -270,7 +271,7 @@ async fn a_corrupt_identity_file_is_reported_and_can_be_deleted() {
 
     dir.remove("identity").unwrap();
     cluster.start(follower, disk.crash(CrashStyle::KeepAll), How::Open).await;
-    status_says(cluster.replica(follower), "it has lost its data").await;
+    status_with(cluster.replica(follower), TroubleReason::LostData).await;
     status_when(cluster.replica(follower), |status| status.node.forgotten.is_none()).await;
 }
 

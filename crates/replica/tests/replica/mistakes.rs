@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Error, HostOptions};
+use seawall::io::{Access, Disk as _};
+use seawall_replica::{Error, FailureReason, HostOptions, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
     self, Cluster, GROUP, How, Journal, Note, address, fill, once, others, status_says, status_when,
+    status_with,
 };
 use crate::mesh::Faults;
 
@@ -25,7 +27,7 @@ async fn backup(cluster: &mut Cluster, id: u64) -> SimDisk {
 
 async fn assert_is_stranded(cluster: &Cluster, id: u64) {
     let why = timeout(SOON, cluster.replica(id).ended()).await.expect("the replica continues");
-    assert!(why.to_string().contains("from a restored backup"), "{why}");
+    assert_eq!(cluster.replica(id).failure(), Some(FailureReason::OtherHistory), "{why}");
 }
 
 /// Only members 1 and 3 have command 2. Member 1 dies, and 3 returns on `older`, which lacks it.
@@ -375,7 +377,7 @@ async fn such_a_founder_that_was_cut_off_fails_when_it_meets_the_group() {
         once(cluster.replica(1).clone(), 2).await.unwrap();
         cluster.mesh.heal();
         let why = timeout(3 * SOON, cluster.replica(1).ended()).await.expect("both groups continue");
-        assert!(why.to_string().contains("leads another group with this id"), "{why}");
+        assert_eq!(cluster.replica(1).failure(), Some(FailureReason::OtherHistory), "{why}");
         once(cluster.replica(2).clone(), 3).await.unwrap();
     }
 }
@@ -687,7 +689,7 @@ async fn an_image_is_accepted_by_a_peer_that_was_connected_before_the_rollback_w
     cluster.replica(2).within(SOON).transfer_leader(2).await.unwrap();
 
     cluster.start(1, of_first, How::Open).await;
-    status_says(cluster.replica(3), "rolled back").await;
+    status_with(cluster.replica(3), TroubleReason::LostData).await;
     sleep(SOON).await;
     cluster.mesh.disconnect_from(&address(3));
     let served = cluster.replica(3).within(SOON).propose(Note(1, 0)).await;
@@ -756,7 +758,7 @@ async fn an_image_founds_a_group_whose_predecessor_it_had_deleted() {
     sleep(Duration::from_secs(5)).await;
     cluster.kill(3, CrashStyle::KeepAll);
     cluster.start(3, image, How::Open).await;
-    status_says(cluster.replica(3), "rolled back").await;
+    status_with(cluster.replica(3), TroubleReason::LostData).await;
 
     let mut founders = Vec::new();
     for server in cluster.servers.values() {
@@ -821,4 +823,62 @@ async fn the_answer_to_a_deleted_candidate_does_not_reach_its_successor() {
     cluster.mesh.heal();
     let served = cluster.replica(1).within(SOON).propose(Note(1, 0)).await;
     assert!(served.is_ok(), "{}", cluster.replica(1).status().await.unwrap());
+}
+
+/// Flips a bit in the last block of a log, which has no marker block after it.
+fn flip_last_write(disk: &SimDisk, before: &SimDisk) {
+    let is_changed = |name: &String| name.ends_with(".seg") && disk.contents(name) != before.contents(name);
+    let name = disk.files().into_iter().find(is_changed).unwrap();
+    let [old, new] = [before, disk].map(|disk| disk.contents(&name).unwrap());
+    let at = (0..new.len()).rfind(|at| old[*at] != new[*at]).unwrap();
+    let file = disk.open(&name, Access::ReadWrite).unwrap();
+    file.write_at(&[new[at] ^ 0x40], at as u64).unwrap();
+    file.sync_data().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_a_flipped_bit_in_its_last_block_does_not_count() {
+    let mut cluster = Cluster::of_three(1).await;
+    cluster.settle().await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.replica(1).within(SOON).transfer_leader(1).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let of_second = cluster.kill(2, CrashStyle::LoseAll);
+    let before = cluster.servers[&3].disk.crash(CrashStyle::LoseAll);
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    let of_third = cluster.kill(3, CrashStyle::LoseAll);
+    let of_first = cluster.kill(1, CrashStyle::LoseAll);
+    flip_last_write(&of_third, &before);
+
+    cluster.start(3, of_third, How::Open).await;
+    cluster.start(2, of_second, How::Open).await;
+    let read = cluster.replica(3).within(SOON).read(Journal::clone).await;
+    assert!(read.is_err(), "{read:?}");
+    status_with(cluster.replica(3), TroubleReason::LostData).await;
+
+    cluster.start(1, of_first, How::Open).await;
+    cluster.settle().await;
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_founders_are_all_up_is_protected_before_its_first_command() {
+    for seed in 0..10 {
+        let cluster = Cluster::of_three(seed).await;
+        let proposer = cluster.replica(1 + seed % 3);
+        once(proposer.clone(), 1).await.unwrap();
+        assert!(proposer.status().await.unwrap().is_protected, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_does_not_take_part_delays_the_first_command_only_briefly() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new());
+    let (_third, _syncing) = cluster::host(&cluster.mesh, 3, &SimDisk::new()).await;
+    for id in [1, 2] {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    let leader = cluster.replica(cluster.leader().await);
+    timeout(Duration::from_millis(500), once(leader.clone(), 1)).await.unwrap().unwrap();
+    assert!(!leader.status().await.unwrap().is_protected);
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica};
+use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, host, log, once, status_says};
@@ -491,7 +491,7 @@ async fn a_host_says_why_it_declines_a_group_that_was_deleted_there() {
     service.nodes[&4].partitions.delete(1).await.unwrap();
     let other = service.nodes[&4].partitions.create(2, [4]).await.unwrap().unwrap();
     service.replica(1, 1).await.add_learner(4).await.unwrap();
-    crate::cluster::status_says(&other, "group 1 was deleted on this host").await;
+    crate::cluster::status_with(&other, TroubleReason::DeletedHere { group: 1 }).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,12 +8,12 @@ use std::time::Duration;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
 use seawall::repair::{Choice, Plan, undo};
-use seawall_replica::{Error, HostOptions, Status};
+use seawall_replica::{Error, HostOptions, Status, TroubleReason};
 use tokio::time::sleep;
 
 use crate::cluster::{
     Cluster, GROUP, How, Journal, Note, Server, fill, log_options, once, start_syncing, status_says,
-    status_when,
+    status_when, status_with,
 };
 
 const COMMANDS: u64 = 25;
@@ -634,7 +634,7 @@ async fn a_running_host_rewrites_the_files_beside_its_log() {
         cluster.servers[&3].disk.put(&format!("replica/{name}"), b"rot");
     }
     tokio::time::sleep(std::time::Duration::from_secs(61)).await;
-    status_says(cluster.replica(3), "is written again").await;
+    status_with(cluster.replica(3), TroubleReason::CorruptFile).await;
     cluster.restart(3).await;
     assert!(cluster.servers[&3].host.is_drained());
     assert_is_whole(&mut cluster).await;

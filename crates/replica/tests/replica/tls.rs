@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use seawall::io::sim::SimDisk;
-use seawall_replica::{Error, Host, HostOptions, Replica, Tcp, Tls};
+use seawall_replica::{Error, Host, HostOptions, Replica, Tcp, Tls, TroubleReason};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-use crate::cluster::{GROUP, Journal, Note, Syncing, log, status_says};
+use crate::cluster::{GROUP, Journal, Note, Syncing, log, status_says, status_with};
 
 pub struct Authority(pub CertifiedIssuer<'static, KeyPair>);
 
@@ -170,7 +170,7 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
     assert_eq!(status_says(replica, "certificate has expired").await.leader, None);
 
     std::fs::write(&certificate, "half a file").unwrap();
-    status_says(replica, "the previous certificates stay in use").await;
+    status_with(replica, TroubleReason::Certificate).await;
     issue(now + 60 * hour);
     replica.propose(Note(1, 0)).await.unwrap();
     status_says(replica, "certificate expires within 3 days").await;

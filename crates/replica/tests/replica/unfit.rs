@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
-use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine};
+use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine, TroubleReason};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Note, Syncing, address, host_with, once, status_says, status_when,
+    Cluster, GROUP, How, Note, Syncing, address, host_with, once, status_when, status_with,
 };
 use crate::mesh::Mesh;
 
@@ -158,7 +158,7 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     let faulty = Sum { is_faulty: true, ..Sum::default() };
     let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
     members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
 
     members.pop();
     for _ in 0..10 {
@@ -177,7 +177,7 @@ async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
     let faulty = Sum { is_faulty: true, ..Sum::default() };
     let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
     members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
     mesh.cut(&address(3));
     members[1].replica.transfer_leader(2).await.unwrap();
     for _ in 0..20 {
@@ -185,7 +185,7 @@ async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
     }
     members.remove(1);
     mesh.heal();
-    status_says(&members[0].replica, "the snapshot for member 3 is withheld").await;
+    status_with(&members[0].replica, TroubleReason::SnapshotWithheld { member: 3 }).await;
     assert_eq!(members[1].replica.status().await.unwrap().snapshots_received, 0);
 }
 
@@ -196,7 +196,7 @@ async fn a_diverged_leader_prefers_a_drained_successor_to_one_that_needs_its_sna
     let faulty = Sum { is_faulty: true, ..Sum::default() };
     let members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
     members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
     mesh.cut(&address(3));
     members[1].replica.transfer_leader(2).await.unwrap();
     for _ in 0..20 {
@@ -206,7 +206,7 @@ async fn a_diverged_leader_prefers_a_drained_successor_to_one_that_needs_its_sna
     drop(drained.drain().await);
     mesh.heal();
     mesh.cut(&address(2));
-    status_says(&members[0].replica, "the snapshot for member 3 is withheld").await;
+    status_with(&members[0].replica, TroubleReason::SnapshotWithheld { member: 3 }).await;
     mesh.heal();
     assert_eq!(members[2].replica.read(|state| state.sum).await.unwrap(), UNLUCKY);
 }
@@ -318,7 +318,7 @@ async fn a_diverged_only_voter_quiesces() {
         learners.push(Member { replica, _host: host });
     }
     voter.propose(UNLUCKY).await.unwrap();
-    status_says(&voter, "the state of member 1 has diverged").await;
+    status_with(&voter, TroubleReason::Diverged { member: 1 }).await;
     status_when(&voter, |status| status.is_quiescent).await;
 }
 
@@ -329,7 +329,7 @@ async fn a_restarted_member_does_not_keep_handing_over_to_a_diverged_one() {
     let faulty = Sum { is_faulty: true, ..Sum::default() };
     let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
     members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_says(&members[0].replica, "the state of member 1 has diverged").await;
+    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
     members.pop();
     let (host, _) = &members[1]._host;
     drop(host.drain().await);

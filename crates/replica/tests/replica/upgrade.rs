@@ -90,7 +90,7 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
     let mut cluster = Cluster { dir, addresses, members: [None, None, None], sum: 0 };
     (1..=3).for_each(|id| cluster.start(id, old));
     cluster.exercise();
-    assert!(!cluster.ask(1, "status").contains("protocol: Some(3)"), "the old binary is not old");
+    assert!(!cluster.ask(1, "status").contains("is_protected"), "the old binary is not old");
 
     // Snapshots go from old to new and from new to old. Then an upgraded member is rolled back.
     cluster.replace(1, new, 2);

@@ -4,11 +4,11 @@ use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Durable, Error, HostOptions, StateMachine};
+use seawall_replica::{Durable, Error, FailureReason, HostOptions, StateMachine, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, POISON, VERSIONED, host_with, once, others, status_says, status_when,
+    Cluster, GROUP, How, Journal, Note, POISON, VERSIONED, host_with, once, others, status_when, status_with,
 };
 use crate::mesh::Mesh;
 
@@ -73,7 +73,11 @@ async fn a_command_waits_for_the_application_version_that_it_requires() {
     cluster.options = Box::new(|_| version(1));
     cluster.restart(3).await;
     let why = timeout(MINUTE, cluster.replica(3).ended()).await.unwrap();
-    assert!(why.to_string().contains("requires application version 2"), "{why}");
+    assert_eq!(
+        cluster.servers[&3].host.failure(GROUP),
+        Some(FailureReason::OldApplication { required: 2 }),
+        "{why}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,7 +87,7 @@ async fn a_member_refuses_a_snapshot_that_it_cannot_load_and_still_starts() {
     once(cluster.replica(leader).clone(), VERSIONED.start).await.unwrap();
     cluster.start(4, SimDisk::new(), How::Join).await;
     cluster.replica(leader).add_learner(4).await.unwrap();
-    status_says(cluster.replica(leader), "the snapshot requires application version 2").await;
+    status_with(cluster.replica(leader), TroubleReason::OldApplication).await;
     cluster.restart(4).await;
     assert_eq!(cluster.replica(4).status().await.unwrap().node.last, 0);
 
@@ -149,7 +153,7 @@ async fn every_member_names_the_one_whose_state_has_diverged() {
         "an idle group appends nothing: {second}, {quiet}"
     );
     for replica in &replicas {
-        let status = status_says(replica, "the state of member 2 has diverged").await;
+        let status = status_with(replica, TroubleReason::Diverged { member: 2 }).await;
         let diverged: Vec<_> = status.members.iter().map(|member| member.diverged_at).collect();
         assert_eq!(diverged, [None, Some(second + 1), None]);
     }
@@ -175,7 +179,7 @@ async fn a_command_that_panics_everywhere_can_be_skipped() {
     }
     once(cluster.replica(follower).clone(), 2).await.unwrap();
     assert_eq!(cluster.journal().await, [1, 2]);
-    status_says(cluster.replica(1), &format!("skipped the command at index {index}")).await;
+    status_with(cluster.replica(1), TroubleReason::CommandSkipped { index }).await;
 
     // Each member has saved a snapshot above the command, so the option can go.
     sleep(Duration::from_secs(1)).await;
@@ -244,7 +248,8 @@ async fn a_failed_commit_is_narrowed_down_to_one_command() {
     let (replica, host) = start(HostOptions::new()).await;
     let proposals: Vec<_> = (10..20).map(|command| replica.submit(Note(command, 0)).unwrap()).collect();
     let why = replica.ended().await.to_string();
-    assert!(why.contains("has failed at index") && why.contains("a constraint is violated"), "{why}");
+    assert!(matches!(replica.failure(), Some(FailureReason::Command { .. })), "{why}");
+    assert!(why.contains("a constraint is violated"), "{why}");
     drop((proposals, replica, host));
 
     let (replica, host) = start(HostOptions::new()).await;
