@@ -68,8 +68,8 @@ struct RunOptions {
     /// Never draws these actions.
     #[arg(long, value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Action>,
-    /// Also takes volumes from groups whose members have not all met in protocol 3, and creates
-    /// such groups again.
+    /// Also destroys the data of groups whose members have not all met in protocol 3, and creates
+    /// such groups again. The guide's promises do not hold for those, so some runs fail.
     #[arg(long)]
     unprotected: bool,
     #[arg(long, value_enum, default_value_t)]

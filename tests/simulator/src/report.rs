@@ -20,6 +20,12 @@ pub enum Property {
     EqualStates,
     /// A term has at most one leader.
     OneLeaderPerTerm,
+    /// A vote or an acknowledgement is durable before it is sent.
+    DurableMessages,
+    /// A leader commits only what a majority of the voters has durably.
+    DurableCommit,
+    /// A setting whose call has succeeded survives a restart.
+    StoredSettings,
     /// A read is linearizable, or as fresh as it was asked to be.
     FreshReads,
     /// A command is applied at most once, and its answer is that of this application.

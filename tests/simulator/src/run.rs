@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
+use crate::application::hooks;
 use crate::kernel;
 use crate::operator::{Action, World, check_recovery, check_steady_state};
 use crate::product_events::{self, Verbosity};
@@ -61,6 +62,7 @@ impl Run {
         }
         scenario.has_tls |= schedule.enabled.contains(&Action::RotateCertificates);
         note(format_args!("{scenario:?}"));
+        hooks::install(random.fork());
         let world = World::start(scenario, &schedule.enabled, &mut random);
         for step in schedule.steps {
             sleep(step.pause).await;

@@ -53,6 +53,8 @@ pub struct Scenario {
     /// Whether the hosts leave it to `Partitions` to open, join and delete replicas.
     pub uses_partitions: bool,
     pub is_encrypted: bool,
+    /// Bit rot that is aimed at a command by its bytes misses a compressed one.
+    pub compression: Compression,
     pub has_tls: bool,
     pub drivers: usize,
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
@@ -95,6 +97,7 @@ impl Scenario {
             has_short_log: random.one_in(3),
             uses_partitions: random.one_in(4),
             is_encrypted: random.one_in(5),
+            compression: random.one_of([Compression::Never, Compression::Never, Compression::Always]),
             has_tls: random.one_in(20),
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
@@ -128,8 +131,7 @@ impl Scenario {
 
     /// The options of a member's log, without its id.
     pub fn wal_options(&self, member: u64) -> Options {
-        // Bit rot is aimed at a command by its bytes, which compression would hide.
-        let options = Options::new().segment_size(self.segment_size).compression(Compression::Never);
+        let options = Options::new().segment_size(self.segment_size).compression(self.compression);
         if self.is_encrypted {
             return options.encryption(crate::environment::keys::encryption_of(member));
         }

@@ -46,7 +46,7 @@ impl<'a> Call<'a> {
     fn end(&self, outcome: &Result<Position, Error>) {
         let Some(mut history) = self.handle.incarnation.live_history() else { return };
         match outcome {
-            _ if history.forks() != self.forks => {}
+            _ if history.forks() != self.forks || history.is_stray(self.handle.boot.id) => {}
             Ok(answer) => history.acknowledge(self.command.id, Some(*answer)),
             Err(Error::NoAnswer { .. }) => history.acknowledge(self.command.id, None),
             Err(e) if e.had_no_effect() => {
@@ -233,6 +233,7 @@ pub async fn read(handle: &Handle, age: Duration) -> Result<Position, Error> {
     };
     let member = handle.boot.id;
     if let Some(history) = handle.incarnation.live_history()
+        && !history.is_stray(member)
         && (age.is_zero() || !history.is_stranded(member))
     {
         history.end_read(member, start, state);

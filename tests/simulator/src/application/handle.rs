@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use seawall_replica::{Error, Replica, Status};
+use seawall_replica::{Error, FailureReason, Replica, Status};
 use tokio::time::sleep;
 
 use super::journal::Journal;
@@ -34,32 +34,47 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub fn of(boot: &Boot, incarnation: &Incarnation, message: &str) -> Option<Cause> {
+    pub fn of(boot: &Boot, incarnation: &Incarnation, ending: &Ending) -> Option<Cause> {
         let conditions = boot.conditions.with(|now| now.clone());
-        Some(if message.contains(INJECTED) && message.contains("poisoned command") {
-            let (_, rest) = message.split_once("at index ")?;
-            let index = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-            Cause::Poison(SkippedCommand { group: incarnation.group, index })
-        } else if message.contains(INJECTED) {
-            Cause::TransientPanic
-        } else if message.contains("requires application version") && boot.release.application_version < 2 {
-            Cause::OldApplication
-        } else if message.contains("Host::delete_group") && boot.volume.lock().has_bit_rot {
+        let has_bit_rot = boot.volume.lock().has_bit_rot;
+        let is_stranded = incarnation.history().is_stranded(boot.id);
+        // These are the state machine's own words.
+        let panicked_with = |words: &str| ending.error.to_string().contains(&format!("{INJECTED}: {words}"));
+        let reason = match &ending.error {
+            Error::Storage(_) => FailureReason::Storage,
+            _ => ending.reason?,
+        };
+        match reason {
+            FailureReason::Command { index } if panicked_with("a poisoned command") => {
+                Some(Cause::Poison(SkippedCommand { group: incarnation.group, index }))
+            }
+            FailureReason::Command { .. } if panicked_with("a transient panic") => {
+                Some(Cause::TransientPanic)
+            }
+            FailureReason::OldApplication { required } if boot.release.application_version < required => {
+                Some(Cause::OldApplication)
+            }
             // A restored replica has only its snapshot to show which history it is of.
-            Cause::Stranded
-        } else if conditions.had_disk_error {
-            Cause::DiskError
-        } else if message.contains("Host::delete_group") && incarnation.history().is_stranded(boot.id) {
-            Cause::Stranded
-        } else if conditions.had_full_disk {
-            Cause::FullDisk
-        } else if boot.volume.lock().has_bit_rot {
-            Cause::Corruption
-        } else if incarnation.history().is_stranded(boot.id) {
-            Cause::Stranded
-        } else {
-            return None;
-        })
+            FailureReason::OtherHistory if is_stranded || has_bit_rot => Some(Cause::Stranded),
+            FailureReason::LedAfterRemoval if is_stranded => Some(Cause::Stranded),
+            FailureReason::Storage if conditions.had_disk_error => Some(Cause::DiskError),
+            FailureReason::Storage if conditions.had_full_disk => Some(Cause::FullDisk),
+            FailureReason::Storage if has_bit_rot => Some(Cause::Corruption),
+            _ => None,
+        }
+    }
+}
+
+/// Why a replica has ended, or did not start.
+#[derive(Clone, Debug)]
+pub struct Ending {
+    pub error: Error,
+    pub reason: Option<FailureReason>,
+}
+
+impl Ending {
+    pub(super) fn stopped(group: u64) -> Ending {
+        Ending { error: Error::Stopped { group }, reason: None }
     }
 }
 
@@ -145,7 +160,7 @@ impl Handle {
     }
 
     /// Watches the replica until it ends, and returns why it did. `term_at` reads its log.
-    pub(super) async fn watch(&self, term_at: impl Fn(u64) -> Option<u64>) -> Error {
+    pub(super) async fn watch(&self, term_at: impl Fn(u64) -> Option<u64>) -> Ending {
         report::called("Replica::watch");
         report::called("Replica::ended");
         let watching = async {
@@ -163,8 +178,10 @@ impl Handle {
             why = self.replica.ended() => why,
             never = watching => never,
         };
-        self.check_end(&why);
-        why
+        report::called("Replica::failure");
+        let ending = Ending { error: why, reason: self.replica.failure() };
+        self.check_end(&ending);
+        ending
     }
 
     /// `at_start` is the highest index that a member had applied when this replica started.
@@ -174,7 +191,7 @@ impl Handle {
         at_start: u64,
         term_at: impl Fn(u64) -> Option<u64>,
     ) {
-        let Boot { id, volume, site, release, .. } = self.boot;
+        let Boot { id, volume, site, .. } = self.boot;
         let incarnation = self.incarnation;
         let volume_id = volume.lock().id;
         let is_intact = incarnation.membership().is_intact(*id, volume_id);
@@ -202,13 +219,13 @@ impl Handle {
             let is_up = member.id == *id || member.is_active == Some(true);
             is_up && member.lacks == Some(0) && member.protocol == own_protocol && member.apply_lag.is_none()
         });
-        let is_final = status.cluster_id.is_some() && release.old_protocol.is_none();
-        if confirm(&mut confirmations.established, is_healthy && are_all_current && is_final) {
+        if confirm(&mut confirmations.established, is_healthy && are_all_current && status.is_protected) {
             incarnation.membership().set_established();
         }
     }
 
-    fn check_end(&self, why: &Error) {
+    fn check_end(&self, ending: &Ending) {
+        let why = &ending.error;
         let what = format!("{}: {why}", self.boot.site);
         match why {
             _ if self.incarnation.is_retired() => {}
@@ -226,10 +243,10 @@ impl Handle {
                     fail(Property::Removal, format!("{what}, but nobody has removed it since it joined"));
                 }
             }
-            _ => match Cause::of(self.boot, self.incarnation, &why.to_string()) {
+            _ => match Cause::of(self.boot, self.incarnation, ending) {
                 Some(Cause::Poison(_)) => report::reached("a replica fails: Poison"),
                 Some(cause) => report::reached(format_args!("a replica fails: {cause:?}")),
-                None => fail(Property::ExplainedFailure, what),
+                None => fail(Property::ExplainedFailure, format!("{what} ({:?})", ending.reason)),
             },
         }
     }

@@ -125,6 +125,12 @@ impl State {
     }
 }
 
+/// The command in an entry's data, if it has one.
+pub fn command_in(entry: &[u8]) -> Option<CommandId> {
+    let start = entry.windows(COMMAND_MARKER.len()).position(|window| window == COMMAND_MARKER)?;
+    Command::decode(&entry[start..]).ok().map(|command| command.id)
+}
+
 /// The state in a durable state machine's database.
 pub fn stored_position(mut database: &[u8]) -> Position {
     State::decode(&mut database).expect("a transaction begins with the state").position

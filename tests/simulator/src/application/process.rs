@@ -1,6 +1,7 @@
 //! One lifetime of the service on one machine.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -10,14 +11,14 @@ use seawall_replica::{Host, HostOptions};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::Boot;
 use super::partitions::PartitionSet;
 use super::replicas::Replicas;
+use super::{Boot, hooks};
 use crate::environment::Device;
 use crate::environment::certificates::RotationStage;
 use crate::environment::network::{self, Death, Endpoint, Site};
 use crate::kernel::{self, Pid};
-use crate::report::{self, note};
+use crate::report::{self, Property, fail, note};
 
 /// The handles that the application keeps while it runs.
 #[derive(Clone)]
@@ -41,6 +42,7 @@ pub struct Process {
     is_up: watch::Sender<bool>,
     tasks: Mutex<JoinSet<()>>,
     startup_error: OnceLock<String>,
+    drain_calls: AtomicU64,
 }
 
 struct AbortOnDrop(AbortHandle);
@@ -76,7 +78,9 @@ impl Process {
             set_addresses: Mutex::default(),
             tasks: Mutex::default(),
             startup_error: OnceLock::new(),
+            drain_calls: AtomicU64::new(0),
         }));
+        hooks::register(process.pid, &process.boot);
         kernel::run_as(process.pid, move || process.main());
         process
     }
@@ -121,6 +125,11 @@ impl Process {
         let service = start_host(options, disk, log, self.boot.listed_addresses()).await?;
         report::called("Host::id");
         assert_eq!(service.host.id(), *id);
+        let volume = volume.lock();
+        let is_drained = service.host.is_drained();
+        if volume.is_drained.is_some_and(|stored| stored != is_drained) && !volume.has_bit_rot {
+            fail(Property::StoredSettings, format!("{site} starts with is_drained = {is_drained}"));
+        }
         Ok(service)
     }
 
@@ -170,6 +179,19 @@ impl Process {
             () = network::died(self.pid) => None,
             result = calling => result,
         }
+    }
+
+    /// Calls `Host::drain` or `Host::resume`, and records what the next start must show.
+    pub async fn set_drained(&self, is_drained: bool) -> Option<()> {
+        let host = self.service()?.host;
+        let calls = self.drain_calls.fetch_add(1, Ordering::Relaxed) + 1;
+        self.boot.volume.lock().is_drained = None;
+        report::called(if is_drained { "Host::drain" } else { "Host::resume" });
+        if is_drained { host.drain().await } else { host.resume().await }.ok()?;
+        if self.drain_calls.load(Ordering::Relaxed) == calls {
+            self.boot.volume.lock().is_drained = Some(is_drained);
+        }
+        Some(())
     }
 
     /// Calls `Host::shutdown`.

@@ -11,7 +11,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::journal::Journal;
 use super::process::{Process, Service};
-use super::{Handle, OnMissingGroup};
+use super::{Ending, Handle, OnMissingGroup};
 use crate::environment::network::Site;
 use crate::oracle::Incarnation;
 use crate::report::{self, Property, fail, note};
@@ -23,8 +23,8 @@ struct Slot {
     busy: Arc<tokio::sync::Mutex<()>>,
     handle: Option<Handle>,
     /// The reason why the last replica has ended, or did not start.
-    error: Option<Error>,
-    /// Whether `error` is that of a replica that ran.
+    ending: Option<Ending>,
+    /// Whether `ending` is that of a replica that ran.
     has_run: bool,
 }
 
@@ -59,8 +59,8 @@ impl Replicas {
         handle.is_some_and(|handle| handle.replica.watch().borrow().voters.is_empty())
     }
 
-    pub fn error(&self, group: u64) -> Option<Error> {
-        self.0.lock().get(&group)?.error.clone()
+    pub fn ending(&self, group: u64) -> Option<Ending> {
+        self.0.lock().get(&group)?.ending.clone()
     }
 
     /// Whether the last replica of a group ended while it ran, rather than at its start.
@@ -68,11 +68,11 @@ impl Replicas {
         self.0.lock().get(&group).is_some_and(|slot| slot.has_run)
     }
 
-    pub(super) fn ended(&self, handle: &Handle, why: Error) {
+    pub(super) fn ended(&self, handle: &Handle, why: Ending) {
         let mut slots = self.0.lock();
         let slot = slots.entry(handle.incarnation.group).or_default();
         if slot.handle.take_if(|current| current.proposer == handle.proposer).is_some() {
-            slot.error = Some(why);
+            slot.ending = Some(why);
             slot.has_run = true;
         }
     }
@@ -82,10 +82,10 @@ impl Replicas {
         drop(slots);
     }
 
-    fn set(&self, group: u64, replica: Result<Handle, Error>) {
+    fn set(&self, group: u64, replica: Result<Handle, Ending>) {
         let mut slots = self.0.lock();
         let slot = slots.entry(group).or_default();
-        slot.error = replica.as_ref().err().cloned();
+        slot.ending = replica.as_ref().err().cloned();
         slot.has_run = false;
         slot.handle = replica.ok();
     }
@@ -138,7 +138,9 @@ impl Process {
             }
             Err(_) if self.replicas.runs(incarnation) => true,
             Err(e) => {
-                self.replicas.set(group, Err(e.clone()));
+                report::called("Host::failure");
+                self.replicas
+                    .set(group, Err(Ending { error: e.clone(), reason: service.host.failure(group) }));
                 note(format_args!("{} cannot start {incarnation}: {e}", self.boot.site));
                 // After a cancelled start, the group may run without a handle.
                 service.host.stop_group(group).await;
@@ -237,7 +239,7 @@ impl Process {
     pub async fn stop_replica(&'static self, group: u64) {
         let _busy = self.replicas.lock(group).await;
         if let Some(service) = self.service() {
-            self.replicas.set(group, Err(Error::Stopped { group }));
+            self.replicas.set(group, Err(Ending::stopped(group)));
             report::called("Host::stop_group");
             service.host.stop_group(group).await;
         }
@@ -283,7 +285,7 @@ impl Process {
     async fn delete(&'static self, service: &Service, group: u64) -> bool {
         let Some(stored) = self.stored_incarnation(service, group) else {
             // `Partitions` has deleted it first, and its last error asks for nothing more.
-            self.replicas.set(group, Err(Error::Stopped { group }));
+            self.replicas.set(group, Err(Ending::stopped(group)));
             return true;
         };
         let running = self.replicas.handle(group);
@@ -295,7 +297,7 @@ impl Process {
             Some(handle) => handle.replica.status().await.is_ok(),
             None => false,
         };
-        self.replicas.set(group, Err(Error::Stopped { group }));
+        self.replicas.set(group, Err(Ending::stopped(group)));
         let Err(e) = self.delete_group(service, group).await else {
             self.boot.volume.lock().impersonates.remove(&group);
             return true;

@@ -26,6 +26,8 @@ pub struct Conditions {
     pub diverging: BTreeSet<u64>,
     /// The state machines fail halfway through saving a snapshot.
     pub fails_saves: bool,
+    /// A call on the disk is going to fail.
+    pub has_fault_plan: bool,
     /// Whether the present process has met a disk that returned an error, or was full.
     pub had_disk_error: bool,
     pub had_full_disk: bool,

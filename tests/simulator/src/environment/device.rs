@@ -36,7 +36,7 @@ impl<T: ?Sized> Device<T> {
         Arc::new(Device { inner, conditions: self.conditions, sync_time: self.sync_time })
     }
 
-    fn call<R>(&self, kind: Call, call: impl FnOnce(&T) -> R) -> R {
+    fn call<R>(&self, kind: Call, call: impl FnOnce(&T) -> io::Result<R>) -> io::Result<R> {
         if matches!(kind, Call::Sync | Call::SyncDir) {
             std::thread::sleep(self.sync_time + self.conditions.with(|now| now.sync_delay));
         }
@@ -52,7 +52,12 @@ impl<T: ?Sized> Device<T> {
             report::note(format_args!("{} loses power before a call: {kind:?}", network::site_of(pid)));
             network::end_process(pid, Death::PowerFailure);
         }
-        kernel::unaccounted(|| call(&self.inner))
+        kernel::unaccounted(|| call(&self.inner)).inspect_err(|e| {
+            if matches!(e.raw_os_error(), Some(libc::EIO | libc::EMFILE)) {
+                report::reached(format_args!("a call on a disk fails: {kind:?}"));
+                self.conditions.with(|now| now.had_disk_error = true);
+            }
+        })
     }
 }
 

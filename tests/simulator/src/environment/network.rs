@@ -86,6 +86,8 @@ struct Pipe {
     unread: usize,
     is_closed: bool,
     is_reset: bool,
+    /// Nothing arrives for now.
+    is_held: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -195,7 +197,28 @@ pub fn reset_connections(site: Site) {
     });
 }
 
+/// Holds back what a process sends on its present connections, until this value is dropped.
+pub struct HeldConnections(Pid);
+
+pub fn hold_connections(pid: Pid) -> HeldConnections {
+    with_network(|network| network.set_held(pid, true));
+    HeldConnections(pid)
+}
+
+impl Drop for HeldConnections {
+    fn drop(&mut self) {
+        with_network(|network| network.set_held(self.0, false));
+    }
+}
+
 impl Network {
+    fn set_held(&mut self, sender: Pid, is_held: bool) {
+        for pipe in self.pipes.iter_mut().filter(|pipe| pipe.ends[0] == sender) {
+            pipe.is_held = is_held;
+            pipe.wake();
+        }
+    }
+
     fn delay(&self, link: Link) -> Duration {
         let extra = [link.from, link.to].into_iter().filter_map(|site| self.faults.extra_latency.get(&site));
         self.latency + extra.sum::<Duration>()
@@ -230,6 +253,7 @@ impl Network {
             unread: 0,
             is_closed: false,
             is_reset: false,
+            is_held: false,
             reader: None,
             writer: None,
         });
@@ -331,7 +355,7 @@ impl Stream {
         let pipe = &mut network.pipes[self.outgoing ^ 1];
         pipe.reader = Some(waker.clone());
         match pipe.packets.front_mut() {
-            _ if network.faults.blocked.contains(&pipe.link) => Arrival::Unknown,
+            _ if pipe.is_held || network.faults.blocked.contains(&pipe.link) => Arrival::Unknown,
             _ if pipe.is_reset => Arrival::Done(Err(io::ErrorKind::ConnectionReset.into())),
             None => Arrival::Unknown,
             Some(packet) if packet.due > kernel::now() => Arrival::After(packet.due - kernel::now()),

@@ -31,6 +31,8 @@ pub struct Volume {
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
     /// The partitions that the application has deleted here, which do not return by themselves.
     pub deleted: BTreeSet<u64>,
+    /// The outcome of the last call that drained or resumed the host; `None` if it is not known.
+    pub is_drained: Option<bool>,
     pub has_bit_rot: bool,
     /// Whether the machine has ever run on another volume.
     pub had_others: bool,
@@ -46,6 +48,7 @@ impl Volume {
             impersonates: BTreeSet::new(),
             neglected_addresses: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            is_drained: Some(false),
             has_bit_rot: false,
             had_others: false,
         }

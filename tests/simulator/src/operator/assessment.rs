@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use seawall::raft::{Membership as Role, PeerState};
-use seawall_replica::Status;
+use seawall_replica::{Status, TroubleReason};
 use tokio::time::timeout;
 
 use super::world::{World, with_replica};
@@ -49,9 +49,8 @@ pub async fn observe(
 }
 
 pub fn withholds_snapshot(status: &Status, receiver: u64) -> bool {
-    let trouble = format!("the snapshot for member {receiver} is withheld");
     status.node.peers.iter().any(|peer| peer.id == receiver && peer.state == PeerState::Snapshot)
-        && status.troubles.iter().any(|line| line.contains(&trouble))
+        && status.trouble_reasons.contains(&TroubleReason::SnapshotWithheld { member: receiver })
 }
 
 /// Whether a diverged leader says that all other running voters need its snapshot, which it must
@@ -104,7 +103,7 @@ pub async fn assess(
         !group.history().is_stranded(*id)
     };
     if let Some(id) = members.iter().find(|id| !has_caught_up(id)) {
-        let error = world.server(*id).process().and_then(|process| process.replicas.error(group.group));
+        let error = world.server(*id).process().and_then(|process| process.replicas.ending(group.group));
         let has_bit_rot = world.server(*id).volume().has_bit_rot;
         let property = if has_bit_rot { Property::CorruptionHeals } else { Property::CatchesUp };
         return unsettled(property, format!("member {id} has not caught up; its last error: {error:?}"));

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use seawall::io::sim::FaultPlan;
-use seawall_replica::Error;
+use seawall_replica::{Error, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use super::actions::{Action, remount};
@@ -20,7 +20,7 @@ use super::membership_calls::{Insistence, request};
 use super::runbooks;
 use super::server::{Server, share};
 use super::world::{World, with_replica};
-use crate::application::{Cause, Handle, Process, clients};
+use crate::application::{Cause, Handle, Process, clients, hooks};
 use crate::environment::network::{self, Death, Link, NetworkFaults};
 use crate::environment::{Conditions, Volume};
 use crate::kernel;
@@ -43,6 +43,7 @@ const NO_QUORUM_WAIT: Duration = Duration::from_secs(25);
 /// Returns when all hosts are healthy, and all groups serve.
 pub async fn check_recovery(world: &'static World, random: &mut Random) {
     world.interrupt_actions().await;
+    hooks::end_rare_branches();
     world.clones.lock().iter().for_each(|clone| network::end_process(clone.pid, Death::Kill));
     world.foreign.iter().for_each(|server| server.stop(Death::Kill));
     let all: BTreeSet<u64> = (1..=world.scenario.hosts).collect();
@@ -268,16 +269,18 @@ async fn follow_advice_for(
             || upgrade_if_asked(world, server, group).await
             || relieve_diverged_last_copy(world, process, group).await.is_some();
     }
-    let message = match process.replicas.error(group.group) {
-        Some(Error::Removed { .. }) if !group.membership().newest().has(server.id) => return false,
-        None | Some(Error::Stopped { .. } | Error::Removed { .. }) => {
+    let ending = process.replicas.ending(group.group);
+    let ending = match ending.as_ref().map(|ending| (ending, &ending.error)) {
+        Some((_, Error::Removed { .. })) if !group.membership().newest().has(server.id) => return false,
+        None | Some((_, Error::Stopped { .. } | Error::Removed { .. })) => {
             runbooks::start_replica(server, group).await;
             // A host with `Partitions` gets no replica before it speaks the group's protocol.
             return !process.replicas.runs(group) && upgrade_if_asked(world, server, group).await;
         }
-        Some(error) => error.to_string(),
+        Some((ending, _)) => ending,
     };
-    match Cause::of(&process.boot, group, &message) {
+    let message = &ending.error;
+    match Cause::of(&process.boot, group, ending) {
         Some(Cause::TransientPanic | Cause::DiskError) => {}
         Some(Cause::Poison(command)) => _ = world.skipped.lock().insert(command),
         Some(Cause::OldApplication) => server.state().release.application_version = 2,
@@ -303,7 +306,9 @@ async fn follow_advice_for(
 /// Deletes a replica whose status says that its group has continued from an earlier state.
 async fn leave_abandoned_history(process: &'static Process, group: &'static Incarnation) -> bool {
     let is_stranded = group.history().is_stranded(process.id());
-    let is_reported = is_stranded && says(process, group, "another cluster").await;
+    let is_reported = is_stranded
+        && (reports(process, group, TroubleReason::OtherCluster).await
+            || reports(process, group, TroubleReason::OtherHistory).await);
     is_reported && process.call(process.delete_replica(group.group)).await == Some(true)
 }
 
@@ -353,11 +358,12 @@ async fn upgrade_if_asked(
     }
     for process in world.processes().filter(|process| process.replicas.runs(group)).collect::<Vec<_>>() {
         let needs_application =
-            release.application_version < 2 && says(process, group, "requires application version").await;
+            release.application_version < 2 && reports(process, group, TroubleReason::OldApplication).await;
         // A member that joins an upgraded group needs its protocol. A founder was asked before.
         let is_founder = group.founders.contains(&server.id) && group.membership().changes_begun() == 0;
-        let needs_protocol =
-            release.old_protocol.is_some() && !is_founder && says(process, group, "protocol").await;
+        let needs_protocol = release.old_protocol.is_some()
+            && !is_founder
+            && reports(process, group, TroubleReason::OldProtocol).await;
         if needs_application || needs_protocol {
             server.state().release = Release::NEWEST;
             world.restart(server);
@@ -367,10 +373,10 @@ async fn upgrade_if_asked(
     false
 }
 
-async fn says(process: &'static Process, group: &'static Incarnation, text: &str) -> bool {
+async fn reports(process: &'static Process, group: &'static Incarnation, trouble: TroubleReason) -> bool {
     let status = with_replica(process, group, |handle| async move { handle.status().await });
     let status = timeout(POLL, status).await.ok().flatten().flatten();
-    status.is_some_and(|status| status.troubles.iter().any(|trouble| trouble.contains(text)))
+    status.is_some_and(|status| status.trouble_reasons.contains(&trouble))
 }
 
 /// Checks that each member serves a command and a read, and that the leader can be changed. Returns

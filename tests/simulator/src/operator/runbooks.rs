@@ -1,18 +1,20 @@
 //! The guide's procedures. Each stops at its first step that fails, and may be interrupted.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall::raft::lost_quorum::{NewMembers, RecoverError, Replica, Survey};
+use seawall::raft::raft::{GetEntriesContext, Storage as _};
 
 use super::membership_calls::{Insistence, request};
 use super::server::Server;
 use super::world::World;
-use crate::application::stored_position;
+use crate::application::{command_in, stored_position};
 use crate::environment::Volume;
 use crate::environment::network::Death;
-use crate::oracle::{Change, Incarnation};
+use crate::oracle::{Change, CommandId, Incarnation};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 
@@ -107,7 +109,7 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
             (is_member && !volume.has_bit_rot).then_some((server, survey, replica))
         });
     match survivors.max_by_key(|(_, _, replica)| replica.progress()) {
-        Some((server, survey, replica)) => recover_on(server, group, &survey, &replica),
+        Some((server, survey, replica)) => recover_on(world, server, group, &survey, &replica),
         None => {
             note(format_args!("{group} has no survivor"));
             group.placement().is_retired = true;
@@ -120,8 +122,26 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
     world.servers.iter().for_each(|server| world.start_server(server));
 }
 
-fn recover_on(survivor: &Server, group: &Incarnation, survey: &Survey, replica: &Replica) {
+/// By index, the commands in a stopped member's log that it does not know to be committed.
+fn uncommitted_commands(world: &World, member: &Server, replica: &Replica) -> BTreeMap<u64, CommandId> {
+    let copy = Arc::new(member.volume().image().disk);
+    let log = world.scenario.offline_options(member.id).open_on(copy).expect("the survey has read the log");
+    let storage = log.group(replica.group).expect("the survey has found the group");
+    let command_at = |index| {
+        let entries = storage.entries(index, index + 1, None, GetEntriesContext::empty(false)).ok()?;
+        Some((index, command_in(&entries.first()?.data)?))
+    };
+    (replica.state.commit + 1..=replica.state.last_index).filter_map(command_at).collect()
+}
+
+fn recover_on(world: &World, survivor: &Server, group: &Incarnation, survey: &Survey, replica: &Replica) {
     note(format_args!("{group} is recovered by force on host {}", survivor.id));
+    // The recovery must keep the survivor's whole log, although it is not known to be committed.
+    let uncommitted = uncommitted_commands(world, survivor, replica);
+    let kept = group.history().common_index(replica.state.commit, &uncommitted);
+    if kept > replica.state.commit {
+        report::reached("a forced recovery keeps entries beyond the commit index");
+    }
     let learners = replica.members.learners.iter().copied().filter(|learner| *learner != survivor.id);
     let undo_dir: Arc<dyn Disk> = Arc::new(SimDisk::new());
     let recovered = replica
@@ -133,7 +153,7 @@ fn recover_on(survivor: &Server, group: &Incarnation, survey: &Survey, replica: 
     }
     let volume = survivor.volume();
     let in_database = volume.databases.get(&group.group).map_or(0, |bytes| stored_position(bytes).commands);
-    group.history().fork(replica.state.commit, in_database, [].into());
+    group.history().fork(kept, in_database, [].into());
     group.membership().force(survivor.id, volume.id);
     let mut placement = group.placement();
     placement.hosts = [survivor.id].into();

@@ -170,8 +170,8 @@ fn space_bound(world: &World, server: &Server) -> u64 {
             }
             false => LOG_ALLOWANCE,
         };
-        // A command that was sent again after a change of the leader may be in the log twice.
-        let in_log = (2 * history.submitted_bytes())
+        let in_log = history
+            .submitted_bytes()
             .min(allowance.max(scenario.snapshot_every.unwrap_or(0) * 2 * scenario.largest_command));
         overhead + in_log + scenario.state_bytes.min(history.submitted_bytes())
     });

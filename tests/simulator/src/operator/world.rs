@@ -32,6 +32,8 @@ pub struct World {
     runtime: tokio::runtime::Handle,
     /// The processes that run with a copy of a host's volume.
     pub(super) clones: Mutex<Vec<&'static Process>>,
+    /// The host that bit rot may hit besides the favourite one.
+    second_rotting_host: u64,
     /// Many actions hit the same host and group, so that their faults combine.
     favourite_host: u64,
     /// The kinds of actions that the run may draw.
@@ -55,6 +57,7 @@ impl World {
             runtime: tokio::runtime::Handle::current(),
             clones: Mutex::default(),
             favourite_host: random.between(1..=scenario.hosts),
+            second_rotting_host: random.between(1..=scenario.hosts),
             planned: actions.to_vec(),
             scenario,
         }));
@@ -100,8 +103,9 @@ impl World {
         &self.servers[id as usize - 1]
     }
 
-    pub(super) fn favourite_server(&self) -> &Server {
-        self.server(self.favourite_host)
+    /// All bit rot of a run hits at most two hosts, so that an intact copy often remains.
+    pub(super) fn pick_rotting_server(&self, random: &mut Random) -> &Server {
+        self.server(random.one_of([self.favourite_host, self.favourite_host, self.second_rotting_host]))
     }
 
     pub fn processes(&self) -> impl Iterator<Item = &'static Process> {
@@ -140,6 +144,7 @@ impl World {
         server.stop(Death::Kill);
         let is_limited = server.volume().disk.free_space().is_ok_and(|free| free != u64::MAX);
         server.conditions.with(|now| {
+            now.has_fault_plan = false;
             now.had_disk_error = false;
             now.had_full_disk = is_limited;
         });
@@ -193,7 +198,12 @@ impl World {
 
     /// A process that runs a replica of the group.
     pub(super) fn pick_member(&self, group: &Incarnation, random: &mut Random) -> Option<&'static Process> {
-        random.choose(self.processes().filter(|process| process.replicas.runs(group)))
+        let is_member = |it: &&Process| it.replicas.runs(group) && !group.history().is_stray(it.id());
+        random.choose(self.processes().filter(is_member))
+    }
+
+    pub(super) fn has_stray(&self, host: u64) -> bool {
+        self.groups().iter().any(|group| group.history().is_stray(host))
     }
 
     /// Whether a member runs the group, and has all that it ever promised to it.
@@ -214,7 +224,8 @@ impl World {
         let is_protected = |group: &&Incarnation| {
             group.membership().is_established() && group.placement().unstarted.is_empty()
         };
-        is_mounted && self.are_all_upgraded() && self.groups_on(server).iter().all(is_protected)
+        let are_protected = self.are_all_upgraded() && self.groups_on(server).iter().all(is_protected);
+        is_mounted && (are_protected || self.scenario.is_unprotected)
     }
 
     /// Whether a host may start on a volume that pretends to be its own. No system can tell a

@@ -74,6 +74,8 @@ pub struct History {
     may_precede_fork: BTreeSet<u64>,
     /// The volumes that stranded members have left, which may return.
     stranded_volumes: BTreeSet<VolumeId>,
+    /// The volumes on which a former only voter may lead a history of its own.
+    stray_volumes: BTreeSet<VolumeId>,
     /// By member, the volume of its last start.
     volumes: BTreeMap<u64, VolumeId>,
 }
@@ -119,6 +121,18 @@ impl History {
 
     pub fn is_stranded(&self, member: u64) -> bool {
         self.stranded.contains(&member)
+    }
+
+    /// Whether the guide's exception for a former only voter covers this member's answers.
+    pub fn is_stray(&self, member: u64) -> bool {
+        self.is_stranded(member)
+            && self.volumes.get(&member).is_some_and(|it| self.stray_volumes.contains(it))
+    }
+
+    /// Records that a member is about to start on a copy from the time when it was the only voter.
+    pub fn add_stray(&mut self, volume: VolumeId) {
+        self.stray_volumes.insert(volume);
+        self.stranded_volumes.insert(volume);
     }
 
     pub fn submit(&mut self, proposer: Proposer, bytes: u64) -> CommandId {
@@ -246,6 +260,16 @@ impl History {
     fn contains(&self, state: Position) -> bool {
         let last = (state.commands as usize).checked_sub(1);
         last.is_none_or(|last| self.applied.get(last).is_some_and(|applied| applied.hash == state.hash))
+    }
+
+    /// The index up to which a log has this history, if it is committed up to `commit`, and has the
+    /// `uncommitted` commands at their indexes.
+    pub fn common_index(&self, commit: u64, uncommitted: &BTreeMap<u64, CommandId>) -> u64 {
+        let later = self.applied.iter().filter(|applied| applied.log_index > commit);
+        let is_same = |(applied, (index, command)): &(&Applied, (&u64, &CommandId))| {
+            applied.log_index == **index && applied.command == **command
+        };
+        later.zip(uncommitted).take_while(is_same).last().map_or(commit, |(applied, _)| applied.log_index)
     }
 
     /// Accepts the loss of what the one remaining copy lacks. It has the entries up to `log_index`,

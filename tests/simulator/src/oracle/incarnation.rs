@@ -5,7 +5,7 @@ use std::fmt;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{History, Membership};
+use super::{Acknowledgements, History, Membership};
 
 static INCARNATIONS: Mutex<Vec<&'static Incarnation>> = Mutex::new(Vec::new());
 
@@ -18,6 +18,7 @@ pub struct Incarnation {
     history: Mutex<History>,
     membership: Mutex<Membership>,
     placement: Mutex<Placement>,
+    acknowledgements: Mutex<Acknowledgements>,
 }
 
 /// The operator's intentions for a group.
@@ -50,6 +51,7 @@ impl Incarnation {
             history: Mutex::new(History::new(format!("group {group}"))),
             membership: Mutex::new(Membership::new(founders.clone())),
             placement: Mutex::new(placement),
+            acknowledgements: Mutex::default(),
             founders,
         }));
         all.push(incarnation);
@@ -79,6 +81,10 @@ impl Incarnation {
 
     pub fn placement(&self) -> MutexGuard<'_, Placement> {
         self.placement.lock()
+    }
+
+    pub fn acknowledgements(&self) -> MutexGuard<'_, Acknowledgements> {
+        self.acknowledgements.lock()
     }
 
     /// The highest index that a member is known to have applied.

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use seawall::io::sim::{Call, Fault, FaultPlan, SECTOR, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Access, Disk as _};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::Step;
+use super::{Action, Step};
 use crate::application::clients::expect_apply_time;
+use crate::application::hooks::{Aim, next_moment};
 use crate::application::{COMMAND_MARKER, Process};
+use crate::environment::network::Death;
 use crate::operator::server::Server;
+use crate::oracle::Incarnation;
 use crate::report::{self, note};
 
 /// After this time without a write, the log has proof that its newest block is durable.
@@ -64,28 +67,28 @@ impl Step {
         let server = self.hit_server();
         let process = server.process()?;
         let nth = self.random.magnitude(1..=20) - 1;
-        let plan = match self.random.between(0..=3) {
+        let plan = match self.random.between(0..=4) {
             0 => FaultPlan::none().with(Trigger::Nth(Call::Sync, nth), Fault::Sync(SyncFailure::DropsPages)),
             1 => FaultPlan::none().with(Trigger::Nth(Call::Write, nth), Fault::Os(libc::EIO)),
             2 => FaultPlan::none().with(Trigger::Nth(Call::Rename, 0), Fault::Os(libc::EIO)),
+            3 => FaultPlan::none().with(Trigger::Nth(Call::Read, nth), Fault::Os(libc::EIO)),
             _ => FaultPlan::none().with(Trigger::From(Call::Create, 0), Fault::Os(libc::EMFILE)),
         };
-        server.conditions.with(|now| now.had_disk_error = true);
+        server.conditions.with(|now| now.has_fault_plan = true);
         server.volume().disk.plan(plan);
         self.fault_lasts().await;
         process.is_alive().then(|| self.world.restart(server))
     }
 
-    /// Picks a host for bit rot. All rot of a run hits one host, so that an intact copy remains.
     async fn rotting_server(&mut self) -> Option<(&'static Server, &'static Process)> {
-        let server = self.world.favourite_server();
+        let server = self.world.pick_rotting_server(&mut self.random);
         let process = server.process().filter(|_| self.world.may_lose_data(server))?;
         let calls = |server: &Server| server.volume().disk.fingerprint();
         let before = calls(server);
         sleep(SETTLED).await;
         let conditions = server.conditions.with(|now| now.clone());
         let is_slow = conditions.is_disk_stalled || !conditions.sync_delay.is_zero();
-        let is_faulty = is_slow || conditions.had_full_disk || conditions.had_disk_error;
+        let is_faulty = is_slow || conditions.had_full_disk || conditions.has_fault_plan;
         // Corruption of a block that nothing proves durable looks like a torn write.
         let is_settled = process.is_alive() && calls(server) == before && !is_faulty;
         is_settled.then_some((server, process))
@@ -124,11 +127,46 @@ impl Step {
         self.flip_bit(server, &disk, &name, offset)
     }
 
+    /// Kills a follower that has just acknowledged a command, before anything proves that write
+    /// durable, and flips a bit in it.
+    pub(super) async fn rot_last_block(&mut self) -> Option<()> {
+        let world = self.world;
+        let server = world.pick_rotting_server(&mut self.random);
+        let moment = next_moment(Aim::Acknowledgement, Some(server.id));
+        world.spawn(Action::Clients.boxed(world, self.random.fork()));
+        timeout(Duration::from_secs(10), moment).await.ok()??;
+        // A group with fewer voters has no majority to register a new replica with.
+        let has_spare_voter = |group: &&Incarnation| {
+            let membership = group.membership();
+            membership.newest().voters.len() >= 3 && !membership.has_undecided_change()
+        };
+        let is_sound = !server.volume().has_bit_rot && !server.conditions.with(|now| now.had_full_disk);
+        (is_sound && world.may_lose_data(server) && world.groups_on(server).iter().all(has_spare_voter))
+            .then_some(())?;
+        server.stop(Death::PowerFailure);
+        let disk = server.volume().disk.clone();
+        let last_command = |name: String| {
+            let bytes = disk.contents(&name).filter(|_| name.ends_with(".seg"))?;
+            let offset = bytes.windows(COMMAND_MARKER.len()).rposition(|window| window == COMMAND_MARKER)?;
+            Some((name, offset))
+        };
+        if let Some((name, offset)) = disk.files().into_iter().filter_map(last_command).max() {
+            self.flip_bit(server, &disk, &name, offset);
+        }
+        if self.random.one_in(2) {
+            world.spawn(Action::SwapOutage.boxed(world, self.random.fork()));
+        }
+        self.return_later(server).await
+    }
+
     fn flip_bit(&mut self, server: &Server, disk: &SimDisk, name: &str, offset: usize) -> Option<()> {
         // The flip syncs the file, which must not make any other write durable.
         disk.unsynced().is_empty().then_some(())?;
         self.begin(format_args!("{}, byte {offset} of {name}", server.site));
         report::reached("bit rot");
+        if self.world.servers.iter().any(|other| other.id != server.id && other.volume().has_bit_rot) {
+            report::reached("bit rot on two hosts");
+        }
         server.volume().has_bit_rot = true;
         let file = disk.open(name, Access::ReadWrite).ok()?;
         let byte = disk.contents(name)?[offset] ^ (1 << self.random.between(0..=7));

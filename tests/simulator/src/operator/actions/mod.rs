@@ -2,8 +2,10 @@
 //! it is still in progress.
 
 mod addresses;
+mod aimed;
 mod certificates;
 mod clients;
+mod cluster_restore;
 mod disks;
 mod members;
 mod networks;
@@ -13,6 +15,7 @@ mod state_machines;
 mod volumes;
 
 use std::fmt;
+use std::pin::Pin;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -62,6 +65,12 @@ pub enum Action {
     DeleteGroup,
     RecreateGroup,
     CreateGroup,
+    /// Hits a host at an announcement or a change of the registry or the members.
+    AimAtRegistration,
+    /// Hits a host at the first or last byte of a snapshot.
+    AimAtSnapshot,
+    /// Delivers the last frames of a killed process after those of its successor.
+    LateFrames,
 
     Kill,
     PowerFailure,
@@ -85,6 +94,8 @@ pub enum Action {
     Backup,
     RestoreBackup,
     RollBackImage,
+    /// Restores all hosts, or all but one, from backups.
+    RestoreMajority,
     CloneHost,
 
     FullDisk,
@@ -94,6 +105,8 @@ pub enum Action {
     /// Flips a bit in a snapshot, or in a command in a sealed segment.
     RotSealedData,
     RotAnyFile,
+    /// Flips a bit in a killed member's last write.
+    RotLastBlock,
 
     SlowStateMachine,
     HangStateMachine,
@@ -108,6 +121,10 @@ pub enum Action {
     InterruptProposer,
     /// Cuts a member off just as the leader hands over to it.
     InterruptTransfer,
+    /// Hits a host at its vote, its request for votes, or its election.
+    AimAtElection,
+    /// Hits a host at an acknowledgement or a commit.
+    AimAtCommit,
     SlowLink,
     ResetConnections,
     MoveAddress,
@@ -143,15 +160,20 @@ impl Action {
             self,
             Pause | DropHost | Shutdown | StopGroup | ChurnSessions | DeleteReplica | MissingVolume
         );
-        of_processes || self >= FullDisk
+        of_processes || self >= FullDisk || (AimAtRegistration..=LateFrames).contains(&self)
     }
 
     pub(super) fn changes_groups(self) -> bool {
-        (Action::AddLearner..=Action::CreateGroup).contains(&self)
+        (Action::AddLearner..=Action::LateFrames).contains(&self)
     }
 
     pub fn starts_empty_replicas(self) -> bool {
         self.changes_groups() || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
+    }
+
+    /// For an action that starts another.
+    fn boxed(self, world: &'static World, random: Random) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(self.perform(world, random))
     }
 
     pub async fn perform(self, world: &'static World, random: Random) {
@@ -190,6 +212,13 @@ impl Action {
             Action::DeleteGroup => step.delete_group().await.map(drop),
             Action::RecreateGroup => step.recreate_group().await,
             Action::CreateGroup => step.create_group().await,
+            Action::AimAtRegistration => step.aim_at_registration().await,
+            Action::AimAtSnapshot => step.aim_at_snapshot().await,
+            Action::AimAtElection => step.aim_at_election().await,
+            Action::AimAtCommit => step.aim_at_commit().await,
+            Action::LateFrames => step.late_frames().await,
+            Action::RestoreMajority => step.restore_majority().await,
+            Action::RotLastBlock => step.rot_last_block().await,
             Action::Kill => step.kill().await,
             Action::PowerFailure => step.power_failure().await,
             Action::PowerFailureAtWrite => step.power_failure_at_write().await,

@@ -12,7 +12,7 @@ use crate::oracle::Incarnation;
 use crate::report::note;
 
 impl Step {
-    async fn block(&mut self, links: Vec<Link>) -> Option<()> {
+    pub(super) async fn block(&mut self, links: Vec<Link>) -> Option<()> {
         network::change_faults(|faults| faults.blocked.extend(&links));
         self.fault_lasts().await;
         note(format_args!("the {} of {} links ends", self.action, links.len()));
@@ -108,7 +108,7 @@ impl Step {
     }
 
     /// The links to a site, and perhaps also those from it.
-    fn links_of(&mut self, site: Site) -> Vec<Link> {
+    pub(super) fn links_of(&mut self, site: Site) -> Vec<Link> {
         let others = self.world.servers.iter().map(|server| server.site).filter(|other| *other != site);
         let inbound = others.clone().map(|from| Link { from, to: site });
         let outbound = others.map(|to| Link { from: site, to });

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Step, cancellable};
 use crate::application::Process;
+use crate::environment::network::Death;
 use crate::operator::membership_calls::Changes;
 use crate::operator::runbooks;
 use crate::operator::world::with_replica;
@@ -28,13 +29,14 @@ impl Step {
     pub(super) async fn drain(&mut self) -> Option<()> {
         let server = self.hit_server();
         let process = server.process()?;
-        report::called("Host::drain");
-        let drain = process.call(async move { process.service()?.host.drain().await.ok() });
-        cancellable(self.patience(), drain).await;
+        cancellable(self.patience(), process.call(process.set_drained(true))).await;
+        if self.random.one_in(3) {
+            server.stop(Death::PowerFailure);
+            self.world.start_server(server);
+        }
         self.fault_lasts().await;
         let process = server.process()?;
-        report::called("Host::resume");
-        process.call(async move { process.service()?.host.resume().await.ok() }).await?
+        process.call(process.set_drained(false)).await?
     }
 
     async fn place(&self, group: &'static Incarnation, id: u64) -> Option<()> {
@@ -75,7 +77,8 @@ impl Step {
         let world = self.world;
         let old = self.pick_server().id;
         let new = self.random.choose((1..=world.scenario.hosts).filter(|id| *id != old))?;
-        let process: &Process = self.random.choose(world.processes())?;
+        let process: &Process =
+            self.random.choose(world.processes().filter(|it| !world.has_stray(it.id())))?;
         self.begin(format_args!("host {old} by host {new}, at host {}", process.id()));
         for group in world.groups_on(world.server(old)) {
             self.place(group, new).await?;

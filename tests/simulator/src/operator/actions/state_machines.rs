@@ -78,8 +78,8 @@ impl Step {
         })
         .await;
         sleep(self.random.millis(100..=10_000)).await;
-        let error = process.replicas.error(group.group)?;
-        let Cause::Poison(command) = Cause::of(&process.boot, group, &error.to_string())? else {
+        let ending = process.replicas.ending(group.group)?;
+        let Cause::Poison(command) = Cause::of(&process.boot, group, &ending)? else {
             return None;
         };
         world.skipped.lock().insert(command);

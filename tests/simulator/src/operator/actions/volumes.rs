@@ -56,7 +56,7 @@ impl Step {
     pub(super) async fn missing_volume(&mut self) -> Option<()> {
         let server = self.pick_server();
         server.state().unmounted.is_none().then_some(())?;
-        (self.world.scenario.is_unprotected || self.world.may_lose_data(server)).then_some(())?;
+        self.world.may_lose_data(server).then_some(())?;
         let call = self.draw_join_or_create(server).filter(|_| !self.random.one_in(3));
         let real = self.mount_empty_volume(server, call.unwrap_or(OnMissingGroup::Open));
         server.state().unmounted = Some(real);
@@ -68,9 +68,17 @@ impl Step {
 
     pub(super) async fn backup(&mut self) -> Option<&'static Server> {
         let server = self.pick_server();
-        let process = server.process().filter(|_| self.world.may_impersonate(server))?;
+        server.process().filter(|_| self.world.may_impersonate(server))?;
         self.begin(server.site);
         let changes = self.changes();
+        let volume = self.back_up(server).await.filter(|_| self.world.may_impersonate(server))?;
+        server.state().backup = Some(VolumeCopy { volume, changes });
+        Some(server)
+    }
+
+    /// Copies the log of a running host to a new volume.
+    pub(super) async fn back_up(&self, server: &Server) -> Option<Volume> {
+        let process = server.process()?;
         let original = server.volume().clone();
         let disk = SimDisk::new();
         let target = Arc::new(disk.clone());
@@ -79,19 +87,12 @@ impl Step {
             tokio::task::spawn_blocking(move || log.backup_on(target).ok()).await.ok()?
         };
         process.call(backing_up).await??;
-        (original.incarnations == server.volume().incarnations && self.world.may_impersonate(server))
-            .then_some(())?;
-        let volume = Volume {
-            disk,
-            incarnations: original.incarnations,
-            has_bit_rot: original.has_bit_rot,
-            ..Volume::empty()
-        };
-        server.state().backup = Some(VolumeCopy { volume, changes });
-        Some(server)
+        let is_unchanged = original.incarnations == server.volume().incarnations;
+        let Volume { incarnations, has_bit_rot, .. } = original;
+        is_unchanged.then(|| Volume { disk, incarnations, has_bit_rot, ..Volume::empty() })
     }
 
-    fn changes(&self) -> BTreeMap<usize, u64> {
+    pub(super) fn changes(&self) -> BTreeMap<usize, u64> {
         self.world.groups().iter().map(|group| (group.number, group.membership().changes_begun())).collect()
     }
 
@@ -151,6 +152,7 @@ impl Step {
         let VolumeCopy { mut volume, changes } = copy;
         world.may_impersonate(server).then_some(())?;
         let mut forks = Vec::new();
+        let mut strays = Vec::new();
         for group in volume.incarnations.values().map(|number| Incarnation::numbered(*number)) {
             let Some((_, replica)) = survey(world, server.id, &volume, group) else {
                 // Without a survey, the oracle cannot tell whether the group goes back in time.
@@ -159,19 +161,27 @@ impl Step {
             };
             let voters = [&replica.members.voters, &replica.state.conf_state.voters];
             if voters.iter().any(|voters| voters[..] == [server.id]) {
-                // The only voter takes its group back in time, which is consistent only if it has
-                // stayed the only one.
                 let membership = group.membership();
-                // A change may have begun before the copy was taken, and ended after it.
-                let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun())
-                    && membership.newest().voters.iter().eq([&server.id]);
-                (is_unchanged && !membership.has_undecided_change() && !group.placement().is_poisoned)
-                    .then_some(())?;
-                forks.push((group, replica.state.last_index));
+                (!membership.has_undecided_change() && !group.placement().is_poisoned).then_some(())?;
+                let voters = &membership.newest().voters;
+                if voters.iter().any(|voter| *voter != server.id) {
+                    // Its learners would follow it, and leave the history that the oracle knows.
+                    (replica.members.learners.is_empty() && replica.changes.is_empty()).then_some(())?;
+                    strays.push(group);
+                } else {
+                    // The only voter takes its group back in time.
+                    let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun());
+                    (is_unchanged && !voters.is_empty()).then_some(())?;
+                    forks.push((group, replica.state.last_index));
+                }
             }
         }
         self.begin(format_args!("{} from {what}", server.site));
         server.stop(Death::PowerFailure);
+        for group in strays {
+            report::reached("a former only voter is restored");
+            group.history().add_stray(volume.id);
+        }
         for (group, last_index) in &forks {
             report::reached("the only voter is restored");
             let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
