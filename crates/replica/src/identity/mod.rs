@@ -27,7 +27,8 @@
 //! registry, and any replica counts. [`Directories`] protects such groups with the weaker means of
 //! protocol 2. A member that lags behind the first registry has the group's cluster id by then, and
 //! an empty replica votes for no such candidate. Only a leader from before the registry, until it
-//! steps down, may still count a replica that has lost its data.
+//! steps down, may still count a replica that has lost its data. The first leader of a new group
+//! holds commands back for the registry, unless a founder is missing (`leader/founding.rs`).
 //!
 //! **Restored groups.** Replicas that are restored from backups are not registered. If they are a
 //! majority, and have met no registered replica, they elect a leader among themselves, in a term

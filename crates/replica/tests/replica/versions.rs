@@ -248,12 +248,14 @@ async fn a_failed_commit_is_narrowed_down_to_one_command() {
     let (replica, host) = start(HostOptions::new()).await;
     let proposals: Vec<_> = (10..20).map(|command| replica.submit(Note(command, 0)).unwrap()).collect();
     let why = replica.ended().await.to_string();
-    assert!(matches!(replica.failure(), Some(FailureReason::Command { .. })), "{why}");
+    assert_eq!(replica.failure(), Some(FailureReason::StateMachine), "{why}");
     assert!(why.contains("a constraint is violated"), "{why}");
     drop((proposals, replica, host));
 
     let (replica, host) = start(HostOptions::new()).await;
-    let index = index_in(&replica.ended().await, "has failed at index ");
+    let why = replica.ended().await;
+    let Some(FailureReason::Command { index }) = replica.failure() else { panic!("{why}") };
+    assert!(why.to_string().contains(&format!("has failed at index {index}")), "{why}");
     drop((replica, host));
 
     let (replica, _host) = start(HostOptions::new().skip_command(GROUP, index)).await;

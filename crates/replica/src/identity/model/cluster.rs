@@ -68,6 +68,9 @@ pub(super) fn founder(member: u64, scenario: &Scenario) -> RaftReplica {
     let begin = Content::Registry(Arc::new(RegistryChange::Begin { timeline: Timeline(1), replicas }));
     replica.voters = scenario.first_voters();
     replica.learners = scenario.first_learners();
+    if !scenario.has_met(member) {
+        return replica;
+    }
     replica.term = 1;
     replica.vote = Some(1);
     replica.propose(if scenario.is_founding { Content::Empty } else { begin });
@@ -101,10 +104,11 @@ impl Cluster {
         let mut start = Transition::new(cluster, scenario);
         members.for_each(|member| start.boot(member, 100 * member));
         start.set_role(1, Role::Leader { matched: BTreeMap::new() });
-        for from in scenario.founders() {
-            scenario.founders().filter(|to| *to != from).for_each(|to| start.repeat_request(from, to));
+        let present = || scenario.founders().filter(|founder| scenario.has_met(*founder));
+        for from in present() {
+            present().filter(|to| *to != from).for_each(|to| start.repeat_request(from, to));
         }
-        for peer in start.cluster.replica(1).peers() {
+        for peer in start.cluster.replica(1).peers().filter(|peer| scenario.has_met(*peer)) {
             start.send(start.cluster.replica(1).request(peer), Delay::None);
         }
         start.finish()
@@ -194,6 +198,12 @@ impl Transition<'_> {
                 self.follow(to, commit);
                 return Some(self.cluster.replica(to).packet(from, Rpc::Appended { index: log.len() }));
             }
+            Rpc::Snapshot { log, lineage } => {
+                replica.append(&log, log.len()).then_some(())?;
+                replica.lineage = lineage;
+                self.install(to, log.len());
+                return Some(self.cluster.replica(to).packet(from, Rpc::Appended { index: log.len() }));
+            }
             Rpc::Vote => self.count_vote(to, from),
             Rpc::Appended { index } => {
                 let index = replica.matched(from).max(index);
@@ -218,6 +228,23 @@ impl Transition<'_> {
             replica.learners = self.scenario.first_learners();
             self.tell_applied(member);
         }
+    }
+
+    /// Moves a replica to the state at `index`. Its identity sees none of the changes on the way.
+    fn install(&mut self, member: u64, index: usize) {
+        self.set_role(member, Role::Follower);
+        let replica = self.cluster.replica_mut(member);
+        if replica.voters.is_empty() {
+            replica.voters = self.scenario.first_voters();
+            replica.learners = self.scenario.first_learners();
+        }
+        let changes =
+            replica.log.iter().take(index).skip(replica.applied).filter(|it| it.is_change()).count();
+        while replica.applied < index {
+            replica.apply_next(self.scenario);
+        }
+        self.cluster.history.has_skipped_a_change |= changes > 1;
+        self.tell_applied(member);
     }
 
     fn count_vote(&mut self, candidate: u64, voter: u64) {

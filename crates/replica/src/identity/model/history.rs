@@ -26,6 +26,7 @@ pub(super) struct History {
     /// The members whose removal a replica has applied.
     removed: MemberSet,
     pub(super) has_ended_without_removal: bool,
+    pub(super) has_skipped_a_change: bool,
 }
 
 impl History {

@@ -127,7 +127,8 @@ impl<'a> Transition<'a> {
             matched: replica.matched(member) as u64,
             is_active: true,
         };
-        let peers: Vec<PeerFacts> = replica.peers().map(facts).collect();
+        let peers: Vec<PeerFacts> =
+            replica.peers().filter(|peer| self.scenario.has_met(*peer)).map(facts).collect();
         self.tell(leader, IdentityEvent::MayPropose { peers: &peers, may_found: true });
     }
 

@@ -18,8 +18,8 @@
 //!
 //! * A request and its response are one step, except for a bounded number of messages that are
 //!   delayed for any time, or lost. Nothing is duplicated.
-//! * An append carries the leader's whole log. There are no snapshots, and heartbeats are checked
-//!   as a property instead of being sent.
+//! * An append carries the leader's whole log, and a snapshot is loaded as soon as it arrives.
+//!   Heartbeats are checked as a property instead of being sent.
 //! * A campaign starts only if one voter would grant its vote, as with pre-vote.
 //! * Messages about registration and removal arrive at once. An announcement, and the leader's
 //!   proposal that follows from it, are one step.

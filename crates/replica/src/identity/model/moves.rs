@@ -7,7 +7,7 @@ use super::faults::Fault;
 use super::history::Lineage;
 use super::host::Transition;
 use super::properties::properties;
-use super::raft_replica::{Content, RaftReplica, Role};
+use super::raft_replica::{Content, LogEntry, RaftReplica, Role};
 use super::scenario::{MemberChange, Scenario};
 use crate::identity::credentials::Electorate;
 
@@ -35,6 +35,11 @@ pub(super) enum Move {
         delay: Delay,
     },
     Append {
+        leader: u64,
+        follower: u64,
+        delay: Delay,
+    },
+    Snapshot {
         leader: u64,
         follower: u64,
         delay: Delay,
@@ -122,6 +127,9 @@ impl Model for Scenario {
             Move::AskVote { candidate: from, voter: to, delay }
             | Move::Append { leader: from, follower: to, delay } => {
                 step.send(step.cluster.replica(from).request(to), delay);
+            }
+            Move::Snapshot { leader, follower, delay } => {
+                step.send(step.cluster.replica(leader).snapshot(follower), delay);
             }
             Move::Deliver { position } => {
                 let packet = step.cluster.delayed.remove(position);
@@ -216,7 +224,14 @@ impl Scenario {
             let is_obeyed = peer.term <= replica.term && obeying.contains(&follower);
             // A delayed request may meet another replica than the present one.
             let delays = self.possible_delays(cluster).filter(|delay| is_obeyed || *delay == Delay::Request);
-            moves.extend(delays.filter(|_| has_news).map(|delay| Move::Append { leader, follower, delay }));
+            let unapplied = replica.log.get(peer.applied..replica.applied).unwrap_or_default();
+            let lacks_change = unapplied.iter().any(LogEntry::is_change);
+            for delay in delays.filter(|_| has_news) {
+                moves.push(Move::Append { leader, follower, delay });
+                if self.has_snapshots && lacks_change {
+                    moves.push(Move::Snapshot { leader, follower, delay });
+                }
+            }
         }
     }
 

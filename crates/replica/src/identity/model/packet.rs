@@ -9,8 +9,19 @@ use crate::wire::stamp::{FrameSender, Stamp};
 pub(super) enum Rpc {
     RequestVote(LogEnd),
     Vote,
-    Append { log: Vec<LogEntry>, commit: usize, lineage: Lineage },
-    Appended { index: usize },
+    Append {
+        log: Vec<LogEntry>,
+        commit: usize,
+        lineage: Lineage,
+    },
+    /// It stands for the entries that its sender has applied.
+    Snapshot {
+        log: Vec<LogEntry>,
+        lineage: Lineage,
+    },
+    Appended {
+        index: usize,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -30,7 +41,7 @@ impl Packet {
     pub(super) fn kind(&self) -> FrameKind {
         match self.rpc {
             Rpc::RequestVote(_) => FrameKind::VoteRequest,
-            Rpc::Append { .. } => FrameKind::LeaderRequest,
+            Rpc::Append { .. } | Rpc::Snapshot { .. } => FrameKind::LeaderRequest,
             Rpc::Vote | Rpc::Appended { .. } => FrameKind::Response,
         }
     }

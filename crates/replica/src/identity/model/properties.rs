@@ -26,6 +26,8 @@ pub(super) enum Goal {
     RemovalNoticed,
     /// A removed founder has led a timeline of its own, and has stopped.
     StrayStopped,
+    /// A snapshot takes a replica past a change that it never applies by itself.
+    ChangeSkipped,
 }
 
 pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
@@ -126,6 +128,9 @@ fn goal_is_reached(goal: Goal) -> Property<Scenario> {
                 .replicas
                 .iter()
                 .any(|replica| replica.lineage == Lineage::Restored && replica.role == Role::Ended)
+        }),
+        Goal::ChangeSkipped => Property::sometimes("a snapshot skips a change", |_, cluster: &Cluster| {
+            cluster.history.has_skipped_a_change
         }),
         Goal::MembersChanged => Property::sometimes("all members have changed", are_members_changed),
     }

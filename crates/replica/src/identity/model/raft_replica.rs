@@ -58,7 +58,7 @@ pub(super) struct LogEntry {
 }
 
 impl LogEntry {
-    fn is_change(&self) -> bool {
+    pub(super) fn is_change(&self) -> bool {
         matches!(self.content, Content::Members(_) | Content::Registry(_))
     }
 }
@@ -164,6 +164,10 @@ impl RaftReplica {
             Rpc::RequestVote(self.log_end())
         };
         self.packet(to, rpc)
+    }
+
+    pub(super) fn snapshot(&self, to: u64) -> Packet {
+        self.packet(to, Rpc::Snapshot { log: self.log[..self.applied].to_vec(), lineage: self.lineage })
     }
 
     /// Whether this replica would pass the next request of `from` to Raft.

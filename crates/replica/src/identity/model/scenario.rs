@@ -24,6 +24,8 @@ pub(super) enum Mutant {
     ForgetsAtRestart,
     /// A replica fails when any host says that it is of another timeline.
     BelievesAnyHost,
+    /// The first registry does not wait for member 3, which has not met the group.
+    FoundsWithMajority,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,6 +58,8 @@ pub(super) struct Scenario {
     /// Whether the group starts with member 1 as its only voter, and member 2 as a learner.
     /// Otherwise it has three voters. Member 1 leads in term 1.
     pub(super) has_only_voter: bool,
+    /// Whether a leader may send a snapshot to a follower that lacks a change.
+    pub(super) has_snapshots: bool,
     /// Whether replicas ask if their members were removed.
     pub(super) asks: bool,
     pub(super) mutant: Option<Mutant>,
@@ -66,6 +70,11 @@ pub(super) struct Scenario {
 impl Scenario {
     pub(super) fn founders(&self) -> impl Iterator<Item = u64> + use<> {
         1..=if self.has_only_voter { 2 } else { 3 }
+    }
+
+    /// Whether this founder has met the group at the start.
+    pub(super) fn has_met(&self, founder: u64) -> bool {
+        founder != 3 || !self.has(Mutant::FoundsWithMajority)
     }
 
     pub(super) fn first_voters(&self) -> MemberSet {

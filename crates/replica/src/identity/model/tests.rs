@@ -92,6 +92,22 @@ fn a_member_may_be_removed_and_added_again() {
 }
 
 #[test]
+fn a_snapshot_may_skip_a_removal_or_a_registration() {
+    assert_safe(Scenario {
+        member_changes: &[MemberChange::Remove(3), MemberChange::Add(3)],
+        has_snapshots: true,
+        goals: &[Goal::ChangeSkipped, Goal::MembersChanged, Goal::Reregistered],
+        ..scenario(&[strike(&[DeleteAndJoin, Restore], &[3])])
+    });
+}
+
+#[test]
+fn a_snapshot_may_arrive_late() {
+    let wipe = scenario(&[strike(&[WipeAndJoin], &[3])]);
+    assert_safe(Scenario { has_snapshots: true, delays: 1, goals: &[Goal::ChangeSkipped], ..wipe });
+}
+
+#[test]
 fn a_member_may_move() {
     let wipe = scenario(&[strike(&[WipeAndJoin], &[3])]);
     assert_safe(Scenario { member_changes: MOVE, goals: &[Goal::MembersChanged], ..wipe });
@@ -198,6 +214,13 @@ mod negative_controls {
             Scenario { mutant: Some(Mutant::EmptyReplicaElects), ..lagging_founder() },
             COMMITS_LAST,
         );
+    }
+
+    /// So a group cannot be protected before all its founders have met it.
+    #[test]
+    fn a_registry_without_all_founders_is_unsafe() {
+        let wipe = Scenario { is_founding: true, ..scenario(&[strike(&[WipeAndCreate], &[2])]) };
+        assert_violates(Scenario { mutant: Some(Mutant::FoundsWithMajority), ..wipe }, COMMITS_LAST);
     }
 
     #[test]
