@@ -34,6 +34,9 @@ enum Command {
         /// Goes on until one of these properties is violated, and only lists the failures.
         #[arg(long, value_delimiter = ',')]
         until: Vec<Property>,
+        /// Ends once a run has reached this action or state, as `--coverage` names it.
+        #[arg(long)]
+        reach: Option<String>,
         /// Concurrent runs; by default one for each core.
         #[arg(long)]
         jobs: Option<NonZeroUsize>,
@@ -147,7 +150,17 @@ pub fn main() -> ExitCode {
         serde_json::from_str::<Run>(run).expect("the search passes a run").perform();
     }
     let has_failed = match Command::parse() {
-        Command::Search { first_seed, seeds, minutes, max_failures, until, jobs, coverage, options } => {
+        Command::Search {
+            first_seed,
+            seeds,
+            minutes,
+            max_failures,
+            until,
+            reach,
+            jobs,
+            coverage,
+            options,
+        } => {
             let max_failures = if until.is_empty() { max_failures.get() } else { usize::MAX };
             let search = Search {
                 template: options.run(first_seed),
@@ -155,6 +168,7 @@ pub fn main() -> ExitCode {
                 time_limit: minutes,
                 max_failures,
                 until,
+                reach,
                 jobs: jobs.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from),
             };
             let started = Instant::now();

@@ -3,19 +3,75 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 /// The runs that fail because of faults that are still open.
 const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
 
-fn simulator(arguments: &str) -> String {
-    run(Command::new(env!("CARGO_BIN_EXE_simulator")), arguments)
+/// The rare states that the fixed seeds need not reach, with the faults that lead to each. Those that
+/// the simulator's sources name literally are required too.
+const RARE_STATES: &[(&str, &str)] = &[
+    ("a call on a disk fails: Read", "disk-error"),
+    ("a call on a disk fails: Sync", "disk-error"),
+    ("a fault is aimed at Announcement", "aim-at-registration"),
+    ("a fault is aimed at SnapshotBegins", "aim-at-snapshot"),
+    ("a fault is aimed at Vote", "aim-at-election"),
+    ("a forced recovery keeps entries beyond the commit index", "replace-disk,blackout,aim-at-commit"),
+    ("a former only voter is emptied", "stray"),
+    ("a former only voter is restored", "stray"),
+    ("a log is rewritten under another key", "reencrypt"),
+    ("a majority is restored", "restore-majority"),
+    ("a replica fails: OldApplication", "roll-back-application"),
+    ("a replica fails: Stranded", "stray"),
+    ("a snapshot cannot be saved", "break-saving"),
+    ("a state machine diverges", "diverge-state-machine"),
+    ("an image is restored with its identity file", "roll-back-image"),
+    ("an unfit leader hands over", "hang-state-machine"),
+    ("bit rot on two hosts", "rot-any-file"),
+    ("found a corrupt entry", "rot-sealed-data,rot-last-block,kill"),
+    ("the only voter is restored", "restore-backup"),
+    ("the outcome of a command is forgotten", "churn-sessions"),
+    ("this directory was rolled back", "roll-back-image"),
+    ("torn tail truncated", "rot-last-block"),
+];
+
+fn command() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_simulator"))
 }
 
-fn run(mut simulator: Command, arguments: &str) -> String {
+fn simulator(arguments: &str) -> String {
+    run(&mut command(), arguments)
+}
+
+fn run(simulator: &mut Command, arguments: &str) -> String {
     let output = simulator.args(arguments.split(' ')).output().unwrap();
     assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// The states that the sources below a directory report with a literal.
+fn states_in(directory: &Path) -> Vec<String> {
+    let in_entry = |entry: std::io::Result<std::fs::DirEntry>| {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            return states_in(&path);
+        }
+        let source = std::fs::read_to_string(path).unwrap();
+        let literals = source.split("report::reached(\"").skip(1);
+        literals.map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
+    };
+    std::fs::read_dir(directory).unwrap().flat_map(in_entry).collect()
+}
+
+/// Searches with few kinds of faults until an action or a state is reached.
+fn assert_reaches(name: &str, faults: &str) {
+    let mut search = command();
+    search.args(["search", "--reach", name]);
+    let output = run(&mut search, &format!("--seeds 1000 --mix dense --coverage --only {faults}"));
+    let is_reached = output.contains(&format!(" state {name}\n"))
+        || (output.contains(&format!(" action {name},")) && !output.contains(&format!(" 0 action {name},")));
+    assert!(is_reached && output.ends_with(" 0 failed\n"), "{name}: {output}");
 }
 
 fn line<'a>(output: &'a str, prefix: &str) -> &'a str {
@@ -37,9 +93,28 @@ fn a_seed_reproduces_its_run() {
 }
 
 #[test]
-fn fixed_seeds_pass_and_reach_every_public_call() {
-    let output = simulator("search --seeds 300 --coverage");
-    assert_eq!(line(&output, "simulator: "), "300 passed, 0 failed", "{output}");
+fn fixed_seeds_pass_and_reach_every_action_call_and_rare_state() {
+    let outputs =
+        ["broad", "dense"].map(|mix| simulator(&format!("search --seeds 120 --coverage --mix {mix}")));
+    for output in &outputs {
+        assert_eq!(line(output, "simulator: "), "120 passed, 0 failed", "{output}");
+    }
+    let output = outputs.concat();
+
+    let unreached = |output: &String| -> BTreeSet<String> {
+        let actions = output.lines().filter_map(|line| line.trim_start().strip_prefix("0 action "));
+        actions.map(|rest| rest.split(',').next().unwrap().to_owned()).collect()
+    };
+    for action in unreached(&outputs[0]).intersection(&unreached(&outputs[1])) {
+        assert_reaches(action, action);
+    }
+    let mut states = BTreeSet::from_iter(states_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")));
+    states.extend(RARE_STATES.iter().map(|(state, _)| (*state).to_owned()));
+    for state in states.iter().filter(|state| !output.contains(&format!(" state {state}\n"))) {
+        let listed = RARE_STATES.iter().find(|(listed, _)| listed == state);
+        let (_, faults) = listed.unwrap_or_else(|| panic!("add \"{state}\" to RARE_STATES"));
+        assert_reaches(state, faults);
+    }
 
     let api =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/seawall-replica.txt")).unwrap();
@@ -70,6 +145,8 @@ fn the_search_notices_each_missing_guard() {
     for (mutant, actions, harms) in [
         ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
         ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
+        ("AnyTail", "rot-last-block,isolate", &["NoLostWrite", "FreshReads", "EqualStates"]),
+        ("VoteUnsaved", "kill", &["DurableMessages"]),
         ("AnyVersion", "upgrade,roll-back-application", &["EqualStates"]),
         ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", "rotate-certificates", &["CertificatesRenew"]),
@@ -78,9 +155,10 @@ fn the_search_notices_each_missing_guard() {
         ("NoFailureDetection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {
         let harms = harms.join(",");
-        let mut mutated = Command::new(env!("CARGO_BIN_EXE_simulator"));
-        mutated.env("SEAWALL_MUTATION", mutant);
-        let output = run(mutated, &format!("search --seeds 2000 --only {actions} --until {harms}"));
+        let output = run(
+            command().env("SEAWALL_MUTATION", mutant),
+            &format!("search --seeds 2000 --only {actions} --until {harms}"),
+        );
         let found = line(&output, "found: ");
         println!("{mutant}: {found}");
     }

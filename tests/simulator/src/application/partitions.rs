@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use seawall_replica::{Factory, Partitions, Replica};
@@ -37,7 +38,14 @@ impl Factory for Journals {
         let is_empty = service.log.group(group).is_none();
         if is_empty {
             report::reached("a partition starts empty");
-            if incarnation.is_retired() && process.boot.volume.lock().deleted.contains(&group) {
+            // A member that is removed and added again gets a new replica.
+            let may_be_added = incarnation.membership().may_be_removed_after(process.id(), Duration::ZERO);
+            let volume = process.boot.volume.lock().id;
+            incarnation.history().end_stray(volume);
+            if incarnation.is_retired()
+                && process.boot.volume.lock().deleted.contains(&group)
+                && !may_be_added
+            {
                 fail(Property::StaysDeleted, format!("{incarnation} has returned to {}", process.boot.site));
             }
             process.complete_addresses(&service);

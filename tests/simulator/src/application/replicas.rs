@@ -182,7 +182,10 @@ impl Process {
         let group = incarnation.group;
         let has_data = service.log.group(group).is_some();
         let is_first = incarnation.placement().unstarted.contains(&self.id());
-        let can_create = incarnation.founders.contains(&self.id()) && incarnation.founders.len() > 1;
+        let volume = self.boot.volume.lock().id;
+        let is_stray = incarnation.history().is_stray_volume(volume);
+        let can_create =
+            incarnation.founders.contains(&self.id()) && (incarnation.founders.len() > 1 || is_stray);
         let call = match self.boot.on_missing_group {
             OnMissingGroup::Open => OnMissingGroup::Open,
             _ if is_first => OnMissingGroup::Create,
@@ -192,6 +195,9 @@ impl Process {
             _ if has_data => OnMissingGroup::Open,
             _ => OnMissingGroup::Join,
         };
+        if call == OnMissingGroup::Join {
+            incarnation.history().end_stray(volume);
+        }
         if has_data || call != OnMissingGroup::Open {
             self.record_start(incarnation, has_data);
         }

@@ -51,6 +51,9 @@ pub async fn request(
         group.membership().end_change(change);
     }
     let is_confirmed = matches!(result, Some(Ok(())));
+    if is_confirmed {
+        group.membership().record_success(change);
+    }
     if is_confirmed && insistence == Insistence::Checked {
         before.check(world, group, change);
     }
@@ -87,6 +90,7 @@ impl Changes {
     pub fn confirm(self, world: &World, process: &'static Process) {
         for change in self.changes {
             self.group.membership().end_change(change);
+            self.group.membership().record_success(change);
             self.count.inspect(|count| world.spawn(check_effect(process, self.group, change, *count)));
         }
     }
@@ -114,6 +118,7 @@ struct Before {
     configuration: Configuration,
     changes: u64,
     has_undecided_change: bool,
+    is_up_to_date: bool,
     /// The voters that had lost the group's commands.
     emptied: Vec<u64>,
 }
@@ -128,6 +133,7 @@ impl Before {
             at: kernel::now(),
             changes: membership.changes_begun(),
             has_undecided_change: membership.has_undecided_change(),
+            is_up_to_date: membership.is_up_to_date(),
             configuration,
             emptied,
         }
@@ -150,7 +156,8 @@ impl Before {
             !was_down && !was_empty
         };
         // After a restore, the oracle knows no voters until a status shows them.
-        let is_known = !self.configuration.voters.is_empty() && !after.voters.is_empty();
+        let is_known =
+            self.is_up_to_date && !self.configuration.voters.is_empty() && !after.voters.is_empty();
         if is_change && is_own && is_known && !group.is_retired() && !after.has_majority(is_able) {
             let unable: Vec<_> = after.voters.iter().filter(|voter| !is_able(**voter)).collect();
             let why = format!("of the voters {:?}, {unable:?} are down or have no data", after.voters);

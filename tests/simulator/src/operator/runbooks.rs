@@ -24,6 +24,26 @@ pub async fn start_replica(server: &Server, group: &'static Incarnation) -> bool
     process.call(process.start_replica(group)).await == Some(true)
 }
 
+/// Starts a group on a host that is about to be added to it. Returns whether it runs.
+pub async fn place(world: &'static World, group: &'static Incarnation, id: u64) -> bool {
+    group.placement().hosts.insert(id);
+    // A group stores no address of a host that is no member, so it cannot correct an outdated one.
+    let address = world.server(id).state().address.clone();
+    for server in &world.servers {
+        let mut volume = server.volume();
+        let is_outdated = volume.neglected_addresses.get(&id).is_some_and(Option::is_some);
+        volume.neglected_addresses.retain(|member, _| *member != id || !is_outdated);
+        drop(volume);
+        if let Some(process) = server.process().filter(|_| is_outdated) {
+            let address = address.clone();
+            process.set_addresses.lock().insert(id, address.clone());
+            let setting = async move { process.service().map(|it| it.host.set_address(id, address)) };
+            world.spawn(async move { _ = process.call(setting).await });
+        }
+    }
+    start_replica(world.server(id), group).await
+}
+
 pub async fn add_learner(
     world: &'static World,
     group: &'static Incarnation,
@@ -33,8 +53,7 @@ pub async fn add_learner(
     if group.is_retired() {
         return false;
     }
-    group.placement().hosts.insert(id);
-    start_replica(world.server(id), group).await
+    place(world, group, id).await
         && request(world, group, Change::AddLearner(id), Insistence::Checked, random).await
 }
 

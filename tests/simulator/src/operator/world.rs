@@ -211,7 +211,9 @@ impl World {
         let server = self.server(member);
         let is_running = server.process().is_some_and(|process| process.replicas.runs(group));
         let volume = server.volume();
-        is_running && !volume.has_bit_rot && group.membership().is_intact(member, volume.id)
+        // A stranded member has kept its promises to a history that the group has left.
+        let is_stranded = group.history().is_stranded(member);
+        is_running && !volume.has_bit_rot && !is_stranded && group.membership().is_intact(member, volume.id)
     }
 
     pub(super) fn are_all_upgraded(&self) -> bool {

@@ -129,10 +129,18 @@ impl History {
             && self.volumes.get(&member).is_some_and(|it| self.stray_volumes.contains(it))
     }
 
-    /// Records that a member is about to start on a copy from the time when it was the only voter.
+    pub fn is_stray_volume(&self, volume: VolumeId) -> bool {
+        self.stray_volumes.contains(&volume)
+    }
+
+    /// Records that a member is about to start on a volume that makes it the only voter again.
     pub fn add_stray(&mut self, volume: VolumeId) {
         self.stray_volumes.insert(volume);
-        self.stranded_volumes.insert(volume);
+    }
+
+    /// Records that a member joins the group with an empty replica.
+    pub fn end_stray(&mut self, volume: VolumeId) {
+        self.stray_volumes.remove(&volume);
     }
 
     pub fn submit(&mut self, proposer: Proposer, bytes: u64) -> CommandId {
@@ -295,6 +303,7 @@ impl History {
     pub fn rejoin(&mut self, member: u64, state: Position) {
         if self.may_precede_fork.contains(&member) && self.contains(state) {
             self.stranded.remove(&member);
+            self.stray_volumes.retain(|volume| self.volumes.get(&member) != Some(volume));
         }
     }
 
@@ -302,7 +311,11 @@ impl History {
     pub fn start(&mut self, member: u64, volume: VolumeId, has_data: bool) {
         let left = self.volumes.insert(member, volume).filter(|left| *left != volume);
         let was_stranded = self.stranded_volumes.remove(&volume);
-        if !has_data && self.stranded.remove(&member) {
+        if self.stray_volumes.contains(&volume) {
+            self.stranded.insert(member);
+        } else if left.is_some_and(|left| self.stray_volumes.contains(&left)) && !was_stranded {
+            self.stranded.remove(&member);
+        } else if !has_data && self.stranded.remove(&member) {
             self.stranded_volumes.extend(left);
         } else if has_data && was_stranded {
             self.stranded.insert(member);

@@ -99,6 +99,8 @@ pub struct Membership {
     undecided: Vec<Change>,
     /// The change that was confirmed last, unless another has begun since.
     confirmed: Option<Change>,
+    /// By member, its last change that has succeeded.
+    succeeded: BTreeMap<u64, Change>,
     /// By member, when its last removal was confirmed.
     removed_at: BTreeMap<u64, Duration>,
     /// By member, since when its own status names it, and no other, as diverged.
@@ -213,6 +215,19 @@ impl Membership {
         self.confirmed = (count == self.changes_begun).then_some(change);
     }
 
+    pub fn record_success(&mut self, change: Change) {
+        self.succeeded.insert(change.member(), change);
+    }
+
+    /// Whether [`Membership::expected`] has all changes that have succeeded. It may lack one that has
+    /// overlapped another, until a status shows it.
+    pub fn is_up_to_date(&self) -> bool {
+        let expected = self.expected();
+        let of_voters = |change: &&Change| !matches!(change, Change::AddLearner(_));
+        let is_shown = |change: &Change| !expected.clone().change_voters(*change);
+        self.succeeded.values().filter(of_voters).all(is_shown)
+    }
+
     /// Records that the leader has confirmed or refused a change.
     pub fn end_change(&mut self, change: Change) {
         if let Some(at) = self.undecided.iter().position(|other| *other == change) {
@@ -245,6 +260,7 @@ impl Membership {
     pub fn rewind(&mut self, configuration: Configuration) {
         self.changes_begun += 1;
         self.confirmed = None;
+        self.succeeded.clear();
         self.leaders.clear();
         self.newest = Configuration { index: 0, ..configuration };
     }

@@ -36,6 +36,10 @@ impl Coverage {
         count(&mut self.states, &report.states);
     }
 
+    pub fn has(&self, name: &str) -> bool {
+        self.actions.contains_key(name) || self.states.contains_key(name)
+    }
+
     pub fn summary(&self) -> String {
         let kinds = Action::value_variants().len();
         format!(

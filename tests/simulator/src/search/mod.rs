@@ -24,6 +24,8 @@ pub struct Search {
     pub max_failures: usize,
     /// The search also ends at a violation of one of these properties.
     pub until: Vec<Property>,
+    /// It also ends at an action or a state of this name.
+    pub reach: Option<String>,
     pub jobs: usize,
 }
 
@@ -45,7 +47,8 @@ impl Search {
             let findings = findings.lock().unwrap();
             let wants_more =
                 findings.failures.len() < self.max_failures && findings.first_of(&self.until).is_none();
-            if has_time && wants_more { seeds.lock().unwrap().next() } else { None }
+            let has_reached = self.reach.as_ref().is_some_and(|name| findings.coverage.has(name));
+            if has_time && wants_more && !has_reached { seeds.lock().unwrap().next() } else { None }
         };
         std::thread::scope(|scope| {
             for _ in 0..self.jobs {

@@ -12,6 +12,7 @@ mod networks;
 mod placement;
 mod processes;
 mod state_machines;
+mod strays;
 mod volumes;
 
 use std::fmt;
@@ -71,6 +72,8 @@ pub enum Action {
     AimAtSnapshot,
     /// Delivers the last frames of a killed process after those of its successor.
     LateFrames,
+    /// Lets a group grow from one voter, and then takes that voter back to the time before.
+    Stray,
 
     Kill,
     PowerFailure,
@@ -160,11 +163,11 @@ impl Action {
             self,
             Pause | DropHost | Shutdown | StopGroup | ChurnSessions | DeleteReplica | MissingVolume
         );
-        of_processes || self >= FullDisk || (AimAtRegistration..=LateFrames).contains(&self)
+        of_processes || self >= FullDisk || (AimAtRegistration..=Stray).contains(&self)
     }
 
     pub(super) fn changes_groups(self) -> bool {
-        (Action::AddLearner..=Action::LateFrames).contains(&self)
+        (Action::AddLearner..=Action::Stray).contains(&self)
     }
 
     pub fn starts_empty_replicas(self) -> bool {
@@ -217,6 +220,7 @@ impl Action {
             Action::AimAtElection => step.aim_at_election().await,
             Action::AimAtCommit => step.aim_at_commit().await,
             Action::LateFrames => step.late_frames().await,
+            Action::Stray => step.stray().await,
             Action::RestoreMajority => step.restore_majority().await,
             Action::RotLastBlock => step.rot_last_block().await,
             Action::Kill => step.kill().await,

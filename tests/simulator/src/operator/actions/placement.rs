@@ -40,8 +40,7 @@ impl Step {
     }
 
     async fn place(&self, group: &'static Incarnation, id: u64) -> Option<()> {
-        (!group.is_retired()).then(|| group.placement().hosts.insert(id))?;
-        runbooks::start_replica(self.world.server(id), group).await.then_some(())
+        (!group.is_retired() && runbooks::place(self.world, group, id).await).then_some(())
     }
 
     pub(super) async fn set_members(&mut self) -> Option<()> {

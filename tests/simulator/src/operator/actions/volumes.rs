@@ -28,7 +28,11 @@ fn may_be_empty(server: &Server, group: &Incarnation) -> bool {
 
 impl Step {
     /// Gives a server an empty volume, and decides how its program treats the missing groups.
-    fn mount_empty_volume(&mut self, server: &'static Server, call: OnMissingGroup) -> SharedVolume {
+    pub(super) fn mount_empty_volume(
+        &mut self,
+        server: &'static Server,
+        call: OnMissingGroup,
+    ) -> SharedVolume {
         let mut volume = Volume::empty();
         if call == OnMissingGroup::Create {
             volume.impersonates = self.world.groups_on(server).iter().map(|group| group.group).collect();
@@ -147,7 +151,7 @@ impl Step {
         self.world.servers.iter().map(|server| server.volume().id).collect()
     }
 
-    fn restore(&mut self, server: &'static Server, copy: VolumeCopy, what: &str) -> Option<()> {
+    pub(super) fn restore(&mut self, server: &'static Server, copy: VolumeCopy, what: &str) -> Option<()> {
         let world = self.world;
         let VolumeCopy { mut volume, changes } = copy;
         world.may_impersonate(server).then_some(())?;
