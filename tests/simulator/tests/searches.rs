@@ -146,6 +146,8 @@ fn the_search_notices_each_missing_guard() {
         ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
         ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
         ("AnyTail", "rot-last-block,isolate", &["NoLostWrite", "FreshReads", "EqualStates"]),
+        ("AnySender", "late-frames", &["NoPanic"]),
+        ("MessagesEarly", "kill", &["DurableMessages"]),
         ("VoteUnsaved", "kill", &["DurableMessages"]),
         ("AnyVersion", "upgrade,roll-back-application", &["EqualStates"]),
         ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
