@@ -145,7 +145,7 @@ fn the_search_notices_each_missing_guard() {
     for (mutant, actions, harms) in [
         ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
         ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
-        ("AnyTail", "rot-last-block,isolate", &["NoLostWrite", "FreshReads", "EqualStates"]),
+        ("AnyTail", "rot-last-block", &["NoLostWrite", "FreshReads", "EqualStates"]),
         ("AnySender", "late-frames", &["NoPanic"]),
         ("MessagesEarly", "kill", &["DurableMessages"]),
         ("VoteUnsaved", "kill", &["DurableMessages"]),

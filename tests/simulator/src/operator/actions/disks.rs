@@ -6,12 +6,13 @@ use seawall::io::sim::{Call, Fault, FaultPlan, SECTOR, SimDisk, SyncFailure, Tri
 use seawall::io::{Access, Disk as _};
 use tokio::time::{sleep, timeout};
 
-use super::{Action, Step};
-use crate::application::clients::expect_apply_time;
+use super::Step;
+use crate::application::clients::{expect_apply_time, insist};
 use crate::application::hooks::{Aim, next_moment};
 use crate::application::{COMMAND_MARKER, Process};
 use crate::environment::network::Death;
 use crate::operator::server::Server;
+use crate::operator::world::with_replica;
 use crate::oracle::Incarnation;
 use crate::report::{self, note};
 
@@ -132,9 +133,21 @@ impl Step {
     pub(super) async fn rot_last_block(&mut self) -> Option<()> {
         let world = self.world;
         let server = world.pick_rotting_server(&mut self.random);
+        let group = self.random.choose(world.groups_on(server))?;
+        let leader = world.server(world.leader_of(group).filter(|id| *id != server.id)?).process()?;
+        let voters = group.membership().newest().voters.clone();
+        // With a voter down, the commit rests on the block that is about to rot.
+        let lagging =
+            self.random.choose(voters.into_iter().filter(|id| ![server.id, leader.id()].contains(id)))?;
+        if !self.random.one_in(3) {
+            world.server(lagging).stop(Death::Kill);
+        }
         let moment = next_moment(Aim::Acknowledgement, Some(server.id));
-        world.spawn(Action::Clients.boxed(world, self.random.fork()));
+        let proposing = with_replica(leader, group, |handle| async move { insist(&handle, 0).await });
+        world.spawn(async move { _ = proposing.await });
         timeout(Duration::from_secs(10), moment).await.ok()??;
+        // The acknowledgement has yet to be written to its connection.
+        sleep(Duration::from_millis(1)).await;
         // A group with fewer voters has no majority to register a new replica with.
         let has_spare_voter = |group: &&Incarnation| {
             let membership = group.membership();
@@ -153,10 +166,14 @@ impl Step {
         if let Some((name, offset)) = disk.files().into_iter().filter_map(last_command).max() {
             self.flip_bit(server, &disk, &name, offset);
         }
+        sleep(2 * world.scenario.latency + Duration::from_millis(50)).await;
+        let leader = world.server(leader.id());
         if self.random.one_in(2) {
-            world.spawn(Action::SwapOutage.boxed(world, self.random.fork()));
+            leader.stop(Death::PowerFailure);
         }
-        self.return_later(server).await
+        world.start_server(server);
+        world.start_server(world.server(lagging));
+        self.return_later(leader).await
     }
 
     fn flip_bit(&mut self, server: &Server, disk: &SimDisk, name: &str, offset: usize) -> Option<()> {
