@@ -389,7 +389,8 @@ fn w4_verify_cost_is_independent_of_corruption() {
     assert!(much < 2 * little, "{much} bytes were read, and {little} for one damaged block");
 }
 
-/// The files of a killed log whose last block has these payloads, and that block's bytes in its file.
+/// The files of a killed log whose last block has these payloads, and that block's bytes in its
+/// file.
 fn killed_after(options: &Options, payloads: &[&[u8]]) -> (Files, String, std::ops::Range<usize>) {
     let disk = SimDisk::new();
     let wal = open(options, &disk).unwrap();

@@ -13,13 +13,14 @@ pub enum FailureReason {
     },
     /// Another call of the state machine has failed or panicked.
     StateMachine,
-    /// The group's data requires a later [application version](crate::HostOptions::application_version).
+    /// The group's data requires a later
+    /// [application version](crate::HostOptions::application_version).
     OldApplication {
         /// The lowest version that can continue.
         required: u32,
     },
-    /// An entry, a snapshot or the state machine's position is of a later release, or was not written
-    /// by a replica.
+    /// An entry, a snapshot or the state machine's position is of a later release, or was not
+    /// written by a replica.
     UnknownFormat,
     /// The log or a file beside it cannot be read or written.
     Storage,

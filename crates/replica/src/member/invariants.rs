@@ -19,7 +19,8 @@ impl Member {
         self.own_registry_names(self.node.id(), Some(self.identity.credentials().id))
     }
 
-    /// A registered replica counts only registered peers, and obeys only requests that are meant for it.
+    /// A registered replica counts only registered peers, and obeys only requests that are meant
+    /// for it.
     pub(super) fn assert_may_deliver(&self, FrameSender { member, stamp }: FrameSender, kind: FrameKind) {
         mutant!(AnyReplica => return);
         mutant!(AnyCluster => return);

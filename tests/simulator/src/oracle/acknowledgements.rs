@@ -1,4 +1,4 @@
-//! The acknowledgements that the members of a group have sent, against which each commit is checked.
+//! The acknowledgements that a group's members have sent, against which each commit is checked.
 
 use std::collections::BTreeMap;
 

@@ -219,8 +219,8 @@ impl Membership {
         self.succeeded.insert(change.member(), change);
     }
 
-    /// Whether [`Membership::expected`] has all changes that have succeeded. It may lack one that has
-    /// overlapped another, until a status shows it.
+    /// Whether [`Membership::expected`] has all changes that have succeeded. It may lack one that
+    /// has overlapped another, until a status shows it.
     pub fn is_up_to_date(&self) -> bool {
         let expected = self.expected();
         let of_voters = |change: &&Change| !matches!(change, Change::AddLearner(_));

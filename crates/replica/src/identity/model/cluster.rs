@@ -16,7 +16,7 @@ use crate::wire::registry::{RegistryChange, Timeline};
 use crate::wire::stamp::ReplicaId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Cluster {
+pub(super) struct ClusterState {
     /// The replica at each member's address. States share those that a step leaves unchanged.
     pub(super) replicas: Vec<Arc<RaftReplica>>,
     pub(super) delayed: Vec<Packet>,
@@ -83,8 +83,8 @@ fn position(member: u64) -> usize {
     usize::try_from(member - 1).unwrap()
 }
 
-impl Cluster {
-    pub(super) fn new(scenario: &Scenario) -> Cluster {
+impl ClusterState {
+    pub(super) fn new(scenario: &Scenario) -> ClusterState {
         let mut replicas: Vec<_> = scenario.founders().map(|member| founder(member, scenario)).collect();
         if scenario.member_changes.contains(&MemberChange::Add(SPARE)) {
             replicas.push(empty_replica(SPARE, StoredIdentity { incarnation: SPARE, record: None }));
@@ -93,7 +93,7 @@ impl Cluster {
         history.record_election(Lineage::Original, 1);
         history.record_commit(Lineage::Original, &replicas[0].log);
         let members = 1..=replicas.len() as u64;
-        let cluster = Cluster {
+        let cluster = ClusterState {
             replicas: replicas.into_iter().map(Arc::new).collect(),
             delayed: Vec::new(),
             delays: 0,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::cluster::{Cluster, empty_replica, founder};
+use super::cluster::{ClusterState, empty_replica, founder};
 use super::host::Transition;
 use super::raft_replica::{RaftReplica, Role, StoredIdentity};
 use super::scenario::{Mutant, Scenario};
@@ -50,7 +50,7 @@ pub(super) struct FaultState {
     has_creator_met_group: bool,
 }
 
-impl Cluster {
+impl ClusterState {
     pub(super) fn may_suffer(&self, fault: Fault, member: u64, scenario: &Scenario) -> bool {
         match fault {
             // The means of protocol 2 protect this replica, and they are not modelled.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::cluster::Cluster;
+use super::cluster::ClusterState;
 use super::raft_replica::{Content, RaftReplica, Role};
 use super::scenario::{GROUP, Mutant, Scenario};
 use crate::identity::machine::action::IdentityTrouble;
@@ -18,18 +18,18 @@ const INQUIRER: u64 = 1;
 
 /// One step of the model while it is being taken.
 pub(super) struct Transition<'a> {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterState,
     pub(super) scenario: &'a Scenario,
     /// The timers that this step has started, with their members.
     timers: Vec<(u64, IdentityTimer)>,
 }
 
 impl<'a> Transition<'a> {
-    pub(super) fn new(cluster: Cluster, scenario: &'a Scenario) -> Transition<'a> {
+    pub(super) fn new(cluster: ClusterState, scenario: &'a Scenario) -> Transition<'a> {
         Transition { cluster, scenario, timers: Vec::new() }
     }
 
-    pub(super) fn finish(mut self) -> Cluster {
+    pub(super) fn finish(mut self) -> ClusterState {
         while !self.timers.is_empty() {
             self.expire(|_| true);
         }

@@ -2,7 +2,7 @@
 
 use stateright::{Model, Property};
 
-use super::cluster::Cluster;
+use super::cluster::ClusterState;
 use super::faults::Fault;
 use super::history::Lineage;
 use super::host::Transition;
@@ -78,14 +78,14 @@ pub(super) enum Move {
 }
 
 impl Model for Scenario {
-    type State = Cluster;
+    type State = ClusterState;
     type Action = Move;
 
-    fn init_states(&self) -> Vec<Cluster> {
-        vec![Cluster::new(self)]
+    fn init_states(&self) -> Vec<ClusterState> {
+        vec![ClusterState::new(self)]
     }
 
-    fn actions(&self, cluster: &Cluster, moves: &mut Vec<Move>) {
+    fn actions(&self, cluster: &ClusterState, moves: &mut Vec<Move>) {
         for replica in cluster.replicas.iter().filter(|replica| replica.role != Role::Ended) {
             if replica.applied < replica.commit {
                 moves.push(Move::Apply { member: replica.member() });
@@ -115,7 +115,7 @@ impl Model for Scenario {
         }
     }
 
-    fn next_state(&self, cluster: &Cluster, next: Move) -> Option<Cluster> {
+    fn next_state(&self, cluster: &ClusterState, next: Move) -> Option<ClusterState> {
         let mut step = Transition::new(cluster.clone(), self);
         match next {
             Move::Campaign { candidate, term, voter, delay } => {
@@ -167,7 +167,7 @@ impl Model for Scenario {
 }
 
 impl Scenario {
-    fn possible_delays(&self, cluster: &Cluster) -> impl Iterator<Item = Delay> {
+    fn possible_delays(&self, cluster: &ClusterState) -> impl Iterator<Item = Delay> {
         let delays: &[Delay] = if cluster.delays < self.delays {
             &[Delay::None, Delay::Request, Delay::Response]
         } else {
@@ -178,7 +178,7 @@ impl Scenario {
 
     fn vote_requests(
         &self,
-        cluster: &Cluster,
+        cluster: &ClusterState,
         replica: &RaftReplica,
         obeying: &[u64],
         moves: &mut Vec<Move>,
@@ -216,7 +216,7 @@ impl Scenario {
         }
     }
 
-    fn appends(&self, cluster: &Cluster, replica: &RaftReplica, obeying: &[u64], moves: &mut Vec<Move>) {
+    fn appends(&self, cluster: &ClusterState, replica: &RaftReplica, obeying: &[u64], moves: &mut Vec<Move>) {
         let leader = replica.member();
         for follower in replica.peers() {
             let peer = cluster.replica(follower);
@@ -235,7 +235,13 @@ impl Scenario {
         }
     }
 
-    fn proposals(&self, cluster: &Cluster, replica: &RaftReplica, refusing: &[u64], moves: &mut Vec<Move>) {
+    fn proposals(
+        &self,
+        cluster: &ClusterState,
+        replica: &RaftReplica,
+        refusing: &[u64],
+        moves: &mut Vec<Move>,
+    ) {
         let leader = replica.member();
         if cluster.commands < self.commands {
             moves.push(Move::Command { leader });

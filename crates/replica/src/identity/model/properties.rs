@@ -2,7 +2,7 @@
 
 use stateright::Property;
 
-use super::cluster::{Cluster, first_replica_id};
+use super::cluster::{ClusterState, first_replica_id};
 use super::faults::Fault;
 use super::history::Lineage;
 use super::raft_replica::{Content, RaftReplica, Role};
@@ -32,8 +32,8 @@ pub(super) enum Goal {
 
 pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
     let mut properties = vec![
-        Property::always(ONE_LEADER, |_, cluster: &Cluster| !cluster.history.has_two_leaders_in_a_term),
-        Property::always(COMMITS_LAST, |_, cluster: &Cluster| {
+        Property::always(ONE_LEADER, |_, cluster: &ClusterState| !cluster.history.has_two_leaders_in_a_term),
+        Property::always(COMMITS_LAST, |_, cluster: &ClusterState| {
             !cluster.history.has_replaced_a_committed_entry
         }),
         Property::always(SHARED_PREFIX, |scenario, cluster| {
@@ -45,14 +45,14 @@ pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
                 leader.matched(follower.member()).min(leader.commit)
             })
         }),
-        Property::always(RESTORED_MAJORITY, |scenario: &Scenario, cluster: &Cluster| {
+        Property::always(RESTORED_MAJORITY, |scenario: &Scenario, cluster: &ClusterState| {
             let copies =
                 cluster.faults.past.iter().filter(|fault| matches!(fault, Fault::Restore | Fault::Clone));
             !cluster.history.has_had_leader(Lineage::Restored)
                 || 2 * copies.count() > scenario.first_voters().iter().count()
         }),
         // In the other scenarios, the replicas of an abandoned timeline must fail.
-        Property::always(ENDS_AFTER_REMOVAL, |scenario: &Scenario, cluster: &Cluster| {
+        Property::always(ENDS_AFTER_REMOVAL, |scenario: &Scenario, cluster: &ClusterState| {
             !(scenario.asks && cluster.history.has_ended_without_removal)
         }),
     ];
@@ -67,7 +67,7 @@ pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
 /// Whether each replica that would obey a leader has the leader's entries up to `index`.
 fn followers_agree(
     scenario: &Scenario,
-    cluster: &Cluster,
+    cluster: &ClusterState,
     index: fn(leader: &RaftReplica, follower: &RaftReplica) -> usize,
 ) -> bool {
     cluster.replicas.iter().filter(|replica| replica.is_leader()).all(|leader| {
@@ -85,7 +85,7 @@ fn fault_occurs(fault: Fault) -> Property<Scenario> {
     // A condition is a function pointer, which cannot capture the fault.
     macro_rules! occurs {
         ($fault:path) => {
-            Property::sometimes(stringify!($fault), |_, cluster: &Cluster| {
+            Property::sometimes(stringify!($fault), |_, cluster: &ClusterState| {
                 cluster.faults.past.contains(&$fault)
             })
         };
@@ -104,34 +104,38 @@ fn fault_occurs(fault: Fault) -> Property<Scenario> {
 
 fn goal_is_reached(goal: Goal) -> Property<Scenario> {
     match goal {
-        Goal::Reregistered => Property::sometimes("a new replica is registered", |_, cluster: &Cluster| {
-            cluster.replicas.iter().any(|replica| is_reregistered(replica))
-        }),
-        Goal::NewReplicaLeads => Property::sometimes("a new replica leads", |_, cluster: &Cluster| {
+        Goal::Reregistered => {
+            Property::sometimes("a new replica is registered", |_, cluster: &ClusterState| {
+                cluster.replicas.iter().any(|replica| is_reregistered(replica))
+            })
+        }
+        Goal::NewReplicaLeads => Property::sometimes("a new replica leads", |_, cluster: &ClusterState| {
             cluster.replicas.iter().any(|replica| replica.is_leader() && is_reregistered(replica))
         }),
-        Goal::NewTimeline => Property::sometimes("a new timeline begins", |_, cluster: &Cluster| {
+        Goal::NewTimeline => Property::sometimes("a new timeline begins", |_, cluster: &ClusterState| {
             let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.registry);
             registries.any(|registry| registry.timeline() != registry.parent())
         }),
         Goal::OldTimelineRefused => {
-            Property::sometimes("an old timeline is refused", |_, cluster: &Cluster| {
+            Property::sometimes("an old timeline is refused", |_, cluster: &ClusterState| {
                 cluster.history.has_had_leader(Lineage::Restored)
                     && cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
             })
         }
-        Goal::RemovalNoticed => Property::sometimes("a removed replica ends", |_, cluster: &Cluster| {
+        Goal::RemovalNoticed => Property::sometimes("a removed replica ends", |_, cluster: &ClusterState| {
             cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
         }),
-        Goal::StrayStopped => Property::sometimes("a stray stops", |_, cluster: &Cluster| {
+        Goal::StrayStopped => Property::sometimes("a stray stops", |_, cluster: &ClusterState| {
             cluster
                 .replicas
                 .iter()
                 .any(|replica| replica.lineage == Lineage::Restored && replica.role == Role::Ended)
         }),
-        Goal::ChangeSkipped => Property::sometimes("a snapshot skips a change", |_, cluster: &Cluster| {
-            cluster.history.has_skipped_a_change
-        }),
+        Goal::ChangeSkipped => {
+            Property::sometimes("a snapshot skips a change", |_, cluster: &ClusterState| {
+                cluster.history.has_skipped_a_change
+            })
+        }
         Goal::MembersChanged => Property::sometimes("all members have changed", are_members_changed),
     }
 }
@@ -143,7 +147,7 @@ fn is_reregistered(replica: &RaftReplica) -> bool {
 }
 
 /// Whether a replica has applied all changes, and has a registered replica for each voter.
-fn are_members_changed(scenario: &Scenario, cluster: &Cluster) -> bool {
+fn are_members_changed(scenario: &Scenario, cluster: &ClusterState) -> bool {
     cluster.replicas.iter().any(|replica| {
         let applied = replica.log[..replica.applied].iter();
         applied.filter(|entry| matches!(entry.content, Content::Members(_))).count()
