@@ -65,7 +65,10 @@ groups:
           summary: "A disk call of the log on {{ $labels.instance }} has not returned for a minute"
 
       - alert: SeawallSlowSyncs
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(seawall_sync_seconds_bucket[5m]))) > 0.1
+        # Without buckets, the exporter publishes a histogram as a summary.
+        expr: >-
+          histogram_quantile(0.99, sum by (instance, le) (rate(seawall_sync_seconds_bucket[5m]))) > 0.1
+          or max by (instance) (seawall_sync_seconds{quantile="0.99"}) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -4,6 +4,36 @@ use metrics::{describe_counter, describe_gauge, describe_histogram};
 
 /// Each line has a name, a space, and the text.
 const COUNTER_HELP: &str = "\
+seawall_background_errors_total Failures of work off the commit path.
+seawall_batch_bytes_total Bytes of the committed batches.
+seawall_batches_total Batches that were committed.
+seawall_blocks_total Data blocks that were written and synced.
+seawall_cut_bytes_total Bytes of torn tails that recovery has truncated.
+seawall_cuts_total Torn tails that recovery has truncated.
+seawall_failovers_total Failovers of the log to its other disk.
+seawall_groups_corruptions_total Corrupt entries and snapshots that were found.
+seawall_groups_relocated_bytes_total Bytes that purges have copied out of old segments.
+seawall_groups_replaced_entries_total Corrupt entries that were replaced by intact copies.
+seawall_markers_total Marker blocks, which prove the last block of an idle log durable.
+seawall_poisonings_total Failed writes or syncs that have poisoned the log.
+seawall_records_total Records that were committed.
+seawall_recoveries_total Opens of a log that was not closed cleanly.
+seawall_rotations_total Rotations to a new segment.
+seawall_scrub_errors_total Passes of the scrubber that have failed.
+seawall_scrubbed_bytes_total Bytes that the scrubber has verified.
+seawall_segment_waits_total Writes that have waited for the next segment.
+seawall_segments_prepared_total Segments that were preallocated.
+seawall_segments_recycled_total Segments that reuse the file of a released one.
+seawall_segments_released_total Segments that the log no longer needs.
+seawall_segments_removed_total Segment files that were deleted.
+seawall_segments_sealed_total Segments that have got their footer.
+seawall_slow_syncs_total Syncs on the commit path that were slow.
+seawall_space_waits_total Writes that have waited for buffer space.
+seawall_stalls_ended_total Stalled disk calls that have returned.
+seawall_stalls_total Disk calls that have stalled.
+seawall_sync_nanoseconds_total Time spent in syncs on the commit path.
+seawall_syncs_total Syncs on the commit path.
+seawall_written_bytes_total Bytes of blocks that were written, with their padding.
 seawall_replica_elections_total Campaigns of this member.
 seawall_replica_failures_total Replicas that have failed while they ran.
 seawall_replica_leader_changes_total New leaders that this member has seen.
@@ -13,6 +43,11 @@ seawall_replica_refused_connections_total Callers that have failed the handshake
 seawall_replica_snapshots_total Snapshots that were saved, sent or received, or have failed.";
 
 const HISTOGRAM_HELP: &str = "\
+seawall_block_bytes Bytes in one data block.
+seawall_block_records Records in one data block.
+seawall_commit_seconds Time from a block's first batch until the block is durable.
+seawall_sync_seconds Time for one sync on the commit path.
+seawall_write_seconds Time to write one block, without its sync.
 seawall_replica_apply_seconds Time for one batch of commands in the state machine.
 seawall_replica_commit_seconds Time from the leader's append to the commit, sampled.
 seawall_replica_proposal_seconds Time from the submission of a command to its answer.";

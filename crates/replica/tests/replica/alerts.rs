@@ -70,7 +70,10 @@ async fn a_host_exports_every_metric_that_an_alert_or_a_panel_names_with_a_help_
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         words.filter(|word| word.starts_with("seawall_")).map(str::to_owned).collect()
     };
-    let exported: BTreeSet<_> = samples(&recorder).keys().flat_map(|series| names(series)).collect();
+    let mut exported: BTreeSet<_> = samples(&recorder).keys().flat_map(|series| names(series)).collect();
+    // An exporter without buckets publishes a histogram under its bare name.
+    let summaries = exported.iter().filter_map(|name| name.strip_suffix("_bucket").map(str::to_owned));
+    exported.extend(summaries.collect::<Vec<_>>());
     for path in [RULES.to_owned(), RULES.replace("alerts.yml", "dashboard.json")] {
         let used = names(&std::fs::read_to_string(&path).unwrap());
         let missing: Vec<_> = used.difference(&exported).collect();
