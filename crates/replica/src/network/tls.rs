@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use tokio_rustls::rustls::client::{Resumption, verify_server_name};
+use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
+use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -36,6 +37,7 @@ struct TlsConfig {
     connector: TlsConnector,
     acceptor: TlsAcceptor,
     verifier: Arc<dyn ClientCertVerifier>,
+    server_verifier: Arc<WebPkiServerVerifier>,
     own: Certificate,
     intermediates: Vec<CertificateDer<'static>>,
     files: Option<PemFiles>,
@@ -119,6 +121,9 @@ impl TlsConfig {
         let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|e| invalid("authority", e))?;
+        let server_verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+        let server_verifier = server_verifier.build().map_err(|e| invalid("authority", e))?;
         let versions = [&tokio_rustls::rustls::version::TLS13];
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
@@ -139,6 +144,7 @@ impl TlsConfig {
             connector: Arc::new(client).into(),
             acceptor: Arc::new(server).into(),
             verifier,
+            server_verifier,
             own: Certificate(own),
             intermediates,
             files: None,
@@ -162,7 +168,13 @@ impl TlsConfig {
     /// Fails if peers would refuse these certificates from this member.
     fn check_usable(&self, member: u64) -> Result<(), Error> {
         self.own.check(member).map_err(Error::invalid)?;
-        self.verify_at(UnixTime::now().as_secs()).map_err(|e| invalid("certificate", e))
+        let now = UnixTime::now();
+        self.verify_at(now.as_secs()).map_err(|e| invalid("certificate", e))?;
+        // A member both calls and answers.
+        let name = name_of(member).map_err(Error::invalid)?;
+        let as_server =
+            self.server_verifier.verify_server_cert(&self.own.0, &self.intermediates, &name, &[], now);
+        as_server.map(drop).map_err(|e| invalid("certificate", e))
     }
 
     fn verify_at(&self, seconds: u64) -> Result<(), rustls::Error> {

@@ -176,7 +176,13 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
     status_says(replica, "certificate expires within 3 days").await;
 
     let stranger = Authority::new();
-    for unusable in [expired, authority.tls(1, &authority), stranger.tls(2, &authority)] {
+    let mut params = CertificateParams::new(["member-2".to_owned()]).unwrap();
+    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    let for_clients = params.signed_by(&key, &authority.0).unwrap().pem();
+    let for_clients =
+        Tls::from_pem(authority.0.pem().as_bytes(), for_clients.as_bytes(), key.serialize_pem().as_bytes());
+    for unusable in [for_clients.unwrap(), expired, authority.tls(1, &authority), stranger.tls(2, &authority)]
+    {
         assert!(matches!(host.set_tls(&unusable), Err(Error::Invalid { .. })));
     }
     host.set_tls(&authority.tls(2, &authority)).unwrap();
