@@ -94,7 +94,9 @@ impl Host {
         self.start_group(group, IfMissing::Join, machine).await
     }
 
-    /// Restarts this member of a group. `machine` is the state before the first command.
+    /// Restarts this member of a group. `machine` is the state before the first command. If this
+    /// call, [`Host::create`] or [`Host::join`] is cancelled, the replica stops, and the call can
+    /// be repeated.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the log does not have the group; [`Error::Storage`] if the group is
@@ -229,8 +231,8 @@ impl Host {
     ///
     /// # Errors
     /// [`Error::Invalid`] if the host was started without TLS, or the certificate is not this
-    /// member's, is not valid now, or is not from one of the authorities. The host then keeps its
-    /// certificates.
+    /// member's, is not valid now for both clients and servers, or is not from one of the
+    /// authorities. The host then keeps its certificates.
     #[cfg(feature = "tls")]
     pub fn set_tls(&self, tls: &crate::network::tls::Tls) -> Result<(), Error> {
         let current = self.runtime.network().tls();
@@ -271,14 +273,32 @@ impl Host {
             runtime.network().meet_peers().await;
         }
         let lock = runtime.lock_group(group).await;
-        let starting = self.runtime.context().tasks.block(move || {
-            let _lock = lock;
-            let start = if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
-            let storage = storage_of(&runtime, &log, group, if_missing)?;
-            let started = runtime.start_group(storage, start, machine)?;
-            Ok(Replica::new(runtime, started))
-        });
-        starting.await.map_err(|e| Error::failed(group, e))?
+        let starting = async move {
+            let owner = Arc::clone(&runtime);
+            let started = runtime.context().tasks.block(move || {
+                let start =
+                    if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
+                let storage = storage_of(&owner, &log, group, if_missing)?;
+                let started = owner.start_group(storage, start, machine)?;
+                Ok(Replica::new(owner, started))
+            });
+            let started = started.await.unwrap_or_else(|e| Err(Error::failed(group, e)));
+            // Nobody would have a handle on the replica, and a second call could not start it.
+            let runtime = started.is_ok().then(|| Arc::downgrade(&runtime));
+            let stopping = async move {
+                if let Some(runtime) = runtime.and_then(|runtime| runtime.upgrade()) {
+                    runtime.stop_group(group).await;
+                }
+                drop(lock);
+            };
+            (started, stopping)
+        };
+        self.runtime
+            .context()
+            .tasks
+            .undo_if_cancelled(starting)
+            .await
+            .unwrap_or(Err(Error::Stopped { group }))
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct RunningHost {
     log: Mutex<Option<RaftLog>>,
     /// Held while the log is being closed.
     closing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while `Partitions` starts, and while a cancelled start is undone.
+    partitions_start: Arc<tokio::sync::Mutex<()>>,
     drivers: Vec<DriverHandle>,
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
@@ -83,6 +85,7 @@ impl RunningHost {
             network,
             log: Mutex::new(Some(log)),
             closing: Arc::default(),
+            partitions_start: Arc::default(),
             drivers,
             started: AtomicUsize::new(0),
             groups: Mutex::default(),
@@ -107,6 +110,10 @@ impl RunningHost {
         self.locks.lock(group).await
     }
 
+    pub(crate) async fn lock_partitions_start(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        Arc::clone(&self.partitions_start).lock_owned().await
+    }
+
     /// Recovers a group's state and hands the group to a driver. Blocks.
     pub(crate) fn start_group<M: StateMachine>(
         &self,
@@ -117,11 +124,8 @@ impl RunningHost {
         let context = self.context();
         let group = storage.id();
         let failed = |e: ApplyError| {
-            self.start_failed(
-                group,
-                e.reason(),
-                Error::failed(group, format_args!("its state cannot be loaded: {e}")),
-            )
+            let error = Error::failed(group, format_args!("its state cannot be loaded: {e}"));
+            self.start_failed(group, e.reason(), error)
         };
         let repairs = context.settings.max_protocol.includes(Protocol::V2);
         // A failed load would leave the state machine half changed, so a snapshot that a peer could
@@ -145,12 +149,8 @@ impl RunningHost {
         let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;
-        let has_new_id = is_empty && context.incarnations.start_empty(group, start);
-        // A directory that loses its id in a crash would count as having lost this replica's data.
-        if has_new_id || (is_empty && !context.directories.has_stored_id()) {
-            context
-                .sync_identity_blocking()
-                .map_err(|e| self.start_failed(group, FailureReason::Storage, Error::failed(group, e)))?;
+        if is_empty {
+            self.identify_empty_replica(group, start)?;
         }
 
         let number = self.started.fetch_add(1, Ordering::Relaxed);
@@ -167,11 +167,9 @@ impl RunningHost {
             route: route.clone(),
             applier: Arc::downgrade(&erased),
         };
-        let network = Arc::clone(&self.network);
-        let shared = Arc::clone(&mailbox);
         let parts = Parts {
-            network,
-            mailbox: shared,
+            network: Arc::clone(&self.network),
+            mailbox: Arc::clone(&mailbox),
             applier: erased,
             route: route.clone(),
             applied: Position { index: applied, term },
@@ -186,6 +184,19 @@ impl RunningHost {
         self.groups.lock().insert(group, hosted);
         self.unstartable.lock().remove(&group);
         Ok(Started { mailbox, applier, route })
+    }
+
+    /// Gives a replica that has no entries its id, and makes the id durable. Blocks.
+    fn identify_empty_replica(&self, group: u64, start: GroupStart) -> Result<(), Error> {
+        let context = self.context();
+        let has_new_id = context.incarnations.start_empty(group, start);
+        // A directory that loses its id in a crash would count as having lost this replica's data.
+        if has_new_id || !context.directories.has_stored_id() {
+            context
+                .sync_identity_blocking()
+                .map_err(|e| self.start_failed(group, FailureReason::Storage, Error::failed(group, e)))?;
+        }
+        Ok(())
     }
 
     /// Stops a group's replica and drops its state machine. Returns the group's route, or

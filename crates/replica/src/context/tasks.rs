@@ -3,11 +3,14 @@
 use std::future::Future;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinError, JoinSet, spawn_blocking};
 
 #[derive(Debug)]
 pub(crate) struct Tasks {
+    /// The runtime that the host was started on. A caller may be on another, or on none.
+    runtime: Option<Handle>,
     /// The spawned tasks; `None` after a shutdown.
     running: Mutex<Option<JoinSet<()>>>,
     /// Each blocking function holds a receiver. Such a function cannot be aborted, so a shutdown
@@ -17,15 +20,42 @@ pub(crate) struct Tasks {
 
 impl Tasks {
     pub(crate) fn new() -> Tasks {
-        Tasks { running: Mutex::new(Some(JoinSet::new())), blocking: watch::Sender::new(()) }
+        Tasks {
+            runtime: Handle::try_current().ok(),
+            running: Mutex::new(Some(JoinSet::new())),
+            blocking: watch::Sender::new(()),
+        }
     }
 
     /// Spawns a task, unless the host has shut down.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(running) = self.running.lock().as_mut() {
             while running.try_join_next().is_some() {}
-            running.spawn(task);
+            match &self.runtime {
+                Some(runtime) => running.spawn_on(task, runtime),
+                None => running.spawn(task),
+            };
         }
+    }
+
+    /// Runs `work` to its end, even if the caller is cancelled. The future that `work` returns
+    /// beside its result then undoes it, and is otherwise dropped. Returns `None` after a shutdown.
+    pub(crate) async fn undo_if_cancelled<T: Send + 'static, U: Future<Output = ()> + Send>(
+        &self,
+        work: impl Future<Output = (T, U)> + Send + 'static,
+    ) -> Option<T> {
+        let (sender, result) = oneshot::channel();
+        let (confirm, taken) = oneshot::channel();
+        self.spawn(async move {
+            let (result, undo) = work.await;
+            drop(sender.send(result));
+            if taken.await.is_err() {
+                undo.await;
+            }
+        });
+        let result = result.await.ok()?;
+        confirm.send(()).ok();
+        Some(result)
     }
 
     /// Runs a function on the blocking pool. Fails if it panics.

@@ -16,6 +16,7 @@ use self::factory::Factory;
 use self::supervisor::Supervisor;
 use crate::api::host::Host;
 use crate::api::replica::Replica;
+use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::error::Error;
 
@@ -72,9 +73,20 @@ fn inclusive(groups: &impl RangeBounds<u64>) -> Option<RangeInclusive<u64>> {
     (first <= last).then_some(first..=last)
 }
 
+/// Stops the replicas of a supervisor that was dropped, once it has let go of its range.
+async fn stop_all(host: &RunningHost, groups: RangeInclusive<u64>) {
+    while host.context().invitations.covers(*groups.start()) {
+        tokio::time::sleep(host.context().settings.tick / 10).await;
+    }
+    for group in host.replicas().into_keys().filter(|group| groups.contains(group)) {
+        host.stop_group(group).await;
+    }
+}
+
 impl<M: StateMachine> Partitions<M> {
     /// Takes over the host's groups with ids in this range, and opens those that the log has. A
-    /// group that fails to open is listed by [`Host::replicas`], and does not fail this call.
+    /// group that fails to open is listed by [`Host::replicas`], and does not fail this call. A
+    /// cancelled call stops the groups again, and can be repeated.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the range is empty, overlaps that of other `Partitions`, or has a
@@ -85,7 +97,23 @@ impl<M: StateMachine> Partitions<M> {
         factory: impl Factory<Machine = M>,
     ) -> Result<Partitions<M>, Error> {
         let groups = inclusive(&groups).ok_or_else(|| Error::invalid("the range of groups is empty"))?;
-        Ok(Partitions(Supervisor::start(host.clone(), groups, Arc::new(factory)).await?))
+        let first = *groups.start();
+        let lock = host.runtime().lock_partitions_start().await;
+        let owner = host.clone();
+        let starting = async move {
+            let runtime = Arc::downgrade(owner.runtime());
+            let started = Supervisor::start(owner, groups.clone(), Arc::new(factory)).await;
+            let runtime = started.is_ok().then_some(runtime);
+            let stopping = async move {
+                if let Some(runtime) = runtime.and_then(|runtime| runtime.upgrade()) {
+                    stop_all(&runtime, groups).await;
+                }
+                drop(lock);
+            };
+            (started, stopping)
+        };
+        let started = host.runtime().context().tasks.undo_if_cancelled(starting).await;
+        started.unwrap_or(Err(Error::Stopped { group: first })).map(Partitions)
     }
 
     /// This host's replica of a group.

@@ -2,6 +2,7 @@
 
 mod admin;
 mod alerts;
+mod callers;
 mod cluster;
 mod commands;
 mod corruption;
