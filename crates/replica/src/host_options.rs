@@ -235,6 +235,16 @@ impl HostOptions {
         self
     }
 
+    /// Sets the number of voters that each of this host's groups should have. With fewer,
+    /// `seawall cluster status` reports a problem, and `seawall cluster replicate` adds voters. By
+    /// default only a group that was recovered from a lost quorum has such a number: that of its
+    /// voters before the recovery.
+    #[cfg(feature = "admin")]
+    pub fn intended_voters(mut self, voters: usize) -> Self {
+        self.settings.intended_voters = Some(voters);
+        self
+    }
+
     #[cfg(feature = "test-hooks")]
     #[doc(hidden)]
     pub fn tiny_limits(mut self) -> Self {

@@ -1,97 +1,139 @@
-//! Carries out the plan of `move` or `replace`, a few groups at a time.
+//! Carries out a plan that gives hosts replicas, a few groups at a time.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
+use indicatif::{HumanBytes, HumanDuration};
+use seawall_replica::admin::cluster::{Cluster, Group, printable};
 use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::MoveOptions;
-use super::plan::{Change, Plan};
+use super::PaceOptions;
+use super::plan::{Change, Plan, Purpose, Role};
 use super::refusals;
-use super::state::{Cluster, printable};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, Format, say};
 
-/// The results by group. A group that was not tried has none.
-type Outcomes = BTreeMap<u64, Result<(), String>>;
+/// The results by position in the plan. A change that was not tried has none.
+type Outcomes = BTreeMap<usize, Result<(), String>>;
 
+/// Less data than this moves at once, so its progress is not shown.
+const NOTABLE_BYTES: u64 = 1 << 20;
+
+/// `address` is that of the one host that gets replicas, if the operator has given it.
 pub(super) async fn run(
     cluster: &Cluster,
-    plan: Plan,
-    options: &MoveOptions,
+    plan: &Plan,
+    address: Option<&str>,
+    options: &PaceOptions,
     format: Format,
 ) -> Result<Health, Failure> {
-    let Plan { to, changes, .. } = &plan;
-    let address = address_of_target(cluster, *to, options)?;
+    let Plan { purpose, changes, .. } = plan;
+    let targets = addresses_of_targets(cluster, plan, address)?;
     let is_dry_run = options.change.dry_run;
-    let mut outcomes = refused(cluster, &plan);
+    let mut outcomes = refused(cluster, plan);
     let possible = changes.len() - outcomes.len();
     let print = |change: Change, note: &str| {
         if format == Format::Text {
-            say!("group {}: host {} -> host {to}{note}", change.group, change.from);
+            say!("{}{note}", describe(cluster, change));
             output::flush();
         }
     };
-    for change in changes {
-        match outcomes.get(&change.group) {
+    for (number, change) in changes.iter().enumerate() {
+        match outcomes.get(&number) {
             Some(Err(why)) => print(*change, &format!(" REFUSED: {why}")),
             _ if is_dry_run => print(*change, ""),
             _ => {}
         }
     }
     if !is_dry_run && possible > 0 {
-        introduce(cluster, *to, &address, options.change.timeout()).await?;
-        outcomes = execute(cluster, &plan, outcomes, options, print).await?;
+        for (to, address) in targets {
+            introduce(cluster, to, address, options.change.timeout()).await?;
+        }
+        outcomes = execute(cluster, plan, outcomes, options, print).await?;
     }
-    let moved = outcomes.values().flatten().count();
+    let done = outcomes.values().flatten().count();
+    let (would, did, place) = match purpose {
+        Purpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
+        Purpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
+        Purpose::Add => ("be added", "added", String::new()),
+    };
     if format == Format::Json {
-        let row = |change: &Change| {
-            let outcome = outcomes.get(&change.group);
-            let error = outcome.and_then(|outcome| outcome.as_ref().err());
-            json!({ "group": change.group, "from": change.from, "to": to, "done": outcome == Some(&Ok(())), "error": error })
-        };
-        say!(
-            "{:#}",
-            json!({ "dry_run": is_dry_run, "changes": changes.iter().map(row).collect::<Vec<_>>() })
-        );
+        print_json(plan, &outcomes, is_dry_run);
     } else if is_dry_run {
-        say!("dry run: {possible} replicas would move to host {to}");
+        say!("dry run: {possible} replicas would {would}{place}");
     } else {
-        say!("{moved} of {} replicas moved to host {to}", changes.len());
+        say!("{done} of {} replicas {did}{place}", changes.len());
     }
     output::flush();
-    plan.gaps.iter().for_each(|gap| output::warn(gap));
+    plan.gaps.iter().chain(&plan.hint).for_each(|warning| output::warn(warning));
     if is_dry_run && possible < changes.len() {
-        return Err(Failure::Undone(format!("{} replicas would not move", changes.len() - possible)));
+        return Err(Failure::Undone(format!("{} replicas would not {would}", changes.len() - possible)));
     }
-    if !is_dry_run && moved < changes.len() {
+    if !is_dry_run && done < changes.len() {
         return Err(Failure::Undone(format!(
-            "{} replicas were not moved. No group has lost a voter; fix the cause, and run the command again",
-            changes.len() - moved
+            "{} replicas were not {did}. No group has lost a voter; fix the cause, and run the command again",
+            changes.len() - done
         )));
     }
     Ok(if plan.gaps.is_empty() { Health::Good } else { Health::Degraded })
 }
 
-/// The failures of the changes that cannot succeed.
-fn refused(cluster: &Cluster, plan: &Plan) -> Outcomes {
-    let refuse = |change: &Change| {
-        let group = cluster.groups.get(&change.group)?;
-        Some((change.group, Err(refusals::of_replacement(cluster, group, change.from, plan.to)?)))
-    };
-    plan.changes.iter().filter_map(refuse).collect()
+fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {
+    let is_learner =
+        |host: u64| cluster.groups.get(&group).is_some_and(|it| it.view.learners.contains(&host));
+    let is_member = cluster.groups.get(&group).is_some_and(|it| it.has(to));
+    match role {
+        Role::SuccessorOf(from) if is_learner(from) && is_member => {
+            format!("group {group}: learner {from} leaves")
+        }
+        Role::SuccessorOf(from) => format!("group {group}: host {from} -> host {to}"),
+        Role::Voter => format!("group {group}: new voter on host {to}"),
+        Role::Learner => format!("group {group}: new learner on host {to}"),
+    }
 }
 
-fn address_of_target(cluster: &Cluster, to: u64, options: &MoveOptions) -> Result<String, Failure> {
-    let own = cluster.hosts.get(&to).map(|host| &host.overview.address);
-    options.address.as_ref().or(own).cloned().ok_or_else(|| {
+fn print_json(plan: &Plan, outcomes: &Outcomes, is_dry_run: bool) {
+    let row = |(number, change): (usize, &Change)| {
+        let outcome = outcomes.get(&number);
+        let error = outcome.and_then(|outcome| outcome.as_ref().err());
+        let is_done = outcome == Some(&Ok(()));
+        json!({ "group": change.group, "from": change.from(), "to": change.to, "done": is_done, "error": error })
+    };
+    let rows: Vec<_> = plan.changes.iter().enumerate().map(row).collect();
+    say!("{:#}", json!({ "dry_run": is_dry_run, "changes": rows }));
+}
+
+/// The failures of the changes that cannot succeed.
+fn refused(cluster: &Cluster, plan: &Plan) -> Outcomes {
+    let refuse = |(number, change): (usize, &Change)| {
+        let group = cluster.groups.get(&change.group)?;
+        let why = match change.from() {
+            Some(from) => refusals::of_replacement(cluster, group, from, change.to),
+            None => refusals::of_any_change(cluster, group),
+        };
+        Some((number, Err(why?)))
+    };
+    plan.changes.iter().enumerate().filter_map(refuse).collect()
+}
+
+fn addresses_of_targets<'a>(
+    cluster: &'a Cluster,
+    plan: &Plan,
+    given: Option<&'a str>,
+) -> Result<BTreeMap<u64, &'a str>, Failure> {
+    let own = |to: u64| cluster.hosts.get(&to).map(|host| &*host.overview.address);
+    let Purpose::MoveTo(to) = plan.purpose else {
+        return Ok(plan.changes.iter().filter_map(|change| Some((change.to, own(change.to)?))).collect());
+    };
+    let address = given.or(own(to)).ok_or_else(|| {
         Failure::Undone(format!(
             "host {to} has not answered: start it and add its endpoint to --endpoints, or give its --address"
         ))
-    })
+    })?;
+    Ok([(to, address)].into())
 }
 
 /// Tells the target and the other hosts of each other. A host joins a group only at the request of
@@ -110,12 +152,65 @@ async fn introduce(cluster: &Cluster, to: u64, address: &str, timeout: Duration)
     Ok(())
 }
 
-async fn replace(agent: Option<AdminClient>, call: AdminCall, timeout: Duration) -> Result<(), String> {
-    let agent = agent.ok_or("no host that answered runs the group")?;
-    agent.call(call, timeout).await.map_err(|e| match e {
-        AdminError::Refused(why) => printable(&why),
-        other => printable(&format!("{}: {other}", agent.endpoint())),
-    })
+struct HostCall {
+    client: AdminClient,
+    call: AdminCall,
+}
+
+/// The calls of one change. A new member applies its log before it votes, because a voter that lags
+/// could not stand in for the one that leaves. Hosts of earlier releases cannot show that.
+fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<HostCall>> {
+    let Change { group, to, role } = change;
+    let agent = cluster.agent(state, change.from())?;
+    let on_agent = |call| HostCall { client: agent.clone(), call };
+    let can_agent_add =
+        cluster.hosts.values().any(|it| it.client.endpoint() == agent.endpoint() && it.overview.can_add);
+    let target = cluster.hosts.get(&to).filter(|host| host.overview.can_add && can_agent_add);
+    let mut calls = Vec::new();
+    if let Some(target) = target.filter(|_| !state.view.voters.contains(&to)) {
+        calls.push(on_agent(AdminCall::Add { group, member: to, votes: false }));
+        calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
+    }
+    calls.push(on_agent(match role {
+        Role::SuccessorOf(old) => AdminCall::Replace { group, old, new: to },
+        Role::Voter | Role::Learner => AdminCall::Add { group, member: to, votes: role == Role::Voter },
+    }));
+    Some(calls)
+}
+
+async fn make(calls: Option<Vec<HostCall>>, timeout: Duration) -> Result<(), String> {
+    for HostCall { client, call } in calls.ok_or("no host that answered runs the group")? {
+        let is_wait = matches!(call, AdminCall::CatchUp { .. });
+        client.call::<()>(call, timeout).await.map_err(|e| match e {
+            AdminError::Refused(why) if is_wait => {
+                printable(&format!("the new replica has not caught up: {why}"))
+            }
+            AdminError::Refused(why) => printable(&why),
+            other => printable(&format!("{}: {other}", client.endpoint())),
+        })?;
+    }
+    Ok(())
+}
+
+/// The bytes that have been copied, from which the remaining time is estimated.
+struct Progress {
+    began: Instant,
+    copied: u64,
+    total: u64,
+}
+
+impl Progress {
+    fn note(&self) -> String {
+        if self.total < NOTABLE_BYTES {
+            return String::new();
+        }
+        let bytes = format!(", {} of {}", HumanBytes(self.copied), HumanBytes(self.total));
+        let share_left = (self.total - self.copied) as f64 / self.copied as f64;
+        match Duration::try_from_secs_f64(self.began.elapsed().as_secs_f64() * share_left) {
+            Ok(left) if left.as_secs() > 0 => format!("{bytes}, about {} left", HumanDuration(left)),
+            _ => bytes,
+        }
+    }
 }
 
 /// Carries out the changes that have no outcome yet.
@@ -125,41 +220,48 @@ async fn execute(
     cluster: &Cluster,
     plan: &Plan,
     mut outcomes: Outcomes,
-    options: &MoveOptions,
+    options: &PaceOptions,
     print: impl Fn(Change, &str),
 ) -> Result<Outcomes, Failure> {
     let parallel = usize::from(options.parallel);
     let timeout = options.change.timeout();
-    let mut waiting = plan.changes.clone();
-    waiting.retain(|change| !outcomes.contains_key(&change.group));
+    let state = |change: &Change| cluster.groups.get(&change.group);
+    let bytes = |change: &Change| state(change).filter(|group| !group.has(change.to)).map_or(0, Group::bytes);
+    let mut waiting: Vec<_> = plan.changes.iter().copied().enumerate().collect();
+    waiting.retain(|(number, _)| !outcomes.contains_key(number));
     // Groups without a leader go last, so that they do not hold up the others.
-    waiting
-        .sort_by_key(|change| cluster.groups.get(&change.group).is_none_or(|group| group.leader.is_none()));
-    let mut waiting = waiting.into_iter();
+    waiting.sort_by_key(|(_, change)| state(change).is_none_or(|group| group.leader.is_none()));
+    let total = waiting.iter().map(|(_, change)| bytes(change)).sum();
+    let mut progress = Progress { began: Instant::now(), copied: 0, total };
     let mut running = JoinSet::new();
+    let mut busy_groups = BTreeSet::new();
     let mut timeouts_in_a_row = 0;
     loop {
         while running.len() + timeouts_in_a_row < parallel
-            && let Some(change) = waiting.next()
+            && let Some(next) = waiting.iter().position(|(_, change)| !busy_groups.contains(&change.group))
         {
-            let agent = cluster.agent(cluster.group(change.group)?, Some(change.from)).cloned();
-            let call = AdminCall::Replace { group: change.group, old: change.from, new: plan.to };
-            let started = std::time::Instant::now();
-            running.spawn(async move { (replace(agent, call, timeout).await, change, started.elapsed()) });
+            let (number, change) = waiting.remove(next);
+            let calls = calls_of(cluster, cluster.group(change.group)?, change);
+            let started = Instant::now();
+            busy_groups.insert(change.group);
+            running.spawn(async move { (make(calls, timeout).await, number, change, started.elapsed()) });
         }
         let Some(finished) = running.join_next().await else { return Ok(outcomes) };
-        let (outcome, change, time) = finished.map_err(std::io::Error::from)?;
-        let progress = format!("{} of {}", outcomes.len() + 1, plan.changes.len());
+        let (outcome, number, change, time) = finished.map_err(std::io::Error::from)?;
+        busy_groups.remove(&change.group);
+        let count = format!("{} of {}", outcomes.len() + 1, plan.changes.len());
         match &outcome {
             Ok(()) => {
                 timeouts_in_a_row = 0;
-                print(change, &format!(" ({progress})"));
+                progress.copied += bytes(&change);
+                print(change, &format!(" ({count}){}", progress.note()));
             }
             Err(why) => {
                 timeouts_in_a_row += usize::from(time >= timeout);
-                print(change, &format!(" ({progress}) FAILED: {why}"));
+                progress.total -= bytes(&change);
+                print(change, &format!(" ({count}) FAILED: {why}"));
             }
         }
-        outcomes.insert(change.group, outcome);
+        outcomes.insert(number, outcome);
     }
 }

@@ -7,14 +7,14 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ChangeOptions;
-use super::health::why_lacking;
 use super::refusals;
-use super::state::{Cluster, Group, printable};
 use super::status::{POLL_INTERVAL, list_groups};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, Format, say};
 use crate::style;
+use seawall_replica::admin::cluster::{Cluster, Group, printable};
+use seawall_replica::admin::health::why_lacking;
 
 /// A host needs about this long to say why it cannot hand a group over.
 const LAST_ATTEMPT: Duration = Duration::from_secs(6);

@@ -5,11 +5,11 @@
 //! nothing, so an interrupted command is resumed by running it again.
 
 mod changes;
-mod health;
+mod delete;
 mod leadership;
 mod plan;
 mod refusals;
-mod state;
+mod spread;
 mod status;
 
 use std::path::PathBuf;
@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use seawall_replica::Tls;
 use seawall_replica::admin::AdminClient;
+use seawall_replica::admin::cluster::{Cluster, ClusterError};
 
 use crate::exit_status::Health;
 use crate::failure::Failure;
@@ -70,7 +71,8 @@ enum Command {
         #[command(flatten)]
         options: ChangeOptions,
     },
-    /// Move replicas to a host: those of the named groups, or else until it has its share
+    /// Move replicas to a host: those of the named groups, or else partitions until it has its
+    /// share
     Move {
         /// The groups to move
         groups: Vec<u64>,
@@ -95,6 +97,38 @@ enum Command {
         #[command(flatten)]
         options: MoveOptions,
     },
+    /// Move all replicas of a host to the hosts that have the fewest
+    ///
+    /// Exit status: as for `replace`.
+    Retire {
+        /// The host that leaves
+        host: u64,
+        #[command(flatten)]
+        options: PaceOptions,
+    },
+    /// Add voters to the groups that have fewer than intended
+    Replicate {
+        /// Only these groups
+        groups: Vec<u64>,
+        /// The number of voters; by default, the one that the hosts intend
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+        voters: Option<u8>,
+        #[command(flatten)]
+        options: PaceOptions,
+    },
+    /// Add a host to a group as a learner, which follows the group and does not vote
+    Add {
+        group: u64,
+        host: u64,
+        #[command(flatten)]
+        options: PaceOptions,
+    },
+    /// Delete a partition and all its data on every host, for good
+    Delete {
+        group: u64,
+        #[command(flatten)]
+        options: ChangeOptions,
+    },
     /// Make a host the leader of a group, until it stops, fails or is drained
     TransferLeader {
         group: u64,
@@ -117,14 +151,26 @@ struct ChangeOptions {
 
 #[derive(clap::Args)]
 struct MoveOptions {
-    /// The number of groups that change at a time
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..=64))]
-    parallel: u8,
     /// The address at which members reach the new host; needed if its endpoint cannot be asked
     #[arg(long, value_name = "HOST:PORT")]
     address: Option<String>,
     #[command(flatten)]
+    pace: PaceOptions,
+}
+
+#[derive(clap::Args)]
+struct PaceOptions {
+    /// The number of groups that change at a time
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..=64))]
+    parallel: u8,
+    #[command(flatten)]
     change: ChangeOptions,
+}
+
+impl From<ClusterError> for Failure {
+    fn from(e: ClusterError) -> Failure {
+        Failure::Undone(e.to_string())
+    }
 }
 
 impl ChangeOptions {
@@ -154,7 +200,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let clients = args.clients()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let cluster = || state::Cluster::ask(&clients);
+        let cluster = || Cluster::ask(&clients);
         match &args.command {
             Command::Status { group, wait } => {
                 status::run(&clients, *group, Duration::from_secs((*wait).into()), format).await
@@ -166,11 +212,28 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
             Command::Move { groups, from, to, options } => {
                 let cluster = cluster().await?;
                 let plan = plan::of_move(&cluster, groups, *from, *to)?;
-                changes::run(&cluster, plan, options, format).await
+                changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
             }
             Command::Replace { old, new, options } => {
                 let cluster = cluster().await?;
-                changes::run(&cluster, plan::of_replace(&cluster, *old, *new)?, options, format).await
+                let plan = plan::of_replace(&cluster, *old, *new)?;
+                changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
+            }
+            Command::Retire { host, options } => {
+                let cluster = cluster().await?;
+                changes::run(&cluster, &spread::of_retire(&cluster, *host)?, None, options, format).await
+            }
+            Command::Replicate { groups, voters, options } => {
+                let cluster = cluster().await?;
+                let plan = spread::of_replicate(&cluster, groups, voters.map(usize::from))?;
+                changes::run(&cluster, &plan, None, options, format).await
+            }
+            Command::Add { group, host, options } => {
+                let cluster = cluster().await?;
+                changes::run(&cluster, &plan::of_add(&cluster, *group, *host)?, None, options, format).await
+            }
+            Command::Delete { group, options } => {
+                delete::run(&cluster().await?, *group, options, format).await
             }
             Command::TransferLeader { group, host, options } => {
                 leadership::transfer(&cluster().await?, *group, *host, options, format).await

@@ -1,45 +1,83 @@
-//! Chooses the replicas that `move` and `replace` change.
+//! Chooses the replicas that `move`, `replace` and `add` change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::state::{Cluster, Group};
 use super::status::list_groups;
 use crate::failure::Failure;
+use seawall_replica::admin::cluster::{Cluster, Group};
 
+/// A host gets a replica of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) group: u64,
-    pub(super) from: u64,
+    pub(super) to: u64,
+    pub(super) role: Role,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It takes the role of this host, which leaves the group.
+    SuccessorOf(u64),
+    Voter,
+    Learner,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    MoveTo(u64),
+    Retire(u64),
+    Add,
 }
 
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// The host that gets the replicas.
-    pub(super) to: u64,
+    pub(super) purpose: Purpose,
+    /// Those of one group are carried out in their order.
     pub(super) changes: Vec<Change>,
     /// The reasons why the plan may lack groups.
     pub(super) gaps: Vec<String>,
+    /// Advice that does not affect the exit status.
+    pub(super) hint: Option<String>,
+}
+
+impl Change {
+    pub(super) fn from(self) -> Option<u64> {
+        match self.role {
+            Role::SuccessorOf(from) => Some(from),
+            Role::Voter | Role::Learner => None,
+        }
+    }
 }
 
 fn check_hosts(cluster: &Cluster, from: Option<u64>, to: u64) -> Result<(), Failure> {
     if to == 0 || from == Some(to) {
         return Err(Failure::Undone("the two hosts must differ, and ids begin at 1".to_owned()));
     }
-    match from.filter(|from| cluster.address(*from).is_none() && !cluster.replica_counts().contains_key(from))
-    {
-        Some(from) => Err(Failure::Undone(format!("no host that answered knows a host {from}"))),
-        None => Ok(()),
+    from.map_or(Ok(()), |from| check_known(cluster, from))
+}
+
+pub(super) fn check_known(cluster: &Cluster, host: u64) -> Result<(), Failure> {
+    if cluster.address(host).is_none() && !cluster.replica_counts().contains_key(&host) {
+        return Err(Failure::Undone(format!("no host that answered knows a host {host}")));
     }
+    Ok(())
+}
+
+pub(super) fn of_add(cluster: &Cluster, group: u64, to: u64) -> Result<Plan, Failure> {
+    cluster.host(to)?;
+    let change = (!cluster.group(group)?.has(to)).then_some(Change { group, to, role: Role::Learner });
+    Ok(Plan { purpose: Purpose::Add, changes: change.into_iter().collect(), gaps: Vec::new(), hint: None })
 }
 
 pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, Failure> {
     check_hosts(cluster, Some(old), new)?;
     let groups = cluster.groups.iter().filter(|(_, group)| group.has(old));
-    let changes = groups.map(|(id, _)| Change { group: *id, from: old }).collect();
-    Ok(Plan { to: new, changes, gaps: gaps_of_replace(cluster, old) })
+    let changes =
+        groups.map(|(id, _)| Change { group: *id, to: new, role: Role::SuccessorOf(old) }).collect();
+    Ok(Plan { purpose: Purpose::MoveTo(new), changes, gaps: gaps_of_replace(cluster, old), hint: None })
 }
 
-fn gaps_of_replace(cluster: &Cluster, old: u64) -> Vec<String> {
+pub(super) fn gaps_of_replace(cluster: &Cluster, old: u64) -> Vec<String> {
     let mut gaps = Vec::new();
     let unknown = cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty());
     let unknown: Vec<_> = unknown.map(|(id, _)| *id).collect();
@@ -87,7 +125,11 @@ pub(super) fn of_move(
     if groups.is_empty() {
         planner.fill();
     }
-    Ok(Plan { to, changes: planner.changes, gaps: Vec::new() })
+    let stays = |from: &u64| groups.is_empty() && planner.changes.is_empty() && planner.count(*from) > 0;
+    let hint = from.filter(stays).map(|from| {
+        format!("host {to} has its share already. To empty host {from}, run `seawall cluster retire {from}`")
+    });
+    Ok(Plan { purpose: Purpose::MoveTo(to), changes: planner.changes, gaps: Vec::new(), hint })
 }
 
 struct Planner<'a> {
@@ -134,18 +176,25 @@ impl<'a> Planner<'a> {
     fn add(&mut self, id: u64, group: &Group, from: u64) {
         self.counts.insert(from, self.count(from).saturating_sub(1));
         *self.counts.entry(self.to).or_default() += usize::from(!group.has(self.to));
-        self.changes.push(Change { group: id, from });
+        self.changes.push(Change { group: id, to: self.to, role: Role::SuccessorOf(from) });
     }
 
     /// Finishes interrupted moves, and then moves replicas while that evens the counts out.
     fn fill(&mut self) {
         let cluster = self.cluster;
-        for (id, group) in &cluster.groups {
+        // A group outside `Partitions`, such as one with the metadata, is needed where it is.
+        let has_partitions = cluster.hosts.values().any(|host| host.overview.has_partitions);
+        let movable = || cluster.groups.iter().filter(|(_, group)| group.is_partition() || !has_partitions);
+        self.counts.values_mut().for_each(|count| *count = 0);
+        movable()
+            .flat_map(|(_, group)| group.members())
+            .for_each(|id| *self.counts.entry(id).or_default() += 1);
+        for (id, group) in movable() {
             if let Some(source) = self.source(group).filter(|_| self.is_unfinished(group)) {
                 self.add(*id, group, source);
             }
         }
-        let mut candidates: Vec<_> = cluster.groups.iter().filter(|(_, group)| !group.has(self.to)).collect();
+        let mut candidates: Vec<_> = movable().filter(|(_, group)| !group.has(self.to)).collect();
         // The fullest hosts give first. Otherwise one that shares few groups with them could be
         // left with less than its share.
         let highest = self.counts.values().copied().max().unwrap_or(0);
@@ -166,7 +215,7 @@ mod tests {
     use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
 
     use super::*;
-    use crate::cluster::state::AnsweringHost;
+    use seawall_replica::admin::cluster::AnsweringHost;
 
     /// Host 1 answers for groups 1, 2 and so on, which have these voters.
     fn cluster(voters: impl IntoIterator<Item = Vec<u64>>) -> Cluster {
@@ -178,7 +227,7 @@ mod tests {
     }
 
     fn given_by(plan: &Plan) -> [usize; 3] {
-        [1, 2, 3].map(|host| plan.changes.iter().filter(|change| change.from == host).count())
+        [1, 2, 3].map(|host| plan.changes.iter().filter(|change| change.from() == Some(host)).count())
     }
 
     #[test]
@@ -192,7 +241,10 @@ mod tests {
     #[test]
     fn an_interrupted_move_is_finished_but_no_group_shrinks_below_the_usual_size() {
         let interrupted = cluster([vec![1, 2, 3, 4], vec![1, 2, 4], vec![1, 3, 4], vec![2, 3, 4]]);
-        assert_eq!(of_move(&interrupted, &[], None, 4).unwrap().changes, [Change { group: 1, from: 3 }]);
+        assert_eq!(
+            of_move(&interrupted, &[], None, 4).unwrap().changes,
+            [Change { group: 1, to: 4, role: Role::SuccessorOf(3) }]
+        );
         assert_eq!(of_move(&interrupted, &[1, 2, 1], None, 4).unwrap().changes.len(), 1);
         assert!(of_move(&cluster(vec![vec![1, 2, 3, 4]; 5]), &[], None, 4).unwrap().changes.is_empty());
     }

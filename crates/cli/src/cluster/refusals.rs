@@ -1,7 +1,7 @@
 //! Predicts from the state of a cluster that a change cannot succeed. A dry run and the real
 //! command both use this, so that they agree, and the real one does not wait for its timeout.
 
-use super::state::{Cluster, Group, printable};
+use seawall_replica::admin::cluster::{Cluster, Group, printable};
 
 /// Why a host's replica cannot take part in its group. A replica that merely lags can.
 fn why_unusable(cluster: &Cluster, group: &Group, host: u64) -> Option<String> {
@@ -14,7 +14,7 @@ fn why_unusable(cluster: &Cluster, group: &Group, host: u64) -> Option<String> {
     Some(printable(&format!("the replica on host {host} {why}")))
 }
 
-fn of_any_change(cluster: &Cluster, group: &Group) -> Option<String> {
+pub(super) fn of_any_change(cluster: &Cluster, group: &Group) -> Option<String> {
     if cluster.agent(group, None).is_none() {
         return Some("no host that answered runs the group".to_owned());
     }

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use indicatif::HumanBytes;
 use seawall_replica::admin::{AdminCall, AdminClient, GroupDetail};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::health::{Finding, Lag, Summary, Verdict, summarize};
-use super::state::{Cluster, printable};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
 use crate::style;
+use seawall_replica::admin::cluster::{Cluster, printable};
+use seawall_replica::admin::health::{Finding, Lag, Summary, Verdict, summarize};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -44,7 +45,11 @@ pub(super) async fn run(
         None if format == Format::Json => say!("{:#}", json!(summary)),
         None => print(&summary),
     }
-    Ok(summary.verdict.health())
+    Ok(match summary.verdict {
+        Verdict::Healthy => Health::Good,
+        Verdict::Degraded => Health::Degraded,
+        Verdict::Unavailable => Health::Unavailable,
+    })
 }
 
 pub(super) fn list_groups(groups: &[u64]) -> String {
@@ -95,8 +100,23 @@ fn print(summary: &Summary) {
         let address = host.address.as_deref().unwrap_or("unknown");
         say!("{:>6}  {:<8} {:>8} {:>6}  {address}", host.id, host.state, host.replicas, host.leads);
     }
+    print_space(summary);
     print_findings("problems", &summary.problems);
     print_findings("troubles", &summary.troubles);
+}
+
+/// Shows the tightest disk, and the groups that are large enough to matter to it.
+fn print_space(summary: &Summary) {
+    let Some((bytes, host)) = summary.hosts.iter().filter_map(|host| Some((host.free_bytes?, host.id))).min()
+    else {
+        return;
+    };
+    say!("\nleast free disk space: {} on host {host}", HumanBytes(bytes));
+    let large = summary.largest_groups.iter().filter(|size| size.bytes >= 1 << 20);
+    let large: Vec<_> = large.map(|size| format!("{} ({})", size.group, HumanBytes(size.bytes))).collect();
+    if !large.is_empty() {
+        say!("largest groups: {}", large.join(", "));
+    }
 }
 
 async fn show_group(cluster: &Cluster, id: u64, summary: &Summary, format: Format) -> Result<(), Failure> {

@@ -17,17 +17,45 @@ use crate::tool_support::{seawall, text};
 
 type Echo = InMemory<String, String, u64>;
 
+/// A group outside the range of `Partitions`.
+const METADATA: u64 = 0;
+
+/// Delays the commands that begin with `slow`, on the hosts whose threads have this name.
+const SLOW_THREAD: &str = "slow";
+
+fn echo(_: u64) -> Echo {
+    Echo::new(String::new(), |_, command| {
+        if command.starts_with("slow") && std::thread::current().name() == Some(SLOW_THREAD) {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        command.len() as u64
+    })
+}
+
 struct Cluster {
     hosts: BTreeMap<u64, (Host, Partitions<Echo>)>,
     endpoints: Vec<String>,
     runtime: Runtime,
+    /// That of host 4.
+    _slow_runtime: Runtime,
     dir: TempDir,
 }
 
 impl Cluster {
     /// Four hosts, of which the first three have groups 1 to 6.
     fn start() -> Cluster {
+        let cluster = Cluster::with(|options| options, &[1, 2, 3]);
+        cluster.run("status --wait 60", 0);
+        cluster
+    }
+
+    fn with(configure: impl Fn(HostOptions) -> HostOptions, voters: &[u64]) -> Cluster {
         let runtime = Runtime::new().unwrap();
+        let slow_runtime = tokio::runtime::Builder::new_multi_thread()
+            .thread_name(SLOW_THREAD)
+            .enable_all()
+            .build()
+            .unwrap();
         let dir = TempDir::new().unwrap();
         let listen = |_| runtime.block_on(Tcp::listen("127.0.0.1:0")).unwrap();
         let address = |tcp: &Tcp| tcp.local_addr().unwrap().to_string();
@@ -40,21 +68,20 @@ impl Cluster {
             let options = HostOptions::new().tick(Duration::from_millis(30)).transport(tcp).admin(&endpoint);
             let log = RaftOptions::new().node_id(id).wal(Options::new().segment_size(1 << 20));
             let starting = async {
-                let host =
-                    options.start_in(dir.path().join(id.to_string()), log, addresses.clone()).await.unwrap();
-                let echo = |_| Echo::new(String::new(), |_, command| command.len() as u64);
-                let partitions = Partitions::start(&host, .., echo).await.unwrap();
+                let host = configure(options)
+                    .start_in(dir.path().join(id.to_string()), log, addresses.clone())
+                    .await
+                    .unwrap();
+                let partitions = Partitions::start(&host, 1.., echo).await.unwrap();
                 for group in 1..=6 {
-                    partitions.create(group, 1..=3).await.unwrap();
+                    partitions.create(group, voters.to_vec()).await.unwrap();
                 }
                 (host, partitions)
             };
-            hosts.insert(id, runtime.block_on(starting));
+            hosts.insert(id, if id == 4 { &slow_runtime } else { &runtime }.block_on(starting));
             endpoints.push(endpoint);
         }
-        let cluster = Cluster { hosts, endpoints, runtime, dir };
-        cluster.run("status --wait 60", 0);
-        cluster
+        Cluster { hosts, endpoints, runtime, _slow_runtime: slow_runtime, dir }
     }
 
     fn run(&self, arguments: &str, status: i32) -> String {
@@ -107,6 +134,7 @@ fn the_status_tells_healthy_from_degraded_and_unavailable() {
         (".worst_lag", lag),
         (".worst_lag", Value::Null),
         (".address", Value::Null),
+        (".free_bytes", Value::Null),
     ];
     check("cluster status", statuses, possible, &[]);
 }
@@ -219,4 +247,105 @@ fn the_status_shows_a_replica_that_its_host_should_not_have() {
     assert!(cluster.run("status", 3).contains("group 2: host 3 still has a replica"));
     cluster.runtime.block_on(host.delete_group(2)).unwrap();
     cluster.run("status --wait 60", 0);
+}
+
+impl Cluster {
+    fn voters(&self, group: u64) -> Value {
+        self.json(&format!("status --group {group} --wait 60"), 0)["voters"].clone()
+    }
+
+    fn replicas(&self) -> Value {
+        self.json("status --wait 60", 0)["hosts"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["replicas"].clone())
+            .collect()
+    }
+
+    fn applied(&self, host: u64, group: u64) -> u64 {
+        self.runtime.block_on(self.hosts[&host].1.get(group).unwrap().status()).unwrap().node.applied
+    }
+}
+
+#[test]
+fn a_cluster_with_a_metadata_group_grows_and_shrinks() {
+    let cluster = Cluster::start();
+    let host = |id: u64| &cluster.hosts[&id].0;
+    let mut metadata: Vec<_> = (1..=3)
+        .map(|id| cluster.runtime.block_on(host(id).create(METADATA, 1..=3, echo(0))).unwrap())
+        .collect();
+    cluster.run("status --wait 60", 0);
+    assert!(cluster.run("retire 3", 2).contains("no host is left to vote in group 0"));
+
+    metadata.push(cluster.runtime.block_on(host(4).join(METADATA, echo(0))).unwrap());
+    assert!(cluster.run("status", 3).contains("run `seawall cluster add 0 4`"));
+    let additions = [cluster.json("add 0 4 --dry-run", 0), cluster.json("add 0 4", 0)];
+    check("cluster add", additions, [(".error", json!(""))], &[".changes[].from"]);
+    cluster.run("add 0 4", 0);
+    cluster.run("move --to 4", 0);
+    assert_eq!(cluster.voters(METADATA), json!([1, 2, 3]));
+    assert_eq!(cluster.replicas()[3], 5);
+
+    assert!(cluster.run("move --from 4 --to 1", 0).contains("seawall cluster retire 4"));
+    assert!(cluster.run("retire 4 --dry-run", 0).contains("5 replicas would move from host 4"));
+    check("cluster retire", [cluster.json("retire 4", 0)], [(".error", json!(""))], &[]);
+    cluster.runtime.block_on(host(4).delete_group(METADATA)).unwrap();
+    assert_eq!(cluster.replicas(), json!([7, 7, 7, 0]));
+
+    metadata.push(cluster.runtime.block_on(host(4).join(METADATA, echo(0))).unwrap());
+    cluster.run("retire 1", 0);
+    assert!((METADATA..=6).all(|group| host(2).replicas()[&group].as_ref().unwrap().voters.len() >= 3));
+    cluster.runtime.block_on(host(1).delete_group(METADATA)).unwrap();
+    assert_eq!(cluster.replicas(), json!([0, 7, 7, 7]));
+}
+
+#[test]
+fn groups_with_too_few_voters_are_reported_and_replicated() {
+    let cluster = Cluster::with(|options| options.intended_voters(3), &[1]);
+    (0..4).for_each(|_| cluster.propose(2, &"x".repeat(512 << 10)));
+    assert!(cluster.run("status --wait 1", 3).contains("only 1 of 3 intended voters"));
+    assert!(cluster.run("replicate 2 --voters 5", 2).contains("no host is left to vote in group 2"));
+    assert!(cluster.run("replicate 2", 0).contains("(2 of 2), 4.0"));
+    check("cluster replicate", [cluster.json("replicate", 0)], [(".error", json!(""))], &[".changes[].from"]);
+    assert_eq!(cluster.replicas(), json!([6, 4, 4, 4]));
+    assert!(cluster.run("status --wait 60", 0).contains("largest groups: 2 (2.0"));
+    assert!(cluster.run("replicate", 0).contains("0 of 0"));
+}
+
+#[test]
+fn a_replica_that_is_slow_to_apply_is_waited_for_and_is_not_healthy() {
+    let cluster = Cluster::start();
+    let propose_slow = || {
+        let replica = cluster.hosts[&1].1.get(1).unwrap().within(Duration::from_secs(60));
+        let proposals: Vec<_> = (0..60).map(|_| replica.submit("slow".to_owned()).unwrap()).collect();
+        proposals.into_iter().for_each(|mut it| _ = cluster.runtime.block_on(it.answer()).unwrap());
+        cluster.applied(1, 1)
+    };
+    let last = propose_slow();
+    cluster.run("move 1 --from 3 --to 4", 0);
+    assert!(cluster.applied(4, 1) >= last);
+
+    cluster.run("transfer-leader 1 1", 0);
+    propose_slow();
+    assert!(cluster.run("status --group 1", 3).contains("host 4 is slow to apply"));
+    cluster.run("status --wait 60", 0);
+}
+
+#[test]
+fn a_partition_is_deleted_on_all_hosts() {
+    let mut cluster = Cluster::start();
+    let _metadata = cluster.runtime.block_on(cluster.hosts[&1].0.create(METADATA, [1], echo(0))).unwrap();
+    assert!(cluster.run("delete 0", 2).contains("only the program can delete it"));
+    let mut deletions = vec![cluster.json("delete 5 --dry-run", 0)];
+    assert!(cluster.hosts[&1].1.get(5).is_some());
+    cluster.run("delete 5", 0);
+    assert!(
+        cluster.hosts.values().all(|(host, it)| it.get(5).is_none() && !host.replicas().contains_key(&5))
+    );
+    assert_eq!(cluster.json("status --wait 60", 0)["groups"], 6);
+
+    cluster.stop(3);
+    deletions.push(cluster.json("delete 6", 3));
+    check("cluster delete", deletions, [], &[]);
 }

@@ -1,13 +1,15 @@
 //! Carries out an admin call on this host.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{AdminCall, CallRequest, GroupDetail};
 use super::overview;
+use crate::api::group_handle::after;
 use crate::api::host::Host;
 use crate::api::membership;
 use crate::api::running_host::RunningHost;
@@ -62,5 +64,47 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
             membership::check_replacement(old, new)?;
             json(membership::replace(&replica(host, group)?, old, new).await?)
         }
+        AdminCall::Add { member: 0, .. } => Err(Error::invalid("ids begin at 1")),
+        AdminCall::Add { group, member, votes } => {
+            json(membership::add(&replica(host, group)?, member, votes).await?)
+        }
+        AdminCall::CatchUp { group } => json(catch_up(host, group, limit).await?),
+        AdminCall::Delete { group } => {
+            let unfinished =
+                |_| Error::Undecided { group, why: "the deletion is still under way".to_owned() };
+            let deleting = host.context().invitations.request_deletion(group);
+            drop(host);
+            json(timeout(limit, deleting).await.map_err(unfinished)??)
+        }
     }
+}
+
+/// The replica may not have been started yet, because `Partitions` joins at its leader's request.
+async fn catch_up(host: Arc<RunningHost>, group: u64, limit: Duration) -> Result<(), Error> {
+    let deadline = after(limit);
+    let tick = host.context().settings.tick;
+    let weak = Arc::downgrade(&host);
+    drop(host);
+    loop {
+        let running = weak.upgrade().ok_or(Error::Stopped { group })?.running(group);
+        match running {
+            Ok(handle) => return handle.within(deadline - Instant::now()).current_view().await.map(drop),
+            Err(e @ Error::Failed { .. }) => return Err(e),
+            Err(_) if Instant::now() < deadline => sleep(tick).await,
+            Err(_) => {
+                let why =
+                    "the new host has not started a replica. It must run `Partitions`, or call `Host::join`";
+                return Err(Error::Unavailable { group, why: why.to_owned() });
+            }
+        }
+    }
+}
+
+/// Makes a call without a connection, for the simulator.
+///
+/// # Errors
+/// The host's error.
+#[cfg(feature = "test-hooks")]
+pub async fn call_directly(host: &Host, call: AdminCall, limit: Duration) -> Result<Value, Error> {
+    execute(Arc::clone(host.runtime()), &CallRequest::new(call, limit)).await
 }

@@ -77,6 +77,20 @@ pub enum AdminCall {
         old: u64,
         new: u64,
     },
+    /// Adds a learner, and promotes it if it `votes`.
+    Add {
+        group: u64,
+        member: u64,
+        votes: bool,
+    },
+    /// Waits until this host's replica has applied all that is committed.
+    CatchUp {
+        group: u64,
+    },
+    /// As `Partitions::delete`.
+    Delete {
+        group: u64,
+    },
 }
 
 /// The [`Status`](crate::Status) of one replica.

@@ -17,11 +17,16 @@
 
 mod calls;
 mod client;
+pub mod cluster;
 mod describe;
+pub mod health;
 mod message;
 mod overview;
+mod probe;
 pub(crate) mod server;
 
+#[cfg(feature = "test-hooks")]
+pub use self::calls::call_directly;
 pub use self::client::{AdminClient, AdminError};
 pub use self::describe::{EntryDescription, describe_conf_change, describe_entry};
 pub use self::message::{AdminCall, GroupDetail};

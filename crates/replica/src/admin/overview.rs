@@ -1,10 +1,13 @@
 //! A host's summary of itself and its replicas.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use seawall::Condition;
+use seawall::raft::RaftLog;
 use serde::{Deserialize, Serialize};
 
+use super::probe::Laggards;
 use crate::api::census;
 use crate::api::running_host::RunningHost;
 use crate::api::status::Status;
@@ -16,8 +19,12 @@ const OVERVIEW_PAGE: usize = 1000;
 /// The characters kept of an error, whose text may be the application's.
 const MAX_ERROR_CHARS: usize = 1000;
 
-/// One host, and some of its replicas.
+/// A busy or stalled disk must not delay the rest of an overview for longer.
+const DISK_TIME: Duration = Duration::from_secs(1);
+
+/// One host, and some of its replicas. Hosts of earlier releases lack some fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 #[allow(missing_docs)]
 pub struct HostOverview {
     pub id: u64,
@@ -27,6 +34,12 @@ pub struct HostOverview {
     pub is_drained: bool,
     /// Why the log does not work as it should.
     pub log_problem: Option<String>,
+    pub is_disk_full: bool,
+    pub free_bytes: Option<u64>,
+    /// Whether the host runs `Partitions`.
+    pub has_partitions: bool,
+    /// Whether it knows the calls `Add`, `CatchUp` and `Delete`.
+    pub can_add: bool,
     pub is_certificate_expiring: bool,
     /// Why the certificate files would not serve after a restart.
     pub certificate_problem: Option<String>,
@@ -45,14 +58,23 @@ pub struct PeerOverview {
     pub address: String,
     /// Why it cannot be reached.
     pub error: Option<String>,
+    /// It votes in a group of this host, and none of its heartbeats has arrived during the call.
+    #[serde(default)]
+    pub is_silent: bool,
 }
 
 /// One replica.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 #[allow(missing_docs)]
 pub struct ReplicaOverview {
     pub group: u64,
-    /// Why the replica does not run. The other fields are then empty.
+    /// Whether `Partitions` manages it.
+    pub is_partition: bool,
+    /// Its entries and its snapshot.
+    pub bytes: u64,
+    pub intended_voters: Option<usize>,
+    /// Why the replica does not run. The fields below are then empty.
     pub error: Option<String>,
     pub has_failed: bool,
     /// Its member was removed, and it has not been deleted yet.
@@ -69,6 +91,9 @@ pub struct ReplicaOverview {
     pub lags: Vec<MemberLag>,
     /// On the leader, the members that do not respond.
     pub silent: Vec<u64>,
+    /// The members that have not caught up during the call: followers on the leader, and this
+    /// member if its state machine has not.
+    pub behind: Vec<u64>,
     /// Why this replica is of no full use to its group.
     pub defect: Option<String>,
     /// The group's latest trouble on this host.
@@ -91,18 +116,22 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
     if let Some(next) = next_group {
         replicas.split_off(&next);
     }
-    let statuses = census::statuses(replicas, timeout).await.into_iter();
-    let replicas = statuses.map(|(group, status)| match status {
-        Ok(status) => of_replica(status),
-        Err(e) => ReplicaOverview {
-            group,
-            error: Some(without_group(&e)),
-            has_failed: matches!(e, Error::Failed { .. } | Error::Storage(_)),
-            is_removed: matches!(e, Error::Removed { .. }),
-            ..ReplicaOverview::default()
-        },
+    let statuses = census::statuses(replicas, timeout).await;
+    let (laggards, disk) = tokio::join!(
+        Laggards::probe(host, &statuses, timeout),
+        DiskUse::of(host, statuses.keys().copied().collect())
+    );
+    let replicas = statuses.into_iter().map(|(group, status)| ReplicaOverview {
+        is_partition: context.invitations.covers(group),
+        bytes: disk.group_bytes.get(&group).copied().unwrap_or(0),
+        intended_voters: intended_voters(host, group),
+        behind: laggards.behind(group),
+        ..status.map_or_else(|e| of_ended_replica(group, &e), of_replica)
     });
-    let peer = |id| Some(PeerOverview { id, address: network.address(id)?, error: network.error(id) });
+    let peer = |id| {
+        let is_silent = laggards.is_silent(id);
+        Some(PeerOverview { id, address: network.address(id)?, error: network.error(id), is_silent })
+    };
     #[cfg(feature = "tls")]
     let is_certificate_expiring =
         network.tls().and_then(|tls| tls.expiry()).is_some_and(|expiry| expiry.is_near);
@@ -118,6 +147,10 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         cluster_name: context.settings.cluster_name.clone(),
         is_drained: context.balancer.is_drained(),
         log_problem: log_problem(host),
+        is_disk_full: host.log(0).is_ok_and(|log| log.wal().health().full.is_some()),
+        free_bytes: disk.free_bytes,
+        has_partitions: context.invitations.has_subscriber(),
+        can_add: true,
         is_certificate_expiring,
         certificate_problem,
         troubles: context.troubles.recent().into_iter().map(|trouble| trouble.line).collect(),
@@ -125,6 +158,39 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         replicas: replicas.collect(),
         next_group,
     }
+}
+
+#[derive(Default)]
+struct DiskUse {
+    free_bytes: Option<u64>,
+    group_bytes: BTreeMap<u64, u64>,
+}
+
+impl DiskUse {
+    async fn of(host: &RunningHost, groups: Vec<u64>) -> DiskUse {
+        let Ok(log) = host.log(0) else { return DiskUse::default() };
+        let measuring = host.context().tasks.block(move || DiskUse::measure(&log, &groups));
+        tokio::time::timeout(DISK_TIME, measuring).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// Blocks.
+    fn measure(log: &RaftLog, groups: &[u64]) -> DiskUse {
+        let in_log = log.space().into_iter().flat_map(|space| space.groups);
+        let mut group_bytes: BTreeMap<u64, u64> = in_log.map(|it| (it.group, it.live_bytes)).collect();
+        for storage in groups.iter().filter_map(|group| log.group(*group)) {
+            if let Ok(Some(snapshot)) = storage.snapshot_source() {
+                *group_bytes.entry(storage.id()).or_default() += snapshot.len();
+            }
+        }
+        DiskUse { free_bytes: log.wal().disk().free_space().ok(), group_bytes }
+    }
+}
+
+/// A group that was recovered from a lost quorum should return to the voters that it had.
+fn intended_voters(host: &RunningHost, group: u64) -> Option<usize> {
+    let before_recovery =
+        || Some(host.log(group).ok()?.group(group)?.recovered().forced_conf?.before.voters.len());
+    host.context().settings.intended_voters.or_else(before_recovery)
 }
 
 /// Reads the files anew, because an operator restarts a host right after replacing them.
@@ -186,15 +252,22 @@ fn defect(status: &Status) -> Option<&'static str> {
     .find_map(|(applies, defect)| applies.then_some(defect))
 }
 
+fn of_ended_replica(group: u64, e: &Error) -> ReplicaOverview {
+    ReplicaOverview {
+        group,
+        error: Some(without_group(e)),
+        has_failed: matches!(e, Error::Failed { .. } | Error::Storage(_)),
+        is_removed: matches!(e, Error::Removed { .. }),
+        ..ReplicaOverview::default()
+    }
+}
+
 fn of_replica(status: Status) -> ReplicaOverview {
     let others = || status.members.iter().filter(|member| member.id != status.id);
     let (voters, learners): (Vec<_>, Vec<_>) = status.members.iter().partition(|member| member.votes);
     let lags = others().filter_map(|member| Some(MemberLag { member: member.id, entries: member.lacks? }));
     ReplicaOverview {
         group: status.group,
-        error: None,
-        has_failed: false,
-        is_removed: false,
         leader: status.leader,
         term: status.node.term,
         applied: status.node.applied,
@@ -207,5 +280,6 @@ fn of_replica(status: Status) -> ReplicaOverview {
         trouble: status.troubles.into_iter().next(),
         cluster_id: status.cluster_id,
         why_no_leader: status.why_no_leader,
+        ..ReplicaOverview::default()
     }
 }

@@ -79,6 +79,12 @@ pub(crate) async fn set_members(
     perform(handle, steps).await
 }
 
+#[cfg(feature = "admin")]
+pub(crate) async fn add(handle: &GroupHandle, member: u64, votes: bool) -> Result<(), Error> {
+    let promotion = votes.then(|| Request::new(Operation::Promote, member));
+    perform(handle, [handle.learner_request(member)].into_iter().chain(promotion).collect()).await
+}
+
 /// Gives `new` the role of `old`, and removes `old`. Does nothing if `old` is not a member.
 pub(crate) async fn replace(handle: &GroupHandle, old: u64, new: u64) -> Result<(), Error> {
     let view = match handle.current_view().await {

@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(crate) retained_bytes: u64,
     pub(crate) max_log_bytes: u64,
     pub(crate) balances_leaders: bool,
+    #[cfg(feature = "admin")]
+    pub(crate) intended_voters: Option<usize>,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
     pub(crate) max_protocol: Protocol,
@@ -52,6 +54,8 @@ impl Default for Settings {
             retained_bytes: 8 << 20,
             max_log_bytes: 1 << 30,
             balances_leaders: true,
+            #[cfg(feature = "admin")]
+            intended_voters: None,
             cluster_name: String::new(),
             max_protocol: Protocol::NEWEST,
             application_version: 0,

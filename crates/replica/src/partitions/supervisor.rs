@@ -25,7 +25,7 @@ use crate::api::host::Host;
 use crate::api::replica::Replica;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
-use crate::context::invitations::Invitation;
+use crate::context::invitations::GroupRequest;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::identity::{ReplicaRecord, Standing};
@@ -290,18 +290,26 @@ impl<M: StateMachine> Supervisor<M> {
 
     async fn accept_invitations(
         this: Weak<Self>,
-        mut invitations: mpsc::Receiver<Invitation>,
+        mut invitations: mpsc::Receiver<GroupRequest>,
         context: Arc<Context>,
     ) {
         let Some(mut dropped) = this.upgrade().map(|this| this.replicas.subscribe()) else { return };
         let mut policy = JoinPolicy::new(context.settings.ticks(LASTING_TICKS));
         loop {
-            let invitation = tokio::select! {
+            let request = tokio::select! {
                 biased;
                 changed = dropped.changed() => if changed.is_ok() { continue } else { return },
-                invitation = invitations.recv() => invitation,
+                request = invitations.recv() => request,
             };
-            let (Some(invitation), Some(this)) = (invitation, this.upgrade()) else { return };
+            let (Some(request), Some(this)) = (request, this.upgrade()) else { return };
+            let invitation = match request {
+                GroupRequest::Join(invitation) => invitation,
+                GroupRequest::Delete { group, reply } => {
+                    // The operator may have stopped waiting.
+                    context.tasks.spawn(async move { drop(reply.send(this.delete(group).await)) });
+                    continue;
+                }
+            };
             let group = invitation.group;
             let predecessor = context.incarnations.record(group);
             if this.is_stored(group) {

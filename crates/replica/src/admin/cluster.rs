@@ -1,52 +1,94 @@
 //! The state of a cluster, merged from the answers of its hosts.
 
+#![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // Not a stable API.
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use seawall_replica::admin::{AdminClient, HostOverview, ReplicaOverview};
+use super::client::AdminClient;
+use super::overview::{HostOverview, ReplicaOverview};
 
-use crate::failure::Failure;
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    #[error("no host answered:{}", .0.iter().map(|it| format!("\n  {}: {}", it.endpoint, it.error)).collect::<String>())]
+    NoAnswer(Vec<SilentEndpoint>),
+    #[error("the endpoints belong to different clusters: {0:?}")]
+    SeveralClusters(BTreeSet<String>),
+    #[error("{first} and {second} are both host {host}: name each host once")]
+    DuplicateHost { host: u64, first: String, second: String },
+    #[error("none of the endpoints has answered as host {0}")]
+    UnknownHost(u64),
+    #[error("no host that answered has a group {0}")]
+    UnknownGroup(u64),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
 
-pub(super) struct Cluster {
+#[derive(Debug)]
+pub struct Cluster {
     /// The hosts that have answered, by id.
-    pub(super) hosts: BTreeMap<u64, AnsweringHost>,
-    pub(super) silent: Vec<SilentEndpoint>,
-    pub(super) groups: BTreeMap<u64, Group>,
+    pub hosts: BTreeMap<u64, AnsweringHost>,
+    pub silent: Vec<SilentEndpoint>,
+    pub groups: BTreeMap<u64, Group>,
     /// By group, the hosts that still store a replica which has ended with its removal.
-    pub(super) removed: BTreeMap<u64, Vec<u64>>,
+    pub removed: BTreeMap<u64, Vec<u64>>,
 }
 
-pub(super) struct AnsweringHost {
-    pub(super) client: AdminClient,
+#[derive(Debug)]
+pub struct AnsweringHost {
+    pub client: AdminClient,
     /// Its replicas have moved to [`Cluster::groups`].
-    pub(super) overview: HostOverview,
+    pub overview: HostOverview,
 }
 
-pub(super) struct SilentEndpoint {
-    pub(super) endpoint: String,
-    pub(super) error: String,
+#[derive(Debug)]
+pub struct SilentEndpoint {
+    pub endpoint: String,
+    pub error: String,
 }
 
-#[derive(Default)]
-pub(super) struct Group {
-    pub(super) leader: Option<u64>,
+#[derive(Debug, Default)]
+pub struct Group {
+    pub leader: Option<u64>,
     /// The view of the replica that knows most, which is the leader's if that has answered.
-    pub(super) view: ReplicaOverview,
+    pub view: ReplicaOverview,
     /// By host. A host may still have a replica after it has left the group.
-    pub(super) replicas: BTreeMap<u64, ReplicaOverview>,
+    pub replicas: BTreeMap<u64, ReplicaOverview>,
 }
 
 /// Text from another process, without the characters that control a terminal.
-pub(super) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 impl Group {
-    pub(super) fn members(&self) -> impl Iterator<Item = u64> {
+    pub fn members(&self) -> impl Iterator<Item = u64> {
         self.view.voters.iter().chain(&self.view.learners).copied()
     }
 
-    pub(super) fn has(&self, host: u64) -> bool {
+    pub fn has(&self, host: u64) -> bool {
         self.members().any(|member| member == host)
+    }
+
+    /// Whether `Partitions` starts and deletes the group's replicas.
+    pub fn is_partition(&self) -> bool {
+        self.replicas.values().any(|replica| replica.is_partition)
+    }
+
+    /// The hosts whose empty replicas wait to be added.
+    pub fn waiting(&self) -> impl Iterator<Item = u64> {
+        let waits = |(host, replica): &(&u64, &ReplicaOverview)| {
+            !self.has(**host) && replica.error.is_none() && replica.voters.is_empty() && replica.applied == 0
+        };
+        self.replicas.iter().filter(waits).map(|(host, _)| *host)
+    }
+
+    pub fn intended_voters(&self) -> Option<usize> {
+        self.replicas.values().filter_map(|replica| replica.intended_voters).max()
+    }
+
+    /// The size of the largest replica.
+    pub fn bytes(&self) -> u64 {
+        self.replicas.values().map(|replica| replica.bytes).max().unwrap_or(0)
     }
 
     fn choose_view(&mut self, hosts: &BTreeMap<u64, AnsweringHost>) {
@@ -62,13 +104,13 @@ impl Group {
 
 impl Cluster {
     /// Fails if no endpoint answers, or the answers are not of one cluster.
-    pub(super) async fn ask(clients: &[AdminClient]) -> Result<Cluster, Failure> {
+    pub async fn ask(clients: &[AdminClient]) -> Result<Cluster, ClusterError> {
         let asking = |client: AdminClient| tokio::spawn(async move { client.overview().await });
         let answers: Vec<_> = clients.iter().cloned().map(asking).collect();
         let mut hosts = Vec::new();
         let mut silent = Vec::new();
         for (client, answer) in clients.iter().zip(answers) {
-            match answer.await.map_err(std::io::Error::from)? {
+            match answer.await? {
                 Ok(overview) => hosts.push(AnsweringHost { client: client.clone(), overview }),
                 Err(e) => {
                     let error = printable(&e.to_string());
@@ -77,21 +119,16 @@ impl Cluster {
             }
         }
         if hosts.is_empty() {
-            let reasons: String =
-                silent.iter().map(|it| format!("\n  {}: {}", it.endpoint, it.error)).collect();
-            return Err(Failure::Undone(format!("no host answered:{reasons}")));
+            return Err(ClusterError::NoAnswer(silent));
         }
         Cluster::merge(hosts, silent)
     }
 
-    pub(super) fn merge(
-        answers: Vec<AnsweringHost>,
-        silent: Vec<SilentEndpoint>,
-    ) -> Result<Cluster, Failure> {
+    pub fn merge(answers: Vec<AnsweringHost>, silent: Vec<SilentEndpoint>) -> Result<Cluster, ClusterError> {
         let names = answers.iter().map(|host| host.overview.cluster_name.clone());
         let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
         if names.len() > 1 {
-            return Err(Failure::Undone(format!("the endpoints belong to different clusters: {names:?}")));
+            return Err(ClusterError::SeveralClusters(names));
         }
         let mut hosts = BTreeMap::new();
         let mut groups = BTreeMap::<u64, Group>::new();
@@ -107,65 +144,70 @@ impl Cluster {
             }
             let endpoint = host.client.endpoint().to_owned();
             if let Some(other) = hosts.insert(id, host) {
-                let other = other.client.endpoint();
-                return Err(Failure::Undone(format!(
-                    "{other} and {endpoint} are both host {id}: name each host once"
-                )));
+                let first = other.client.endpoint().to_owned();
+                return Err(ClusterError::DuplicateHost { host: id, first, second: endpoint });
             }
         }
         groups.values_mut().for_each(|group| group.choose_view(&hosts));
         Ok(Cluster { hosts, silent, groups, removed })
     }
 
-    pub(super) fn host(&self, id: u64) -> Result<&AnsweringHost, Failure> {
-        self.hosts
-            .get(&id)
-            .ok_or_else(|| Failure::Undone(format!("none of the endpoints has answered as host {id}")))
+    pub fn host(&self, id: u64) -> Result<&AnsweringHost, ClusterError> {
+        self.hosts.get(&id).ok_or(ClusterError::UnknownHost(id))
     }
 
-    pub(super) fn group(&self, id: u64) -> Result<&Group, Failure> {
-        self.groups.get(&id).ok_or_else(|| Failure::Undone(format!("no host that answered has a group {id}")))
+    pub fn group(&self, id: u64) -> Result<&Group, ClusterError> {
+        self.groups.get(&id).ok_or(ClusterError::UnknownGroup(id))
     }
 
     /// The number of replicas by host, for the hosts that have answered or are members of a group.
-    pub(super) fn replica_counts(&self) -> BTreeMap<u64, usize> {
+    pub fn replica_counts(&self) -> BTreeMap<u64, usize> {
         let mut counts: BTreeMap<_, _> = self.hosts.keys().map(|id| (*id, 0)).collect();
         self.groups.values().flat_map(Group::members).for_each(|id| *counts.entry(id).or_default() += 1);
         counts
     }
 
-    pub(super) fn is_drained(&self, id: u64) -> bool {
+    pub fn is_drained(&self, id: u64) -> bool {
         self.hosts.get(&id).is_some_and(|host| host.overview.is_drained)
     }
 
     /// Why a host, once stopped, would not return to its groups.
-    pub(super) fn restart_problem(&self, id: u64) -> Option<String> {
+    pub fn restart_problem(&self, id: u64) -> Option<String> {
         let why = self.hosts.get(&id)?.overview.certificate_problem.as_ref()?;
         Some(printable(&format!("its certificate files are unusable, so do not restart it: {why}")))
     }
 
-    pub(super) fn led_by(&self, host: u64) -> impl Iterator<Item = u64> {
+    pub fn led_by(&self, host: u64) -> impl Iterator<Item = u64> {
         self.groups.iter().filter(move |(_, group)| group.leader == Some(host)).map(|(id, _)| *id)
     }
 
     /// The address at which members reach a host.
-    pub(super) fn address(&self, id: u64) -> Option<&str> {
+    pub fn address(&self, id: u64) -> Option<&str> {
         let own = self.hosts.get(&id).map(|host| &*host.overview.address);
         let mut peers = self.hosts.values().flat_map(|host| &host.overview.peers);
         own.or_else(|| peers.find(|peer| peer.id == id).map(|peer| &*peer.address))
     }
 
     /// Why the others cannot reach a host that has not answered.
-    pub(super) fn why_down(&self, id: u64) -> Option<&str> {
+    pub fn why_down(&self, id: u64) -> Option<&str> {
         let peers = self.hosts.values().flat_map(|host| &host.overview.peers);
         peers
             .filter(|peer| peer.id == id && !self.hosts.contains_key(&id))
             .find_map(|peer| peer.error.as_deref())
     }
 
+    /// One of these hosts that does not hear from host `id`, although both have answered.
+    pub fn deaf_to(&self, id: u64, among: &[u64]) -> Option<u64> {
+        let misses = |other: &u64| {
+            let mut peers = self.hosts.get(other).into_iter().flat_map(|host| &host.overview.peers);
+            peers.any(|peer| peer.id == id && peer.is_silent)
+        };
+        among.iter().copied().find(misses).filter(|_| self.hosts.contains_key(&id))
+    }
+
     /// A host that can change a group: a member that runs it, preferably the leader, and `leaving`
     /// only as a last resort.
-    pub(super) fn agent(&self, group: &Group, leaving: Option<u64>) -> Option<&AdminClient> {
+    pub fn agent(&self, group: &Group, leaving: Option<u64>) -> Option<&AdminClient> {
         let running =
             group.replicas.iter().filter(|(id, replica)| group.has(**id) && !replica.voters.is_empty());
         let (id, _) = running.max_by_key(|(id, replica)| {

@@ -1,58 +1,73 @@
 //! Judges the state of a cluster. [`Summary`] is the JSON of `seawall cluster status`.
+//!
+//! *Healthy* means that any one host may be stopped, and every group with a voter to spare goes on
+//! promptly (W29 in `docs/guide/durability.md`).
+
+#![allow(missing_docs, clippy::must_use_candidate)] // Not a stable API.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::state::{Cluster, Group, printable};
-use crate::exit_status::Health;
+use super::cluster::{Cluster, Group, printable};
 
-/// A member that lacks more entries than this could not take over at once.
+/// A member that lacks more entries than this could not take over at once. Hosts of earlier
+/// releases show no other sign of that.
 const MAX_HEALTHY_LAG: u64 = 1000;
+
+const LARGEST_GROUPS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Verdict {
+pub enum Verdict {
     Healthy,
     Degraded,
     Unavailable,
 }
 
-#[derive(Serialize)]
-pub(super) struct Summary {
-    pub(super) verdict: Verdict,
-    pub(super) hosts: Vec<HostRow>,
-    pub(super) groups: usize,
-    pub(super) without_leader: Vec<u64>,
-    pub(super) lacking_replica: Vec<u64>,
-    pub(super) worst_lag: Option<Lag>,
+#[derive(Debug, Serialize)]
+pub struct Summary {
+    pub verdict: Verdict,
+    pub hosts: Vec<HostRow>,
+    pub groups: usize,
+    pub without_leader: Vec<u64>,
+    pub lacking_replica: Vec<u64>,
+    pub worst_lag: Option<Lag>,
+    pub largest_groups: Vec<GroupSize>,
     /// The present reasons for the verdict.
-    pub(super) problems: Vec<Finding>,
+    pub problems: Vec<Finding>,
     /// Recent events, which do not affect the verdict.
-    pub(super) troubles: Vec<Finding>,
+    pub troubles: Vec<Finding>,
 }
 
-#[derive(Serialize)]
-pub(super) struct HostRow {
-    pub(super) id: u64,
-    pub(super) address: Option<String>,
-    pub(super) state: &'static str,
-    pub(super) replicas: usize,
-    pub(super) leads: usize,
+#[derive(Debug, Serialize)]
+pub struct HostRow {
+    pub id: u64,
+    pub address: Option<String>,
+    pub state: &'static str,
+    pub replicas: usize,
+    pub leads: usize,
+    pub free_bytes: Option<u64>,
 }
 
-#[derive(Clone, Copy, Serialize)]
-pub(super) struct Lag {
-    pub(super) group: u64,
-    pub(super) host: u64,
-    pub(super) entries: u64,
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct GroupSize {
+    pub group: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Lag {
+    pub group: u64,
+    pub host: u64,
+    pub entries: u64,
 }
 
 /// One text, with all the groups to which it applies.
-#[derive(Serialize)]
-pub(super) struct Finding {
-    pub(super) text: String,
-    pub(super) groups: Vec<u64>,
+#[derive(Debug, Serialize)]
+pub struct Finding {
+    pub text: String,
+    pub groups: Vec<u64>,
 }
 
 #[derive(Default)]
@@ -71,16 +86,6 @@ impl Findings {
     }
 }
 
-impl Verdict {
-    pub(super) fn health(self) -> Health {
-        match self {
-            Verdict::Healthy => Health::Good,
-            Verdict::Degraded => Health::Degraded,
-            Verdict::Unavailable => Health::Unavailable,
-        }
-    }
-}
-
 /// The entries that a member has not applied, as far as they are known.
 fn lag(group: &Group, host: u64) -> u64 {
     let unreplicated = group.view.lags.iter().find(|lag| lag.member == host).map_or(0, |lag| lag.entries);
@@ -88,7 +93,7 @@ fn lag(group: &Group, host: u64) -> u64 {
 }
 
 /// Why a member is of no full use to its group.
-pub(super) fn why_lacking(cluster: &Cluster, group: &Group, host: u64) -> Option<String> {
+pub fn why_lacking(cluster: &Cluster, group: &Group, host: u64) -> Option<String> {
     let replica = group.replicas.get(&host);
     let is_of_other_group = replica.is_some_and(|replica| {
         replica.cluster_id.as_ref().zip(group.view.cluster_id.as_ref()).is_some_and(|(its, ours)| its != ours)
@@ -100,6 +105,12 @@ pub(super) fn why_lacking(cluster: &Cluster, group: &Group, host: u64) -> Option
         None if cluster.why_down(host).is_some() => "is down",
         None if group.view.silent.contains(&host) => "does not answer its leader",
         None if lag(group, host) > MAX_HEALTHY_LAG => "is far behind",
+        None if group.view.behind.contains(&host) => "has not caught up with its leader",
+        None if replica.is_some_and(|replica| replica.behind.contains(&host)) => "is slow to apply",
+        // Without the leader, the other voters must be able to elect one.
+        None if group.view.voters.contains(&host) => {
+            &format!("is not heard by host {}", cluster.deaf_to(host, &group.view.voters)?)
+        }
         None => return None,
     };
     Some(format!("the replica on host {host} {why}"))
@@ -117,8 +128,19 @@ fn host_rows(cluster: &Cluster) -> Vec<HostRow> {
         },
         replicas,
         leads: cluster.led_by(id).count(),
+        free_bytes: cluster.hosts.get(&id).and_then(|host| host.overview.free_bytes),
     };
     cluster.replica_counts().into_iter().map(row).collect()
+}
+
+fn why_full(cluster: &Cluster, host: u64) -> String {
+    let size_here = |(id, group): (&u64, &Group)| Some((group.replicas.get(&host)?.bytes, *id));
+    let largest = cluster.groups.iter().filter_map(size_here).max();
+    let largest = largest.map(|(bytes, id)| format!(" Its largest group is {id} ({} MiB).", bytes >> 20));
+    format!(
+        "the disk is full.{} Add space, or delete a partition with `seawall cluster delete`",
+        largest.unwrap_or_default()
+    )
 }
 
 fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Findings) {
@@ -134,7 +156,9 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
             }
             continue;
         };
-        if let Some(problem) = &host.log_problem {
+        if host.is_disk_full {
+            problems.add(&format!("host {id}: {}", why_full(cluster, id)), None);
+        } else if let Some(problem) = &host.log_problem {
             problems.add(&format!("host {id}: {problem}"), None);
         }
         if host.is_certificate_expiring {
@@ -150,25 +174,44 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
 /// Finds the replicas of hosts that are no members of their groups.
 fn find_strays(cluster: &Cluster, only: Option<u64>, problems: &mut Findings) {
     let is_shown = |id: u64| only.is_none_or(|only| only == id);
-    let mut add = |id: u64, host: u64| {
-        let text = format!(
+    let stray = |host: u64| {
+        format!(
             "host {host} still has a replica, but is no member. `Partitions` deletes it once the host reaches a \
              member; otherwise call `Host::delete_group` there"
-        );
-        problems.add(&text, Some(id));
+        )
     };
     for (&id, group) in
         cluster.groups.iter().filter(|(id, group)| is_shown(**id) && !group.view.voters.is_empty())
     {
-        group.replicas.keys().filter(|host| !group.has(**host)).for_each(|host| add(id, *host));
+        for host in group.replicas.keys().copied().filter(|host| !group.has(*host)) {
+            let text = match !group.is_partition() && group.waiting().any(|waiting| waiting == host) {
+                true => format!("host {host} waits to be added: run `seawall cluster add {id} {host}`"),
+                false => stray(host),
+            };
+            problems.add(&text, Some(id));
+        }
     }
     for (&id, hosts) in cluster.removed.iter().filter(|(id, _)| is_shown(**id)) {
-        hosts.iter().for_each(|host| add(id, *host));
+        hosts.iter().for_each(|host| problems.add(&stray(*host), Some(id)));
     }
 }
 
+fn why_too_few_voters(group: &Group) -> Option<String> {
+    let voters = group.view.voters.len();
+    let intended = group.intended_voters().filter(|intended| (1..*intended).contains(&voters))?;
+    Some(format!("only {voters} of {intended} intended voters: run `seawall cluster replicate`"))
+}
+
+fn largest<'a>(groups: impl Iterator<Item = (&'a u64, &'a Group)>) -> Vec<GroupSize> {
+    let sizes = groups.map(|(id, group)| GroupSize { group: *id, bytes: group.bytes() });
+    let mut sizes: Vec<_> = sizes.filter(|size| size.bytes > 0).collect();
+    sizes.sort_by_key(|size| std::cmp::Reverse(size.bytes));
+    sizes.truncate(LARGEST_GROUPS);
+    sizes
+}
+
 /// Summarizes all groups and hosts, or only one group.
-pub(super) fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
+pub fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
     let mut problems = Findings::default();
     let mut troubles = Findings::default();
     if only.is_none() {
@@ -186,7 +229,8 @@ pub(super) fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
         }
         // If no replica runs, the members are not known.
         let strangers = group.replicas.keys().copied().filter(|_| group.view.voters.is_empty());
-        for why in group.members().chain(strangers).filter_map(|host| why_lacking(cluster, group, host)) {
+        let lacking = group.members().chain(strangers).filter_map(|host| why_lacking(cluster, group, host));
+        for why in lacking.chain(why_too_few_voters(group)) {
             lacking_replica.insert(id);
             problems.add(&why, Some(id));
         }
@@ -214,6 +258,7 @@ pub(super) fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
         without_leader,
         lacking_replica: lacking_replica.into_iter().collect(),
         worst_lag: lags.filter(|lag| lag.entries > 0).max_by_key(|lag| lag.entries),
+        largest_groups: largest(groups()),
         problems,
         troubles: troubles.into_list(),
     }
