@@ -21,8 +21,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = {"seawall": "src/raft/node/**", "seawall-replica": "crates/replica/src/**"}
-# The simulator does not compile the admin endpoint, and does not call the fuzz targets.
-LEFT_OUT = ("crates/replica/src/admin/", "crates/replica/src/fuzzing.rs", "crates/replica/src/util/hooks.rs")
+# The hooks and the fuzz targets are test code.
+LEFT_OUT = ("crates/replica/src/fuzzing.rs", "crates/replica/src/util/hooks.rs")
 SEEDS_ALONE = 3
 GROUP_SIZE = 16
 # A run that takes longer in real time is spinning.

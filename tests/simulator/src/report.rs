@@ -57,6 +57,8 @@ pub enum Property {
     CatchesUp,
     /// A healthy member serves commands, reads and leader transfers.
     Serves,
+    /// While `seawall cluster status` says "healthy", any one host may be stopped.
+    HealthyVerdict,
     /// A command whose proposal is kept gets an outcome once its member serves.
     CommandsFinish,
     /// A call returns within its timeout, and when its replica ends. So does a shutdown.

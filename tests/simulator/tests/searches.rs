@@ -9,8 +9,8 @@ use std::process::Command;
 /// The runs that fail because of faults that are still open.
 const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
 
-/// The rare states that the fixed seeds need not reach, with the faults that lead to each. Those that
-/// the simulator's sources name literally are required too.
+/// The rare states that the fixed seeds need not reach, with the faults that lead to each. Those
+/// that the simulator's sources name literally are required too.
 const RARE_STATES: &[(&str, &str)] = &[
     ("a call on a disk fails: Read", "disk-error"),
     ("a call on a disk fails: Sync", "disk-error"),
@@ -20,6 +20,7 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a forced recovery keeps entries beyond the commit index", "replace-disk,blackout,aim-at-commit"),
     ("a former only voter is emptied", "stray"),
     ("a former only voter is restored", "stray"),
+    ("a host is stopped on a healthy verdict", "kill"),
     ("a log is rewritten under another key", "reencrypt"),
     ("a majority is restored", "restore-majority"),
     ("a replica fails: OldApplication", "roll-back-application"),
@@ -146,9 +147,9 @@ fn the_search_notices_each_missing_guard() {
         ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
         ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
         ("AnyTail", "rot-last-block", &["NoLostWrite", "FreshReads", "EqualStates"]),
-        ("AnySender", "late-frames", &["NoPanic"]),
         ("MessagesEarly", "kill", &["DurableMessages"]),
         ("VoteUnsaved", "kill", &["DurableMessages"]),
+        ("AnyLag", "kill", &["HealthyVerdict"]),
         ("AnyVersion", "upgrade,roll-back-application", &["EqualStates"]),
         ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", "rotate-certificates", &["CertificatesRenew"]),

@@ -1,7 +1,6 @@
 //! The rules by which a replica addresses its frames and judges those of others.
 
 use super::record::Standing;
-use crate::util::mutant::mutant;
 use crate::wire::registration::Announcement;
 use crate::wire::registry::Registry;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
@@ -104,7 +103,7 @@ impl Credentials {
             (MessageClass::Request, Addressee::Founder | Addressee::Restored) => {
                 counts && electorate != Electorate::None
             }
-            (MessageClass::Response, _) => mutant!(counts, AnySender => true),
+            (MessageClass::Response, _) => counts,
             (MessageClass::Other, _) => counts || is_addressed,
         };
         if is_accepted { Judgement::Accept } else { Judgement::Ignore }

@@ -130,10 +130,26 @@ pub fn submit(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Submis
     }
 }
 
+/// Counts a client of [`insist`] until it has its outcome, or is cancelled.
+struct Insisting<'a>(&'a Handle);
+
+impl Insisting<'_> {
+    fn begin(handle: &Handle) -> Insisting<'_> {
+        handle.insisting.fetch_add(1, Ordering::Relaxed);
+        Insisting(handle)
+    }
+}
+
+impl Drop for Insisting<'_> {
+    fn drop(&mut self) {
+        self.0.insisting.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// Submits a command, and waits for its outcome through any number of timeouts.
 pub async fn insist(handle: &Handle, padding: u64) {
     let Ok(Submission { mut proposal, call }) = submit(handle, CommandKind::Plain, padding) else { return };
-    handle.insisting.fetch_add(1, Ordering::Relaxed);
+    let _insisting = Insisting::begin(handle);
     loop {
         match proposal.answer().await {
             Err(e) if e.is_transient() => sleep(Duration::from_millis(100)).await,
@@ -141,7 +157,6 @@ pub async fn insist(handle: &Handle, padding: u64) {
         }
     }
     drop(proposal);
-    handle.insisting.fetch_sub(1, Ordering::Relaxed);
 }
 
 /// Reads and proposes at once, and then whenever the member's leader changes.

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use seawall_replica::admin::{AdminCall, call_directly};
 use seawall_replica::{Factory, Partitions, Replica};
 use tokio::sync::watch;
 
@@ -123,6 +124,11 @@ impl Process {
         let partitions = self.partitions().await.ok_or(seawall_replica::Error::Stopped { group })?;
         report::called("Partitions::delete");
         self.boot.volume.lock().deleted.insert(group);
-        partitions.delete(group).await
+        match self.service().filter(|_| group.is_multiple_of(2)) {
+            Some(Service { host, .. }) => {
+                call_directly(&host, AdminCall::Delete { group }, Duration::MAX).await.map(drop)
+            }
+            None => partitions.delete(group).await,
+        }
     }
 }

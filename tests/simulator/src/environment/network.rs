@@ -142,6 +142,13 @@ pub fn end_congestion() {
     });
 }
 
+/// An upper bound of the time that a short message takes on any link.
+pub fn longest_delay() -> Duration {
+    with_network(|network| {
+        network.latency + 2 * network.faults.extra_latency.values().max().copied().unwrap_or_default()
+    })
+}
+
 pub fn site_of(pid: Pid) -> Site {
     with_network(|network| network.sites.get(&pid).copied().unwrap_or(Site::Simulator))
 }

@@ -8,6 +8,7 @@ mod recovery;
 mod runbooks;
 mod server;
 mod steady_state;
+mod verdict;
 mod world;
 
 pub use self::actions::Action;

@@ -19,6 +19,7 @@ use super::assessment::{Assessment, assess, observe, withholds_snapshot};
 use super::membership_calls::{Insistence, request};
 use super::runbooks;
 use super::server::{Server, share};
+use super::verdict::check_healthy_verdict;
 use super::world::{World, with_replica};
 use crate::application::{Cause, Handle, Process, clients, hooks};
 use crate::environment::network::{self, Death, Link, NetworkFaults};
@@ -47,6 +48,10 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
     world.clones.lock().iter().for_each(|clone| network::end_process(clone.pid, Death::Kill));
     world.foreign.iter().for_each(|server| server.stop(Death::Kill));
     let all: BTreeSet<u64> = (1..=world.scenario.hosts).collect();
+    if random.one_in(3) {
+        heal_hosts(world, &all);
+        check_healthy_verdict(world, random).await;
+    }
     let broken = pick_broken(world, random);
     let healthy = &all - &broken;
     note(format_args!("THE FAULTS STOP; hosts {broken:?} stay broken"));
@@ -83,6 +88,12 @@ fn pick_broken(world: &World, random: &mut Random) -> BTreeSet<u64> {
 async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random) {
     network::change_faults(|faults| *faults = NetworkFaults::default());
     network::end_congestion();
+    heal_hosts(world, hosts);
+    // A process that is still opening its log is left alone, unless it was told to stop.
+    sleep(random.millis(500..=1000)).await;
+}
+
+fn heal_hosts(world: &'static World, hosts: &BTreeSet<u64>) {
     for server in &world.servers {
         server.conditions.with(|now| {
             now.sync_delay = Duration::ZERO;
@@ -106,8 +117,6 @@ async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random)
         }
         world.start_server(server);
     }
-    // A process that is still opening its log is left alone, unless it was told to stop.
-    sleep(random.millis(500..=1000)).await;
 }
 
 /// Whether a process has the present configuration. An interrupted runbook may have left it

@@ -56,6 +56,8 @@ pub enum Action {
     SetMembers,
     /// Replaces one host by another in all groups of a third.
     ReplaceHost,
+    /// Adds a voter through the admin endpoints, as `seawall cluster replicate` does.
+    Replicate,
     MoveReplica,
     ReplaceMember,
     StopGroup,
@@ -208,6 +210,7 @@ impl Action {
             Action::ReplaceHost => step.replace_host().await,
             Action::Reencrypt => step.reencrypt().await,
             Action::RotateCertificates => step.rotate_certificates().await,
+            Action::Replicate => step.replicate().await,
             Action::MoveReplica => step.move_replica().await,
             Action::ReplaceMember => step.replace_member().await,
             Action::StopGroup => step.stop_group().await,

@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use seawall_replica::admin::AdminCall;
+
 use super::{Step, cancellable};
 use crate::application::Process;
+use crate::application::clients::local_state;
 use crate::environment::network::Death;
 use crate::operator::membership_calls::Changes;
 use crate::operator::runbooks;
+use crate::operator::verdict::call;
 use crate::operator::world::with_replica;
 use crate::oracle::{Change, Incarnation};
-use crate::report;
+use crate::report::{self, Property, fail};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -69,6 +73,35 @@ impl Step {
         });
         cancellable(self.patience(), call).await??.ok()?;
         changes.confirm(world, process);
+        Some(())
+    }
+
+    pub(super) async fn replicate(&mut self) -> Option<()> {
+        let world = self.world;
+        let group = world.pick_group(&mut self.random)?;
+        let voters = group.membership().newest().voters.clone();
+        let member = self.random.choose((1..=world.scenario.hosts).filter(|id| !voters.contains(id)))?;
+        self.begin(format_args!("{group}, host {member}"));
+        self.place(group, member).await?;
+        let agent = world.pick_member(group, &mut self.random)?;
+        let add = |votes| AdminCall::Add { group: group.group, member, votes };
+        let changes = Changes::begin(group, vec![Change::Promote(member)]);
+        call(agent, add(false), STEP_TIMEOUT).await?;
+        let commands = group.history().len();
+        let forks = group.history().forks();
+        let process = world.server(member).process()?;
+        call(process, AdminCall::CatchUp { group: group.group }, STEP_TIMEOUT).await?;
+        let applied =
+            with_replica(process, group, |it| async move { local_state(&it).await }).await??.commands;
+        let is_current = !group.is_retired() && group.history().forks() == forks && !world.has_stray(member);
+        if is_current && applied < commands {
+            fail(
+                Property::FreshReads,
+                format!("{group}: member {member} has caught up with {applied} of {commands} commands"),
+            );
+        }
+        call(agent, add(true), STEP_TIMEOUT).await?;
+        changes.confirm(world, agent);
         Some(())
     }
 
