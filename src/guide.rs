@@ -50,6 +50,7 @@ macro_rules! links { () => { "
 [its log's metrics]: observing#metrics
 [leaders]: cluster_members#leaders
 [legacy format]: from_another_store#from-the-legacy-format
+[lost quorum]: lost_quorum
 [lost quorums]: lost_quorum
 [members]: membership
 [keys]: keys
