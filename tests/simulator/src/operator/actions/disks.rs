@@ -177,8 +177,6 @@ impl Step {
     }
 
     fn flip_bit(&mut self, server: &Server, disk: &SimDisk, name: &str, offset: usize) -> Option<()> {
-        // The flip syncs the file, which must not make any other write durable.
-        disk.unsynced().is_empty().then_some(())?;
         self.begin(format_args!("{}, byte {offset} of {name}", server.site));
         report::reached("bit rot");
         if self.world.servers.iter().any(|other| other.id != server.id && other.volume().has_bit_rot) {
