@@ -143,9 +143,9 @@ fn known_faults_still_fail() {
 #[test]
 #[cfg_attr(not(mutation), ignore = "needs --cfg mutation")]
 fn the_search_notices_each_missing_guard() {
-    for (mutant, actions, harms) in [
+    for (mutant, faults, harms) in [
         ("AnyCluster", "cross-address", &["EqualStates", "ExplainedFailure"][..]),
-        ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill", &["NoLostWrite", "FreshReads"]),
+        ("AnyReplica", "replace-disk,missing-volume,swap-outage,kill --mix dense", &["OneLeaderPerTerm"]),
         ("AnyTail", "rot-last-block", &["NoLostWrite", "FreshReads", "EqualStates"]),
         ("MessagesEarly", "kill", &["DurableMessages"]),
         ("VoteUnsaved", "kill", &["DurableMessages"]),
@@ -160,7 +160,7 @@ fn the_search_notices_each_missing_guard() {
         let harms = harms.join(",");
         let output = run(
             command().env("SEAWALL_MUTATION", mutant),
-            &format!("search --seeds 2000 --only {actions} --until {harms}"),
+            &format!("search --seeds 2000 --only {faults} --until {harms}"),
         );
         let found = line(&output, "found: ");
         println!("{mutant}: {found}");
