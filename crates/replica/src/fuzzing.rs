@@ -5,7 +5,7 @@ use crate::identity::{FileFormat as _, IdentityFile, IncarnationsFile};
 use crate::rebuild::InventoryFile;
 use crate::wire::envelope::{Payload, SystemState, check_snapshot};
 use crate::wire::frame::Frame;
-use crate::wire::introduction::{Hello, Introduction, Verdict};
+use crate::wire::introduction::{HandshakeVerdict, Hello, Introduction};
 use crate::wire::protobuf::decode_conf_change;
 use crate::wire::protocol::Protocol;
 use crate::wire::registry::RegistryChange;
@@ -15,8 +15,8 @@ pub fn handshake(input: &[u8]) {
     if let Some(hello) = Hello::decode(input) {
         assert_eq!(hello.encode(), input);
     }
-    if let Some(verdict) = Verdict::decode(input) {
-        assert_eq!(Verdict::decode(&verdict.encode()), Some(verdict));
+    if let Some(verdict) = HandshakeVerdict::decode(input) {
+        assert_eq!(HandshakeVerdict::decode(&verdict.encode()), Some(verdict));
     }
     if let Some(introduction) = Introduction::decode(input) {
         assert_eq!(Introduction::decode(&introduction.encode()), Some(introduction));

@@ -15,7 +15,7 @@ use super::cluster::{Cluster, Group, printable};
 /// releases show no other sign of that.
 const MAX_HEALTHY_LAG: u64 = 1000;
 
-const LARGEST_GROUPS: usize = 5;
+const LISTED_GROUPS: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -206,7 +206,7 @@ fn largest<'a>(groups: impl Iterator<Item = (&'a u64, &'a Group)>) -> Vec<GroupS
     let sizes = groups.map(|(id, group)| GroupSize { group: *id, bytes: group.bytes() });
     let mut sizes: Vec<_> = sizes.filter(|size| size.bytes > 0).collect();
     sizes.sort_by_key(|size| std::cmp::Reverse(size.bytes));
-    sizes.truncate(LARGEST_GROUPS);
+    sizes.truncate(LISTED_GROUPS);
     sizes
 }
 

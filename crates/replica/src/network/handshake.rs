@@ -30,7 +30,7 @@ use crate::network::transport::Connection;
 use crate::reason::TroubleReason;
 use crate::util::mutant::mutant;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
-use crate::wire::introduction::{Hello, Introduction, MAX_TEXT, Purpose, Verdict};
+use crate::wire::introduction::{HandshakeVerdict, Hello, Introduction, MAX_TEXT, Purpose};
 use crate::wire::protocol::Protocol;
 use crate::wire::starts::{Start, Starts};
 
@@ -250,11 +250,11 @@ async fn call(
         }
     })?;
     let starts_checked = check_starts(network, peer, &theirs);
-    let verdict = Verdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
+    let verdict = HandshakeVerdict::decode(&receive(stream, MAX_GREETING).await?).ok_or_else(invalid)?;
     let outcome = match verdict {
-        Verdict::Refused(why) => return Err(ConnectionError::RefusedByPeer(why)),
-        Verdict::Unverified(why) => Err(ConnectionError::RefusedByPeer(why)),
-        Verdict::Accepted | Verdict::Provisional => Ok(()),
+        HandshakeVerdict::Refused(why) => return Err(ConnectionError::RefusedByPeer(why)),
+        HandshakeVerdict::Unverified(why) => Err(ConnectionError::RefusedByPeer(why)),
+        HandshakeVerdict::Accepted | HandshakeVerdict::Provisional => Ok(()),
     };
     starts_checked?;
     if !context.directories.record(peer, &theirs.roster, is_replaced) {
@@ -285,7 +285,7 @@ pub(super) struct Incoming {
 pub(super) struct Caller {
     pub(super) id: u64,
     pub(super) versions: Versions,
-    /// Set if the verdict was [`Verdict::Provisional`]: the address that the caller advertises.
+    /// Set if the verdict was [`HandshakeVerdict::Provisional`]: the address that the caller advertises.
     pub(super) unconfirmed_address: Option<String>,
     /// Set before protocol 3.
     _run: Option<RunConnection>,
@@ -342,12 +342,12 @@ async fn answer(network: &Network, mut stream: Connection) -> Result<Incoming, C
     };
     let admitted = admit(network, &ours, (from, run), &frame).await;
     let verdict = match &admitted {
-        Ok(Caller { unconfirmed_address: None, .. }) => Verdict::Accepted,
-        Ok(_) => Verdict::Provisional,
+        Ok(Caller { unconfirmed_address: None, .. }) => HandshakeVerdict::Accepted,
+        Ok(_) => HandshakeVerdict::Provisional,
         Err(why @ (Refusal::UnverifiedDirectory { .. } | Refusal::DuplicateMember { .. })) => {
-            Verdict::Unverified(why.to_string())
+            HandshakeVerdict::Unverified(why.to_string())
         }
-        Err(why) => Verdict::Refused(why.to_string()),
+        Err(why) => HandshakeVerdict::Refused(why.to_string()),
     };
     let sent = send(&mut stream, &verdict.encode()).await;
     let caller = admitted?;

@@ -139,7 +139,7 @@ impl Introduction {
 
 /// The callee's answer to an introduction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum HandshakeVerdict {
     /// The callee has recorded the caller's directory.
     Accepted,
     Refused(String),
@@ -151,25 +151,25 @@ pub(crate) enum Verdict {
     Unverified(String),
 }
 
-impl Verdict {
+impl HandshakeVerdict {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (kind, why) = match self {
-            Verdict::Accepted => (10, ""),
-            Verdict::Refused(why) => (11, why.as_str()),
-            Verdict::Provisional => (12, ""),
-            Verdict::Unverified(why) => (13, why.as_str()),
+            HandshakeVerdict::Accepted => (10, ""),
+            HandshakeVerdict::Refused(why) => (11, why.as_str()),
+            HandshakeVerdict::Provisional => (12, ""),
+            HandshakeVerdict::Unverified(why) => (13, why.as_str()),
         };
         [&[kind], why.as_bytes()].concat()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Verdict> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<HandshakeVerdict> {
         let (kind, why) = bytes.split_first()?;
         let why = String::from_utf8_lossy(why).into_owned();
         match kind {
-            10 => Some(Verdict::Accepted),
-            11 => Some(Verdict::Refused(why)),
-            12 => Some(Verdict::Provisional),
-            13 => Some(Verdict::Unverified(why)),
+            10 => Some(HandshakeVerdict::Accepted),
+            11 => Some(HandshakeVerdict::Refused(why)),
+            12 => Some(HandshakeVerdict::Provisional),
+            13 => Some(HandshakeVerdict::Unverified(why)),
             _ => None,
         }
     }
@@ -223,8 +223,8 @@ mod tests {
             bytes.extend(b"a field of a later version");
             assert_eq!(Introduction::decode(&bytes), Some(introduction));
         }
-        let verdict = Verdict::Refused("why".to_owned());
-        assert_eq!(Verdict::decode(&golden::check("verdict-2", &verdict.encode())), Some(verdict));
+        let verdict = HandshakeVerdict::Refused("why".to_owned());
+        assert_eq!(HandshakeVerdict::decode(&golden::check("verdict-2", &verdict.encode())), Some(verdict));
     }
 
     #[test]
