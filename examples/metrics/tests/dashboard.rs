@@ -41,8 +41,11 @@ fn the_dashboard_and_the_alerts_use_names_that_are_exported() {
     let exported = exporter.render();
     // An alert on a counter needs the counter to be exported as zero before its first increment.
     assert!(exported.contains("\nseawall_poisonings_total 0\n"), "{exported}");
-    let samples: BTreeSet<String> =
+    let mut samples: BTreeSet<String> =
         exported.lines().filter(|line| !line.starts_with('#')).flat_map(names).collect();
+    // An exporter without buckets publishes a histogram under its bare name.
+    let summaries = samples.iter().filter_map(|name| name.strip_suffix("_bucket").map(str::to_owned));
+    samples.extend(summaries.collect::<Vec<_>>());
 
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     let of_panels: BTreeSet<String> = expressions(&dashboard).iter().flat_map(|e| names(e)).collect();
