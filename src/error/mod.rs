@@ -23,6 +23,8 @@ pub use corruption::{Corruption, CorruptionReason, Witness, WitnessSource};
 pub(crate) use hint::{CREATE_DIRECTORY, FIND_LOG, OPEN_DIRECTORY, SYNC_NAMES, SYNC_PATH};
 pub use key_id::KeyId;
 #[doc(hidden)]
+pub use os_error_codes::is_shortage;
+#[doc(hidden)]
 pub use remedy::Remedy;
 pub use repair_problem::RepairProblem;
 #[doc(hidden)]
@@ -387,18 +389,19 @@ impl Error {
         matches!(self, Error::Io { source, .. } if full(source))
     }
 
+    /// Whether the call lacked a resource that may return: see [`is_shortage`]. Never true for
+    /// [`Error::Poisoned`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if is_shortage(source))
+    }
+
     /// Whether data could not be read only because its codec or its key was not given.
     #[doc(hidden)]
     #[must_use]
     pub fn lacks_codec_or_key(&self) -> bool {
         matches!(self, Error::UnknownCodec { .. } | Error::MissingKey { .. })
-    }
-
-    /// Whether the per-process or system-wide limit on open files is reached.
-    #[cfg_attr(not(any(feature = "raft-protobuf", feature = "raft-prost-only")), allow(dead_code))] // for a layer above
-    pub(crate) fn lacks_files(&self) -> bool {
-        let cause = |e: &io::Error| e.raw_os_error().and_then(Cause::of);
-        matches!(self, Error::Io { source, .. } if matches!(cause(source), Some(Cause::ProcessFileLimit | Cause::SystemFileLimit)))
     }
 
     /// The operating system's error kind, if this is an I/O failure.

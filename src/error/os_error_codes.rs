@@ -51,3 +51,13 @@ impl super::Error {
         matches!(cause, Some(Cause::ProcessFileLimit | Cause::SystemFileLimit))
     }
 }
+
+/// Whether a call has failed for lack of disk space, a quota, file descriptors, memory or threads.
+/// The same call may succeed later.
+#[must_use]
+pub fn is_shortage(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull, WouldBlock};
+    // A thread that cannot be started reports `EAGAIN`, which is `WouldBlock`.
+    matches!(error.kind(), StorageFull | QuotaExceeded | OutOfMemory | WouldBlock)
+        || super::Error::is_file_limit(error)
+}

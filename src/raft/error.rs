@@ -700,6 +700,13 @@ impl Error {
     pub fn is_full(&self) -> bool {
         matches!(self, Error::Log(e) if e.is_full())
     }
+
+    /// Whether the call lacked a resource that may return, such as disk space or descriptors.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Error::Log(e) if e.is_shortage())
+    }
 }
 
 impl From<crate::Error> for Error {

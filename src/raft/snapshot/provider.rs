@@ -372,9 +372,8 @@ impl GroupStorage {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
                 match self.kept(to) {
-                    // Out of file descriptors, which can happen when many members lag at once. Raft
-                    // asks again.
-                    Err(Error::Log(e)) if e.lacks_files() => {
+                    // File descriptors can run out when many members lag at once. Raft asks again.
+                    Err(Error::Log(e)) if e.is_shortage() => {
                         trace::event!(
                             warn,
                             target: "seawall::node",
