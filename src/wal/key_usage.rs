@@ -7,7 +7,7 @@ use super::Wal;
 use super::codec::cipher::{KeyUsage, Keys, Scope};
 use super::commit::Batch;
 use super::leftovers::Leftovers;
-use crate::error::{Error, Result};
+use crate::error::{Error, KeyId, Result};
 use crate::format::segment::{file_name, parse_file_name};
 use crate::io::sync_names;
 use crate::lsn::SegmentId;
@@ -25,6 +25,16 @@ impl Wal {
     pub fn key_usage(&self) -> Result<KeyUsage> {
         self.log.opener.check()?;
         self.keys().search(Scope::Segments, || self.search_segments())
+    }
+
+    /// Calls `Encryption::reload` on the log's keys, and returns the current key; `None` if the log
+    /// was opened without encryption.
+    ///
+    /// # Errors
+    /// The error of the keys' provider.
+    #[doc(hidden)]
+    pub fn reload_keys(&self) -> Result<Option<KeyId>, Box<dyn std::error::Error + Send + Sync>> {
+        self.keys().cipher().map(|cipher| cipher.reload_keys()).transpose()
     }
 
     fn search_segments(&self) -> Result<KeyUsage> {

@@ -28,6 +28,9 @@ pub(crate) trait Cipher: fmt::Debug + Send + Sync {
     /// The current key, and the keys of all encryptors that exist.
     fn keys_in_use(&self) -> BTreeSet<KeyId>;
 
+    /// Loads the keys again, and returns the current one.
+    fn reload_keys(&self) -> Result<KeyId, Box<dyn std::error::Error + Send + Sync>>;
+
     /// The number of times that the keys have been loaded again.
     fn reloads(&self) -> u64;
 

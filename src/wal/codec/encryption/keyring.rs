@@ -22,9 +22,6 @@ use crate::wal::codec::cipher::{Cipher, Encryptor, Keys, NotDecrypted, Withdrawn
 /// keep one in order to [rotate](Encryption::reload) them while the log runs.
 #[derive(Clone)]
 pub struct Encryption {
-    /// Locked during a reload, so that an earlier answer of the provider cannot replace a later
-    /// one.
-    provider: Arc<Mutex<dyn KeyProvider>>,
     keyring: Arc<Keyring>,
 }
 
@@ -41,10 +38,8 @@ impl Encryption {
     /// If the provider fails, or returns no key.
     pub fn new(provider: impl KeyProvider + 'static) -> Result<Encryption, KeyError> {
         let loaded = Loaded::of(None, fetch(&provider)?)?;
-        Ok(Encryption {
-            provider: Arc::new(Mutex::new(provider)),
-            keyring: Arc::new(Keyring(RwLock::new(loaded))),
-        })
+        let keyring = Keyring { provider: Arc::new(Mutex::new(provider)), loaded: RwLock::new(loaded) };
+        Ok(Encryption { keyring: Arc::new(keyring) })
     }
 
     /// Loads the keys of the [`KeyFile`] at `path`.
@@ -63,31 +58,20 @@ impl Encryption {
     /// # Errors
     /// As [`Encryption::new`]. The keys are then unchanged.
     pub fn reload(&self) -> Result<KeyId, KeyError> {
-        let provider = self.provider.lock();
-        let before = self.keyring.0.read().clone();
-        let loaded = Loaded::of(Some(&before), fetch(&*provider)?)?;
-        for key in before.provided.difference(&loaded.provided) {
-            event!(
-                warn,
-                key = key.to_string(),
-                "the provider no longer returns this key; a log that still needs it cannot be reopened"
-            );
-        }
-        *self.keyring.0.write() = loaded;
-        Ok(self.current_key())
+        self.keyring.reload()
     }
 
     /// The key that encrypts new data.
     #[must_use]
     pub fn current_key(&self) -> KeyId {
-        self.keyring.0.read().current.key().id()
+        self.keyring.loaded.read().current.key().id()
     }
 
     /// The keys that the provider returned last.
     #[doc(hidden)]
     #[must_use]
     pub fn provided_keys(&self) -> Vec<KeyId> {
-        self.keyring.0.read().provided.iter().copied().collect()
+        self.keyring.loaded.read().provided.iter().copied().collect()
     }
 
     pub(crate) fn keys(&self) -> Keys {
@@ -99,7 +83,30 @@ fn fetch(provider: &dyn KeyProvider) -> Result<Vec<Key>, KeyError> {
     provider.keys().map_err(|e| e.downcast().map_or_else(|e| KeyError::Provider(e.into()), |e| *e))
 }
 
-struct Keyring(RwLock<Loaded>);
+struct Keyring {
+    /// Locked during a reload, so that an earlier answer of the provider cannot replace a later
+    /// one.
+    provider: Arc<Mutex<dyn KeyProvider>>,
+    loaded: RwLock<Loaded>,
+}
+
+impl Keyring {
+    fn reload(&self) -> Result<KeyId, KeyError> {
+        let provider = self.provider.lock();
+        let before = self.loaded.read().clone();
+        let loaded = Loaded::of(Some(&before), fetch(&*provider)?)?;
+        for key in before.provided.difference(&loaded.provided) {
+            event!(
+                warn,
+                key = key.to_string(),
+                "the provider no longer returns this key; a log that still needs it cannot be reopened"
+            );
+        }
+        let current = loaded.current.key().id();
+        *self.loaded.write() = loaded;
+        Ok(current)
+    }
+}
 
 #[derive(Clone)]
 struct Loaded {
@@ -146,7 +153,7 @@ impl Loaded {
 
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let loaded = self.0.read();
+        let loaded = self.loaded.read();
         f.debug_struct("Keyring")
             .field("keys", &loaded.ids())
             .field("current", &loaded.current.key().id())
@@ -157,40 +164,45 @@ impl fmt::Debug for Keyring {
 impl Cipher for Keyring {
     fn encryptor(&self) -> Box<dyn Encryptor> {
         // Created under the lock, so that `keys_in_use` sees it after any later reload.
-        self.0.read().current.encryptor()
+        self.loaded.read().current.encryptor()
     }
 
     fn decrypt(&self, envelope: &Envelope, sealed: &[u8], context: &[u8]) -> Result<Vec<u8>, NotDecrypted> {
-        let loaded = self.0.read();
+        let loaded = self.loaded.read();
         let missing = || NotDecrypted::MissingKey { key: envelope.key, given: loaded.ids() };
         let master = loaded.find(envelope.key).ok_or_else(missing)?;
         master.decrypt(envelope, sealed, context).ok_or(NotDecrypted::NotAuthentic)
     }
 
     fn keys(&self) -> Vec<KeyId> {
-        self.0.read().ids()
+        self.loaded.read().ids()
     }
 
     fn keys_in_use(&self) -> BTreeSet<KeyId> {
-        let loaded = self.0.read();
+        let loaded = self.loaded.read();
         let writing = loaded.all.iter().filter(|master| master.has_encryptors());
         writing.chain([&loaded.current]).map(|master| master.key().id()).collect()
     }
 
+    fn reload_keys(&self) -> Result<KeyId, Box<dyn std::error::Error + Send + Sync>> {
+        Ok(self.reload()?)
+    }
+
     fn reloads(&self) -> u64 {
-        self.0.read().reloads
+        self.loaded.read().reloads
     }
 
     fn withdrawn(&self) -> Vec<Withdrawn> {
-        let loaded = self.0.read();
+        let loaded = self.loaded.read();
         let all = loaded.all.iter().map(|master| master.key().id());
         let withdrawn = all.filter(|key| !loaded.provided.contains(key));
         withdrawn.map(|key| Withdrawn { key, last_current: loaded.last_current.get(&key).copied() }).collect()
     }
 
     fn with_current(&self, key: KeyId) -> Option<Arc<dyn Cipher>> {
-        let loaded = self.0.read();
+        let loaded = self.loaded.read();
         let current = Arc::clone(loaded.find(key)?);
-        Some(Arc::new(Keyring(RwLock::new(Loaded { current, ..loaded.clone() }))))
+        let loaded = RwLock::new(Loaded { current, ..loaded.clone() });
+        Some(Arc::new(Keyring { provider: Arc::clone(&self.provider), loaded }))
     }
 }
