@@ -116,6 +116,27 @@ impl HostOptions {
         self
     }
 
+    /// The free disk space below which this host counts as nearly full. A group whose state exceeds
+    /// 1 MiB refuses commands with [`Error::Unavailable`] while half or more of its voters are
+    /// nearly full, except those of [`Replica::freeing_space`].
+    ///
+    /// The default is an eighth of the most space that the log has had since the start, and at most
+    /// 256 MiB. With 0, groups write until the disk is full.
+    pub fn min_free_bytes(mut self, bytes: u64) -> Self {
+        self.settings.min_free_bytes = Some(bytes);
+        self
+    }
+
+    /// Whether in-memory state machines always apply their commands on tokio's blocking pool, where
+    /// a slow command delays no other group. That costs two thread switches for each batch.
+    ///
+    /// By default a host does so for the first batches of each replica, and for all groups after it
+    /// has seen a slow command. Turn it on if a rare command can take longer than a tick.
+    pub fn isolate_apply(mut self, is_on: bool) -> Self {
+        self.settings.isolates_apply = is_on;
+        self
+    }
+
     /// Whether this host hands leaderships over to hosts that lead less than their share. The
     /// default is true. A leader that [`Replica::transfer_leader`] has chosen is never moved.
     pub fn balance_leaders(mut self, is_on: bool) -> Self {
@@ -168,10 +189,11 @@ impl HostOptions {
         self
     }
 
-    /// The highest protocol version to speak; by default the newest, which is 3. A group switches
-    /// to a protocol for good as soon as all its members are up and speak it. Set the old one
+    /// The highest protocol version to speak; by default the newest, which is 4. A group switches
+    /// to protocol 2 or 3 for good as soon as all its members are up and speak it. Set the old one
     /// during an upgrade to keep a rollback possible. Stored addresses, application versions,
     /// digests and the repair of corruption need protocol 2, and replica ids protocol 3.
+    /// [`Host::locate`] and the reports of nearly full disks need protocol 4, which stores nothing.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.settings.max_protocol = Protocol(version);
         self
@@ -242,6 +264,14 @@ impl HostOptions {
     #[cfg(feature = "admin")]
     pub fn intended_voters(mut self, voters: usize) -> Self {
         self.settings.intended_voters = Some(voters);
+        self
+    }
+
+    /// The directory below which `seawall cluster backup` stores this host's backups. Without it
+    /// the host refuses that command, so that a caller cannot have it write to other places.
+    #[cfg(feature = "admin")]
+    pub fn backup_dir(mut self, dir: impl AsRef<Path>) -> Self {
+        self.settings.backup_dir = Some(dir.as_ref().to_owned());
         self
     }
 

@@ -114,6 +114,7 @@ mod util;
 mod wire;
 
 pub use api::host::Host;
+pub use api::location::Location;
 pub use api::membership::Replacement;
 pub use api::replica::{Proposal, Replica};
 pub use api::status::{MemberStatus, Status};

@@ -24,6 +24,10 @@ pub enum FailureReason {
     UnknownFormat,
     /// The log or a file beside it cannot be read or written.
     Storage,
+    /// The replica's start, or a call of its state machine, has lacked disk space, file
+    /// descriptors, memory or threads. [`Partitions`](crate::Partitions) starts such a replica
+    /// again by itself. Otherwise call [`Host::open`](crate::Host::open) again.
+    Shortage,
     /// The replica has another history than its group, after a restore or on a replaced directory.
     /// Keep a copy of its directory, then delete the replica and join again.
     OtherHistory,
@@ -42,6 +46,8 @@ pub enum FailureReason {
 pub enum TroubleReason {
     /// The replica pauses until the disk has space.
     FullDisk,
+    /// The replica pauses until the process has file descriptors, memory or threads again.
+    Shortage,
     /// The log or a file beside it cannot be read, written or purged.
     Storage,
     /// A file beside the log was corrupt, and has been replaced.
@@ -105,6 +111,7 @@ impl FailureReason {
         match error {
             NodeError::Failed { cause, .. } => FailureReason::of_node(cause),
             NodeError::Diverged { .. } => FailureReason::OtherHistory,
+            NodeError::Storage(e) if e.is_shortage() => FailureReason::Shortage,
             NodeError::Storage(_) => FailureReason::Storage,
             _ => FailureReason::Internal,
         }

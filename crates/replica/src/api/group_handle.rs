@@ -188,7 +188,12 @@ impl GroupHandle {
         if let Some(corruption) = self.mailbox.corruption() {
             return with_unreachable_voters(corruption.to_string());
         }
+        let short = self.context().disk_space.blocking_voters(&view.voters);
         match view.leader {
+            None if short.is_some() => with_unreachable_voters(format!(
+                "no leader is known, and the disks of members {:?} are full or nearly full",
+                short.unwrap_or_default()
+            )),
             Some(_) if lag > self.timeout / 2 => {
                 format!("this member is slow to apply, and is {} ms behind", lag.as_millis())
             }

@@ -10,6 +10,7 @@ use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
 
 use crate::api::drain;
 use crate::api::group_handle::GroupHandle;
+use crate::api::location::{self, Location};
 use crate::api::membership::{self, Replacement};
 use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
@@ -160,6 +161,20 @@ impl Host {
     pub fn replicas(&self) -> BTreeMap<u64, Result<View, Error>> {
         let replicas = self.runtime.replicas().into_iter();
         replicas.map(|(group, handle)| (group, handle.and_then(|handle| handle.view()))).collect()
+    }
+
+    /// Finds the hosts on which a group runs, so that a client can be sent to one of them.
+    ///
+    /// Unless this host has a replica that knows the leader, it asks all hosts whose address it
+    /// knows. It returns with the leader's answer, and otherwise waits up to ten ticks for the
+    /// others. The result is a hint, because the group may move at any time. Let the client keep
+    /// it, and ask again when that host refuses.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no host that answered runs the group. Hosts that do not speak
+    /// [protocol 4](crate::HostOptions::max_protocol) do not answer.
+    pub async fn locate(&self, group: u64) -> Result<Location, Error> {
+        location::locate(&self.runtime, group).await
     }
 
     /// Why this host's replica of a group has failed, or could not be started with

@@ -10,7 +10,9 @@ mod group_locks;
 pub(crate) mod host;
 #[cfg(feature = "metrics")]
 pub(crate) mod host_gauges;
+pub(crate) mod location;
 pub(crate) mod membership;
 pub(crate) mod replica;
 pub(crate) mod running_host;
+mod space_watch;
 pub(crate) mod status;

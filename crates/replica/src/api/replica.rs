@@ -17,7 +17,7 @@ use crate::apply::applier::{AnyApplier as _, Applier};
 use crate::context::telemetry::ProposalOutcome;
 use crate::error::Error;
 use crate::mailbox::Mailbox;
-use crate::mailbox::route::Route;
+use crate::mailbox::route::{EventKind, Route};
 use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
@@ -34,6 +34,7 @@ pub struct Replica<M> {
     shared: Arc<Shared<M>>,
     timeout: Duration,
     is_forced: bool,
+    frees_space: bool,
 }
 
 /// Behind one reference count, because every proposal clones its handle.
@@ -67,6 +68,7 @@ impl<M: StateMachine> Replica<M> {
             timeout: runtime.context().settings.timeout,
             shared: Arc::new(Shared { runtime, mailbox, applier, route }),
             is_forced: false,
+            frees_space: false,
         }
     }
 
@@ -82,6 +84,14 @@ impl<M: StateMachine> Replica<M> {
     #[must_use]
     pub fn forced(&self) -> Self {
         Replica { is_forced: true, ..self.clone() }
+    }
+
+    /// A handle for commands that make the state smaller, such as deletions. They are accepted even
+    /// while the disks are [nearly full](crate::HostOptions::min_free_bytes), and such a member then
+    /// saves a snapshot soon, which frees the space.
+    #[must_use]
+    pub fn freeing_space(&self) -> Self {
+        Replica { frees_space: true, ..self.clone() }
     }
 
     /// Replicates a command, applies it exactly once on every member, and returns the state
@@ -136,12 +146,13 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// # Errors
     /// [`Error::Refused`] if the command cannot be encoded or is too large; [`Error::Unavailable`]
-    /// if the group is overloaded or a member lacks the [required
+    /// if the group is overloaded, its disks are nearly full, or a member lacks the [required
     /// version](StateMachine::required_version); or the reason why the replica has ended.
     pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
         let context = self.shared.runtime.context();
         let version = M::required_version(&command);
         let checked = self.check_version(version).and_then(|()| self.encode(&command));
+        let checked = checked.and_then(|bytes| self.check_space().map(|()| bytes));
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
@@ -166,6 +177,24 @@ impl<M: StateMachine> Replica<M> {
             )));
         }
         Ok(bytes)
+    }
+
+    fn check_space(&self) -> Result<(), Error> {
+        let Shared { runtime, mailbox, applier, .. } = &*self.shared;
+        let context = runtime.context();
+        if self.frees_space || !context.disk_space.has_shortages() || mailbox.has_ended() {
+            return Ok(());
+        }
+        let short = context.disk_space.blocking_voters(&mailbox.view().borrow().voters);
+        let Some(short) = short.filter(|_| applier.state_bytes() > context.settings.limits.small_group_bytes)
+        else {
+            return Ok(());
+        };
+        let why = format!(
+            "the disks of members {short:?} are nearly full. Add space, delete a group, or delete data with \
+             `Replica::freeing_space`"
+        );
+        Err(Error::Unavailable { group: mailbox.group(), why })
     }
 
     fn check_version(&self, required: u32) -> Result<(), Error> {
@@ -447,6 +476,9 @@ impl<M: StateMachine> Proposal<M> {
         metrics.count_proposal(ProposalOutcome::of(&outcome));
         if outcome.is_ok() {
             metrics.proposal_seconds.record(self.submitted.elapsed());
+        }
+        if outcome.is_ok() && self.replica.frees_space {
+            self.replica.shared.route.try_send(EventKind::SpaceFreed);
         }
         self.outcome = Some(outcome);
     }

@@ -11,6 +11,7 @@ use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
 use tokio::time::interval;
 
 use super::group_locks::{GroupLock, GroupLocks};
+use super::space_watch::watch_space;
 use crate::api::group_handle::GroupHandle;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
@@ -44,6 +45,9 @@ pub(crate) struct RunningHost {
     closing: Arc<tokio::sync::Mutex<()>>,
     /// Held while `Partitions` starts, and while a cancelled start is undone.
     partitions_start: Arc<tokio::sync::Mutex<()>>,
+    /// Held during a backup or a key rotation that an operator has asked for.
+    #[cfg(feature = "admin")]
+    maintenance: Arc<tokio::sync::Mutex<()>>,
     drivers: Vec<DriverHandle>,
     /// Groups started so far. They are assigned to the drivers round-robin.
     started: AtomicUsize,
@@ -81,11 +85,14 @@ impl RunningHost {
         context.tasks.spawn(Arc::clone(context).keep_identity_synced());
         context.sync_identity_soon();
         context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
+        context.tasks.spawn(watch_space(log.clone(), Arc::clone(context)));
         RunningHost {
             network,
             log: Mutex::new(Some(log)),
             closing: Arc::default(),
             partitions_start: Arc::default(),
+            #[cfg(feature = "admin")]
+            maintenance: Arc::default(),
             drivers,
             started: AtomicUsize::new(0),
             groups: Mutex::default(),
@@ -112,6 +119,11 @@ impl RunningHost {
 
     pub(crate) async fn lock_partitions_start(&self) -> tokio::sync::OwnedMutexGuard<()> {
         Arc::clone(&self.partitions_start).lock_owned().await
+    }
+
+    #[cfg(feature = "admin")]
+    pub(crate) fn try_lock_maintenance(&self) -> Option<tokio::sync::OwnedMutexGuard<()>> {
+        Arc::clone(&self.maintenance).try_lock_owned().ok()
     }
 
     /// Recovers a group's state and hands the group to a driver. Blocks.
@@ -192,9 +204,10 @@ impl RunningHost {
         let has_new_id = context.incarnations.start_empty(group, start);
         // A directory that loses its id in a crash would count as having lost this replica's data.
         if has_new_id || !context.directories.has_stored_id() {
-            context
-                .sync_identity_blocking()
-                .map_err(|e| self.start_failed(group, FailureReason::Storage, Error::failed(group, e)))?;
+            context.sync_identity_blocking().map_err(|e| {
+                let reason = if e.is_shortage() { FailureReason::Shortage } else { FailureReason::Storage };
+                self.start_failed(group, reason, Error::failed(group, e))
+            })?;
         }
         Ok(())
     }

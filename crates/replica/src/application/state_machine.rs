@@ -48,6 +48,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Applies a command. It cannot fail: a rejection is an answer like any other.
     ///
     /// It may run on a thread of the tokio runtime, and reads wait for it, so it should be fast.
+    /// If it can be slow, set [`HostOptions::isolate_apply`](crate::HostOptions::isolate_apply).
     /// If it blocks there, the whole host falls silent, and other hosts replace its leaders. A
     /// panic fails this replica, and every other replica when it reaches the same command.
     fn apply(&mut self, command: Self::Command) -> Self::Answer;

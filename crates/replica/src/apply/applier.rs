@@ -5,7 +5,7 @@
 //!
 //! * in the driver, if there are few entries and nobody is reading the state;
 //! * otherwise in a task, which exists only while there is work;
-//! * on the blocking pool, if the state machine is durable or has been slow.
+//! * on the blocking pool, if the state machine is durable or has been slow, or is too new to tell.
 //!
 //! A snapshot is begun between two slices, so that its state belongs to its index. A second task
 //! writes the state machine's view, if it has one, and syncs the file, while entries are applied.
@@ -34,6 +34,7 @@ use crate::mailbox::admission::AppliedBatch;
 use crate::mailbox::{Activity, Mailbox};
 use crate::reason::TroubleReason;
 use crate::util::hooks::{self, RareBranch};
+use crate::wire::dedup::CommandHeader;
 
 /// The most entries that the driver (the task that runs the Raft nodes) applies itself, instead of
 /// handing them to a separate task.
@@ -50,6 +51,9 @@ const DURABLE_SLICE: Duration = Duration::from_millis(50);
 /// After the driver has used up a whole time slice applying entries itself, this many of the
 /// following batches are applied in a separate task instead.
 const INLINE_BACKOFF: u32 = 1000;
+
+/// The ticks after which a snapshot follows a command that has made the state smaller.
+const SAVE_SOON_TICKS: u64 = 10;
 
 /// Queued batches are merged up to this many entries.
 const MAX_BATCH: usize = 4096;
@@ -69,6 +73,9 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// because the host's log has become too long.
     fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>);
 
+    /// Makes a snapshot due after a few ticks, so that one covers a series of commands.
+    fn save_soon(&self);
+
     fn snapshots_received(&self) -> u64;
 
     /// Drops the state machine, and with it any open transaction that would block other groups.
@@ -84,6 +91,9 @@ pub(crate) struct Applier<M> {
     /// The number of coming batches that the driver must hand to a task instead of applying them
     /// itself, because it was slow to apply an earlier one; see [`INLINE_BACKOFF`].
     inline_backoff: AtomicU32,
+    /// The number of coming batches of commands that are applied on the blocking pool, because the
+    /// state machine has yet to show that it is fast.
+    probation: AtomicU32,
     /// Whether the last time slice of applying entries took at least [`SHORT_SLICE`].
     is_slow: AtomicBool,
     /// Whether a received snapshot has superseded the one that is being saved.
@@ -143,6 +153,7 @@ impl<M: StateMachine> Applier<M> {
             state: RwLock::new(Some(state)),
             queue: Mutex::new(WorkQueue { growth, ..WorkQueue::default() }),
             inline_backoff: AtomicU32::new(0),
+            probation: AtomicU32::new(mailbox.context().settings.limits.probation_batches),
             is_slow: AtomicBool::new(false),
             is_save_superseded: AtomicBool::new(false),
         })
@@ -155,6 +166,10 @@ impl<M: StateMachine> Applier<M> {
     /// Returns `None` if the replica has ended.
     pub(crate) async fn read<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
         self.state.read().await.as_ref().and_then(ReplicatedState::machine).map(read)
+    }
+
+    pub(crate) fn state_bytes(&self) -> u64 {
+        self.queue.lock().growth.state_bytes()
     }
 
     /// Changes the queue, and starts the task that works through the queue unless that task is
@@ -221,10 +236,20 @@ impl<M: StateMachine> Applier<M> {
         next
     }
 
+    /// Whether one of these entries might hold up a thread that other groups need.
+    fn may_stall(&self, entries: &VecDeque<Entry>) -> bool {
+        let is_suspect = self.probation.load(Ordering::Relaxed) > 0 || self.context().apply_isolation.is_on();
+        is_suspect && entries.iter().any(|entry| CommandHeader::of(&entry.data).is_some())
+    }
+
     /// Applies entries for one time slice on the driver's own task, if that is cheap. Returns the
     /// applied index.
     fn apply_inline(&self, entries: &mut VecDeque<Entry>) -> Option<u64> {
-        if self.is_durable || entries.len() > MAX_INLINE || self.queue.lock().has_task {
+        if self.is_durable
+            || entries.len() > MAX_INLINE
+            || self.may_stall(entries)
+            || self.queue.lock().has_task
+        {
             return None;
         }
         if self
@@ -245,7 +270,12 @@ impl<M: StateMachine> Applier<M> {
     async fn apply_all(self: &Arc<Self>, mut entries: VecDeque<Entry>) -> Result<(), ApplyError> {
         while !entries.is_empty() {
             let batch;
-            if self.is_durable || self.is_slow.load(Ordering::Relaxed) {
+            let may_stall = self.may_stall(&entries);
+            if may_stall {
+                let left = self.probation.load(Ordering::Relaxed);
+                self.probation.store(left.saturating_sub(1), Ordering::Relaxed);
+            }
+            if self.is_durable || may_stall || self.is_slow.load(Ordering::Relaxed) {
                 let this = Arc::clone(self);
                 let slice = if self.is_durable { DURABLE_SLICE } else { LONG_SLICE };
                 let applying = self.context().tasks.block(move || {
@@ -281,6 +311,9 @@ impl<M: StateMachine> Applier<M> {
         self.is_slow
             .store(elapsed >= SHORT_SLICE || hooks::takes(RareBranch::SlowStateMachine), Ordering::Relaxed);
         self.context().metrics.apply_seconds.record(elapsed);
+        if !self.is_durable {
+            self.context().apply_isolation.record_overrun(elapsed.saturating_sub(time));
+        }
         let mut queue = self.queue.lock();
         queue.growth.add(count, effects.bytes);
         // Once a snapshot covers a skipped command, a restart no longer needs
@@ -482,6 +515,10 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
         }
     }
 
+    fn save_soon(&self) {
+        self.queue.lock().growth.save_within(self.context().settings.ticks(SAVE_SOON_TICKS));
+    }
+
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async {
             // Hold the lock until the state machine is dropped, so that a second caller waits for
@@ -502,7 +539,6 @@ mod tests {
     use crate::application::data::Data as _;
     use crate::application::in_memory::InMemory;
     use crate::mailbox::wakeup::Wakeup;
-    use crate::wire::dedup::CommandHeader;
     use crate::wire::envelope::Payload;
     use crate::wire::metadata::Control;
 

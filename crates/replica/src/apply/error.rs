@@ -81,7 +81,24 @@ pub(crate) enum ApplyError {
 }
 
 impl ApplyError {
+    fn is_shortage(&self) -> bool {
+        use ApplicationError::Io;
+        match self {
+            ApplyError::Begin(Io(e))
+            | ApplyError::CommitOfSnapshot(Io(e))
+            | ApplyError::CommitOfCommand { source: Io(e), .. }
+            | ApplyError::CommitOfBatch { source: Io(e), .. }
+            | ApplyError::Application(Io(e))
+            | ApplyError::Io(e) => seawall::error::is_shortage(e),
+            ApplyError::Store(e) => e.is_shortage(),
+            _ => false,
+        }
+    }
+
     pub(crate) fn reason(&self) -> FailureReason {
+        if self.is_shortage() {
+            return FailureReason::Shortage;
+        }
         match self {
             ApplyError::Undecodable { index, .. }
             | ApplyError::DecoderPanic { index, .. }

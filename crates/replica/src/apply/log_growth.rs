@@ -59,7 +59,11 @@ pub(crate) struct LogGrowth {
     entries: u64,
     bytes: u64,
     snapshot_length: u64,
-    retry_at: Option<Instant>,
+    /// The bytes of entries up to the newest snapshot that was begun, if that is not complete.
+    unsaved_bytes: u64,
+    has_save_failed: bool,
+    /// When a snapshot is due, whatever the log's length.
+    due_at: Option<Instant>,
 }
 
 impl LogGrowth {
@@ -86,15 +90,33 @@ impl LogGrowth {
     }
 
     pub(super) fn begin_snapshot(&mut self) {
-        *self = LogGrowth::after_snapshot(self.snapshot_length);
+        self.unsaved_bytes = self.unsaved_bytes.saturating_add(std::mem::take(&mut self.bytes));
+        self.entries = 0;
+        self.due_at = None;
     }
 
     pub(super) fn finish_snapshot(&mut self, length: u64) {
         self.snapshot_length = length;
+        self.unsaved_bytes = 0;
+        self.has_save_failed = false;
     }
 
     pub(super) fn snapshot_failed(&mut self) {
-        self.retry_at = Some(Instant::now() + SAVE_AGAIN_AFTER);
+        self.has_save_failed = true;
+        self.save_within(SAVE_AGAIN_AFTER);
+    }
+
+    pub(super) fn save_within(&mut self, time: Duration) {
+        let at = Instant::now() + time;
+        self.due_at = Some(self.due_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// The size of the group's state. Its entries stand in for that while no snapshot shows it.
+    pub(super) fn state_bytes(&self) -> u64 {
+        if self.snapshot_length > 0 && !self.has_save_failed {
+            return self.snapshot_length;
+        }
+        self.snapshot_length.saturating_add(self.unsaved_bytes).saturating_add(self.bytes)
     }
 
     /// `allowance` is the group's part of the limit on the host's log.
@@ -104,6 +126,6 @@ impl LogGrowth {
             Some(entries) => self.entries >= entries,
             None => self.bytes >= least.max(2 * self.snapshot_length),
         };
-        has_grown || self.retry_at.is_some_and(|at| at <= Instant::now())
+        has_grown || self.due_at.is_some_and(|at| at <= Instant::now())
     }
 }

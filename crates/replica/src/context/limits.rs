@@ -30,6 +30,10 @@ pub(crate) struct Limits {
     pub(crate) max_elections: usize,
     /// The same while elections are slow.
     pub(crate) min_elections: usize,
+    /// A group with a smaller state accepts commands even while its disks are nearly full.
+    pub(crate) small_group_bytes: u64,
+    /// A new replica applies this many batches of commands on the blocking pool.
+    pub(crate) probation_batches: u32,
 }
 
 impl Limits {
@@ -47,6 +51,8 @@ impl Limits {
         repeated_heartbeats: 16,
         max_elections: 128,
         min_elections: 16,
+        small_group_bytes: 1 << 20,
+        probation_batches: 16,
     };
 
     /// Limits that a short simulation reaches.
@@ -65,5 +71,7 @@ impl Limits {
         repeated_heartbeats: 1,
         max_elections: 4,
         min_elections: 2,
+        small_group_bytes: 2 << 10,
+        probation_batches: 1,
     };
 }

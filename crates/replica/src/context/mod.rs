@@ -1,6 +1,8 @@
 //! The services that all groups and connections of a host share.
 
+mod apply_isolation;
 pub(crate) mod byte_budget;
+mod disk_space;
 pub(crate) mod invitations;
 pub(crate) mod limits;
 pub(crate) mod log_usage;
@@ -20,7 +22,9 @@ use seawall::io::Disk;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use self::apply_isolation::ApplyIsolation;
 use self::byte_budget::ByteBudget;
+use self::disk_space::DiskSpace;
 use self::invitations::Invitations;
 use self::log_usage::LogUsage;
 use self::settings::Settings;
@@ -58,6 +62,8 @@ pub(crate) struct Context {
     pub(crate) troubles: Troubles,
     pub(crate) pending_bytes: Arc<ByteBudget>,
     pub(crate) log_usage: Arc<LogUsage>,
+    pub(crate) disk_space: DiskSpace,
+    pub(crate) apply_isolation: ApplyIsolation,
     pub(crate) balancer: Arc<Balancer>,
     identity_changed: Notify,
 }
@@ -95,6 +101,8 @@ impl Context {
         let incarnations = Incarnations::load(Arc::clone(disk), &directories, groups.iter().copied())?;
         Ok(Arc::new(Context {
             id,
+            disk_space: DiskSpace::new(&settings),
+            apply_isolation: ApplyIsolation::new(&settings),
             settings,
             tasks: Tasks::new(),
             directories,

@@ -21,7 +21,11 @@ pub(crate) struct Settings {
     pub(crate) snapshot_every: Option<u64>,
     pub(crate) retained_bytes: u64,
     pub(crate) max_log_bytes: u64,
+    pub(crate) min_free_bytes: Option<u64>,
+    pub(crate) isolates_apply: bool,
     pub(crate) balances_leaders: bool,
+    #[cfg(feature = "admin")]
+    pub(crate) backup_dir: Option<std::path::PathBuf>,
     #[cfg(feature = "admin")]
     pub(crate) intended_voters: Option<usize>,
     /// Empty if the cluster has no name.
@@ -53,7 +57,11 @@ impl Default for Settings {
             snapshot_every: None,
             retained_bytes: 8 << 20,
             max_log_bytes: 1 << 30,
+            min_free_bytes: None,
+            isolates_apply: false,
             balances_leaders: true,
+            #[cfg(feature = "admin")]
+            backup_dir: None,
             #[cfg(feature = "admin")]
             intended_voters: None,
             cluster_name: String::new(),

@@ -25,6 +25,10 @@ pub(crate) enum IdentityError {
 }
 
 impl IdentityError {
+    pub(crate) fn is_shortage(&self) -> bool {
+        matches!(self, IdentityError::Write { source, .. } if seawall::error::is_shortage(source))
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         let IdentityError::Write { source, .. } = self else { return false };
         matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

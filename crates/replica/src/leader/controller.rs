@@ -166,11 +166,11 @@ impl Controller {
     }
 }
 
-/// The newest protocol that all members speak; `None` if one has not been met. Reports a member
-/// that is too old for the group.
+/// The newest protocol that all members speak and that a group can require; `None` if a member has
+/// not been met. Reports a member that is too old for the group.
 fn common_protocol(group: &LedGroup<'_>) -> Option<Protocol> {
     let required = group.metadata.protocol();
-    let mut common = Some(group.network.context().settings.max_protocol);
+    let mut common = Some(group.network.context().settings.max_protocol.min(Protocol::NEWEST_STORED));
     for &peer in group.peers {
         let spoken = group.network.versions(peer).map(|versions| versions.protocol);
         if let Some(spoken) = spoken.filter(|spoken| !spoken.includes(required)) {

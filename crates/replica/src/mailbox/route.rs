@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::identity::FrameKind;
 use crate::wire::admin_request::{Request, Responder};
+use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::load::Load;
 use crate::wire::protocol::Protocol;
@@ -101,6 +102,12 @@ pub(crate) enum EventKind {
     Report {
         reply: oneshot::Sender<Report>,
     },
+    /// Another host asks where the group is.
+    Locate {
+        responder: Box<dyn FnOnce(Whereabouts) + Send>,
+    },
+    /// A command that makes the state smaller has been applied, here or on the sender.
+    SpaceFreed,
     /// Check now, instead of at the next tick, whether another member should lead.
     PlaceLeader,
     /// Hand over leadership and stop this replica.

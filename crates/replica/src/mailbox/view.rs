@@ -2,6 +2,7 @@
 
 use seawall::raft::raft::eraftpb::ConfState;
 
+use crate::wire::group_lookup::Whereabouts;
 use crate::wire::metadata::Metadata;
 
 /// The leader and the members of a group, as far as this member knows.
@@ -32,6 +33,10 @@ fn sorted(ids: &[u64]) -> Vec<u64> {
 impl View {
     pub(crate) fn members(&self) -> impl Iterator<Item = u64> {
         self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub(crate) fn whereabouts(&self) -> Whereabouts {
+        Whereabouts { leader: self.leader, voters: self.voters.clone(), learners: self.learners.clone() }
     }
 
     pub(crate) fn has_members(&self, conf: &ConfState) -> bool {

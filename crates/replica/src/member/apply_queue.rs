@@ -136,6 +136,10 @@ impl ApplyQueue {
         Arc::clone(&self.applier).save_if_due(&self.activity);
     }
 
+    pub(super) fn save_soon(&self) {
+        self.applier.save_soon();
+    }
+
     pub(super) fn request_snapshot(&self, at_least: u64, is_corrupt: bool) {
         Arc::clone(&self.applier).request_snapshot(at_least, is_corrupt, &self.activity);
     }

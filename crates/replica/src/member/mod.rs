@@ -127,7 +127,7 @@ pub(crate) struct Member {
     /// The node started below the state machine's applied index. It rereads the entries in between,
     /// and applies their membership changes without reporting them in its output.
     is_rereading: bool,
-    /// The node has failed on a full disk, and is started again from this tick on.
+    /// The node has failed in a shortage, and is started again from this tick on.
     restart_at: Option<u64>,
     /// The tick by which a stopping member ends.
     stop_at: Option<u64>,
@@ -490,6 +490,8 @@ impl Member {
             }
             EventKind::Unreachable { to } => self.report_unreachable(to),
             EventKind::Report { reply } => drop(reply.send(self.report())),
+            EventKind::Locate { responder } => responder(self.mailbox.view().borrow().whereabouts()),
+            EventKind::SpaceFreed => self.space_freed(sender.is_none()),
             EventKind::PlaceLeader => self.place_leader(Occasion::DrainCall),
             EventKind::Stop => self.begin_stop(),
         }

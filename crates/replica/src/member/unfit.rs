@@ -1,5 +1,5 @@
-//! A member that is up, but cannot do the work: its disk is full or hangs, or its state machine
-//! hangs or has diverged.
+//! A member that is up, but cannot do the work: it lacks disk space or another resource, its disk
+//! hangs, or its state machine hangs or has diverged.
 
 use super::Member;
 use super::driver_clock::DriverClock;
@@ -11,24 +11,48 @@ use crate::wire::frame::Body;
 use seawall::groups::Position;
 use seawall::raft::{NodeError, PeerStatus};
 
-/// Ticks between attempts to start a node again that has failed on a full disk.
+/// Ticks between attempts to start a node again that has failed in a shortage.
 const RESTART_TICKS: u64 = 10;
 
 impl Member {
-    /// Takes the failure of the node. After a full disk the node is started again.
+    /// Takes the failure of the node. After a shortage, such as a full disk, the node is started
+    /// again.
     pub(crate) fn node_failed(&mut self, error: &NodeError) {
         let cause = if let NodeError::Failed { cause, .. } = error { cause } else { error };
-        let is_full = matches!(cause, NodeError::Storage(e) if e.is_full());
-        if !is_full || self.node.storage().log().wal().poisoned().is_some() {
-            self.mailbox.fail(FailureReason::of_node(error), error);
-        } else if self.restart_at.is_none() {
-            self.restart_at = Some(self.now + RESTART_TICKS);
-            self.context().balancer.set_unready();
-            self.mailbox.troubles().record(
-                TroubleReason::FullDisk,
-                format_args!("this replica pauses until the disk has space: {cause}"),
-            );
-            self.check_leader();
+        let shortage = match cause {
+            NodeError::Storage(e) if e.is_shortage() => e,
+            _ => return self.mailbox.fail(FailureReason::of_node(error), error),
+        };
+        if self.node.storage().log().wal().poisoned().is_some() {
+            return self.mailbox.fail(FailureReason::Storage, error);
+        }
+        if self.restart_at.is_some() {
+            return;
+        }
+        self.restart_at = Some(self.now + RESTART_TICKS);
+        let context = self.context();
+        context.balancer.set_unready();
+        let (reason, until) = if shortage.is_full() {
+            // A quota does not show in the free space.
+            context.disk_space.record_shortage(context.id);
+            (TroubleReason::FullDisk, "the disk has space")
+        } else {
+            (TroubleReason::Shortage, "this shortage has passed")
+        };
+        self.mailbox.troubles().record(reason, format_args!("this replica pauses until {until}: {cause}"));
+        self.check_leader();
+    }
+
+    /// Lets a snapshot turn a smaller state into free space. The log would not grow enough for the
+    /// next one while the group refuses commands.
+    pub(super) fn space_freed(&mut self, is_proposer: bool) {
+        let context = self.context();
+        if context.disk_space.is_short(context.id) {
+            self.queue.save_soon();
+        }
+        for peer in self.peers.ids().iter().filter(|peer| is_proposer && context.disk_space.is_short(**peer))
+        {
+            self.outbox.send(*peer, Body::SpaceFreed);
         }
     }
 

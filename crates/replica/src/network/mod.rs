@@ -13,6 +13,7 @@
 mod address_lookup;
 mod cluster_id_check;
 mod error;
+mod group_lookup;
 mod handshake;
 mod heartbeat_channel;
 #[allow(clippy::module_inception)] // The file is named after its type.
@@ -31,6 +32,7 @@ use std::sync::Arc;
 
 use seawall::raft::RaftLog;
 
+pub(crate) use self::group_lookup::locate;
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::network::{Link, Network};
 pub(crate) use self::peer::{Interest, Source};

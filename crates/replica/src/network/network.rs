@@ -12,6 +12,7 @@ use seawall::raft::raft::eraftpb::MessageType;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
+use super::group_lookup::Lookups;
 use super::heartbeat_channel::Received;
 use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
 use super::snapshot_queue::SnapshotQueue;
@@ -28,6 +29,7 @@ use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
+use crate::wire::group_lookup::{GroupLookup, Whereabouts};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::MAX_TIMELINES;
 use crate::wire::protocol::Protocol;
@@ -72,6 +74,7 @@ pub(crate) struct Network {
     routes: RwLock<HashMap<u64, Route>>,
     /// Admin requests and membership questions that wait for a reply, by their random number.
     requests: Mutex<HashMap<u64, oneshot::Sender<Reply>>>,
+    lookups: Lookups,
     snapshots: SnapshotQueue,
     inbound_bytes: Arc<Semaphore>,
     /// Whether heartbeats may be waiting for [`Network::flush_heartbeats`].
@@ -103,6 +106,7 @@ impl Network {
             generation: Arc::default(),
             routes: RwLock::default(),
             requests: Mutex::default(),
+            lookups: Lookups::default(),
             snapshots: SnapshotQueue::new(context.settings.limits),
             inbound_bytes: Arc::new(Semaphore::new(context.settings.limits.inbound_bytes as usize)),
             has_heartbeats: AtomicBool::new(false),
@@ -130,6 +134,10 @@ impl Network {
 
     pub(super) fn runs(&self) -> &Runs {
         &self.runs
+    }
+
+    pub(super) fn lookups(&self) -> &Lookups {
+        &self.lookups
     }
 
     pub(super) fn snapshots(&self) -> &SnapshotQueue {
@@ -413,6 +421,9 @@ impl Network {
                 let why = format!("member {to} cannot be reached, or needs an upgrade for this request");
                 return self.complete_request(number, Reply::Retry(why));
             }
+            Body::GroupLookup(GroupLookup::Question { number }) => {
+                return self.lookups.record_answer(number, to, Whereabouts::default());
+            }
             _ => return,
         };
         if let Some(route) = self.route(frame.group) {
@@ -462,6 +473,7 @@ impl Network {
 
     fn send_host_heartbeats(&self) {
         let report = self.context.balancer.tick();
+        let is_short_of_space = self.context.disk_space.is_short(self.context.id);
         for peer in self.peers.read().values().filter(|peer| peer.has_interest()) {
             let speaks =
                 |protocol| peer.versions().is_some_and(|versions| versions.protocol.includes(protocol));
@@ -470,6 +482,9 @@ impl Network {
             }
             if let Some(report) = report.filter(|_| speaks(Protocol::V3)) {
                 peer.send(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
+            }
+            if is_short_of_space && speaks(Protocol::V4) {
+                peer.send(Frame { group: 0, stamp: Stamp::default(), body: Body::ShortOfSpace });
             }
         }
     }

@@ -13,7 +13,7 @@ use super::cluster_id_check::screen;
 use super::error::{CallerError, Refusal};
 use super::handshake::{self, Caller, Incoming};
 use super::network::Network;
-use super::{address_lookup, snapshots};
+use super::{address_lookup, group_lookup, snapshots};
 use crate::context::invitations::Invitation;
 use crate::mailbox::route::EventKind;
 use crate::network::transport::Connection;
@@ -140,15 +140,9 @@ async fn read(
                 Frame { body: Body::Heartbeats { number, heartbeats }, .. } => {
                     deliver_heartbeats(network, &mut caller, (connection, number), heartbeats).await
                 }
-                Frame { body: Body::HostReport(report), .. } => {
+                frame if is_for_host(&frame.body) => {
                     if caller.unconfirmed_address.is_none() {
-                        network.context().balancer.receive(caller.id, report);
-                    }
-                    Ok(())
-                }
-                Frame { body: Body::AddressLookup(lookup), .. } => {
-                    if caller.unconfirmed_address.is_none() {
-                        address_lookup::receive(network, caller.id, lookup);
+                        deliver_to_host(network, caller.id, frame);
                     }
                     Ok(())
                 }
@@ -169,6 +163,22 @@ async fn read(
             }
         }
         read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
+    }
+}
+
+fn is_for_host(body: &Body) -> bool {
+    matches!(body, Body::HostReport(_) | Body::AddressLookup(_) | Body::GroupLookup(_) | Body::ShortOfSpace)
+}
+
+/// Handles a frame that needs no replica on this host.
+fn deliver_to_host(network: &Arc<Network>, sender: u64, frame: Frame) {
+    let context = network.context();
+    match frame.body {
+        Body::HostReport(report) => context.balancer.receive(sender, report),
+        Body::AddressLookup(lookup) => address_lookup::receive(network, sender, lookup),
+        Body::GroupLookup(lookup) => group_lookup::receive(network, sender, frame.group, lookup),
+        Body::ShortOfSpace => context.disk_space.record_shortage(sender),
+        _ => {}
     }
 }
 
@@ -250,6 +260,8 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
         Body::Repair(message) if message.sender() == from => EventKind::Repair(message),
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
         Body::Heartbeats { .. } | Body::HostReport(_) | Body::AddressLookup(_) => return Ok(()),
+        Body::GroupLookup(_) | Body::ShortOfSpace => return Ok(()),
+        Body::SpaceFreed => EventKind::SpaceFreed,
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Registration(message) => EventKind::Registration(message),

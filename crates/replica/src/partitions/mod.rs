@@ -29,7 +29,8 @@ use crate::error::Error;
 ///   has no leader for 300 ticks. Both also hold for a replica that the application has started.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its
-/// member is removed, and its calls return the cause.
+/// member is removed, and its calls return the cause. After a
+/// [shortage](crate::FailureReason::Shortage) a new replica takes its place.
 ///
 /// ```
 /// use seawall_replica::{Error, Host, InMemory, Partitions};

@@ -14,6 +14,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use seawall::raft::NodeError;
 use seawall::raft::raft::Storage as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -138,7 +139,7 @@ impl<M: StateMachine> Supervisor<M> {
             invitations,
             Arc::clone(&context),
         ));
-        context.tasks.spawn(Self::delete_strays(Arc::downgrade(&this), Arc::clone(&context)));
+        context.tasks.spawn(Self::review_suspects(Arc::downgrade(&this), Arc::clone(&context)));
         Ok(this)
     }
 
@@ -216,27 +217,42 @@ impl<M: StateMachine> Supervisor<M> {
         self.start_replica(group, Beginning::Open).await.map(drop)
     }
 
+    fn has_met_shortage(&self, group: u64) -> bool {
+        self.host.failure(group) == Some(FailureReason::Shortage)
+    }
+
+    async fn restart_after_shortage(self: Arc<Self>, group: u64) -> Result<(), Error> {
+        // An earlier round may have started it, or the application deleted it.
+        if !self.has_met_shortage(group) || !self.is_stored(group) {
+            return Ok(());
+        }
+        // The failed state machine may hold a lock on its database.
+        self.host.stop_group(group).await;
+        self.reopen(group).await
+    }
+
     async fn call_factory<T: Send + 'static>(
         &self,
-        group: u64,
-        action: &str,
         call: impl FnOnce(&dyn Factory<Machine = M>) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, Error> {
+    ) -> io::Result<T> {
         let factory = Arc::clone(&self.factory);
-        let result =
-            self.context().tasks.block(move || call(&*factory)).await.unwrap_or_else(|e| Err(e.into()));
-        result.map_err(|e| Error::failed(group, format_args!("its state machine cannot be {action}: {e}")))
+        self.context().tasks.block(move || call(&*factory)).await?
     }
 
     async fn discard(&self, group: u64) -> Result<(), Error> {
-        self.call_factory(group, "discarded", move |factory| factory.discard(group)).await
+        let discarded = self.call_factory(move |factory| factory.discard(group)).await;
+        discarded
+            .map_err(|e| Error::failed(group, format_args!("its state machine cannot be discarded: {e}")))
     }
 
     async fn start_replica(self: &Arc<Self>, group: u64, beginning: Beginning) -> Result<Replica<M>, Error> {
-        let machine = self.call_factory(group, "opened", move |factory| factory.open(group)).await;
-        let has_machine = machine.is_ok();
+        let machine = self.call_factory(move |factory| factory.open(group)).await;
+        let factory_failure = machine.as_ref().err().map(|e| match seawall::error::is_shortage(e) {
+            true => FailureReason::Shortage,
+            false => FailureReason::StateMachine,
+        });
         let started = match (machine, beginning) {
-            (Err(e), _) => Err(e),
+            (Err(e), _) => Err(Error::failed(group, format_args!("its state machine cannot be opened: {e}"))),
             (Ok(machine), Beginning::Open) => self.host.open(group, machine).await,
             (Ok(machine), Beginning::Join) => self.host.join(group, machine).await,
             (Ok(machine), Beginning::Create(first)) => self.host.create(group, first, machine).await,
@@ -244,7 +260,8 @@ impl<M: StateMachine> Supervisor<M> {
         let replica = started.inspect_err(|e| {
             if self.is_stored(group) {
                 let reason = match e {
-                    _ if !has_machine => Some(FailureReason::StateMachine),
+                    _ if factory_failure.is_some() => factory_failure,
+                    Error::Storage(NodeError::Storage(e)) if e.is_shortage() => Some(FailureReason::Shortage),
                     Error::Failed { .. } => self.host.failure(group),
                     _ => None,
                 };
@@ -352,15 +369,21 @@ impl<M: StateMachine> Supervisor<M> {
         self.start_replica(group, Beginning::Join).await.map(drop)
     }
 
-    async fn delete_strays(this: Weak<Self>, context: Arc<Context>) {
+    /// Deletes strays, and restarts the replicas that have failed in a shortage.
+    async fn review_suspects(this: Weak<Self>, context: Arc<Context>) {
         for round in 0.. {
             sleep(context.settings.ticks(STRAY_ROUND_TICKS)).await;
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
             this.adopt_unsupervised();
             for suspect in this.suspects.due(host, round) {
+                let group = suspect.group();
+                if this.has_met_shortage(group) {
+                    // A failure is recorded as the replica's, and the next round tries again.
+                    drop(this.run(group, move |this| this.restart_after_shortage(group)));
+                }
                 // A running replica that is empty waits for its first snapshot, or is abandoned.
-                if suspect.has_failed() || !this.is_empty(suspect.group()) {
+                if suspect.has_failed() || !this.is_empty(group) {
                     let is_stray = suspect.ask(host, round);
                     context.tasks.spawn(Self::delete_if_stray(Arc::downgrade(&this), suspect, is_stray));
                 }

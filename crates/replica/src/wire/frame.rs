@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use crate::wire::address_lookup::AddressLookup;
 use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cursor::{Cursor, put_u64};
+use crate::wire::group_lookup::GroupLookup;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::host_report::HostReport;
 use crate::wire::load::Load;
@@ -86,6 +87,12 @@ pub(crate) enum Body {
     HostReport(HostReport),
     /// The frame's group is 0, and its stamp is empty.
     AddressLookup(AddressLookup),
+    /// The frame's stamp is empty.
+    GroupLookup(GroupLookup),
+    /// The sender's disk is nearly full. The frame's group is 0, and its stamp is empty.
+    ShortOfSpace,
+    /// The sender has applied a command that makes the group's state smaller.
+    SpaceFreed,
 }
 
 fn invalid(what: String) -> io::Error {
@@ -178,6 +185,7 @@ impl Frame {
     /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
+            Body::GroupLookup(_) | Body::ShortOfSpace | Body::SpaceFreed => Protocol::V4,
             Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
             Body::Outvoted { .. } => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
@@ -207,6 +215,9 @@ impl Frame {
             Body::HostReport(_) => 16,
             Body::AddressLookup(_) => 17,
             Body::Outvoted { .. } => 18,
+            Body::GroupLookup(_) => 19,
+            Body::ShortOfSpace => 20,
+            Body::SpaceFreed => 21,
         });
         put_u64(to, self.group);
         self.stamp.encode(protocol, to);
@@ -264,6 +275,8 @@ impl Body {
             Body::Registration(message) => message.encode(to),
             Body::HostReport(report) => report.encode(to),
             Body::AddressLookup(lookup) => lookup.encode(to),
+            Body::GroupLookup(lookup) => lookup.encode(to),
+            Body::ShortOfSpace | Body::SpaceFreed => {}
             Body::Heartbeats { number, heartbeats } => {
                 let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
@@ -297,6 +310,9 @@ impl Body {
             16 => Body::HostReport(HostReport::decode(from)?),
             17 => Body::AddressLookup(AddressLookup::decode(from)?),
             18 => Body::Outvoted { index: from.u64()? },
+            19 => Body::GroupLookup(GroupLookup::decode(from)?),
+            20 => Body::ShortOfSpace,
+            21 => Body::SpaceFreed,
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
@@ -315,6 +331,7 @@ mod tests {
     use crate::wire::admin_request::Operation;
     use crate::wire::cluster_id::ClusterId;
     use crate::wire::golden;
+    use crate::wire::group_lookup::Whereabouts;
     use crate::wire::host_report::Availability;
     use crate::wire::registration::Announcement;
     use crate::wire::registry::Timeline;
@@ -386,12 +403,26 @@ mod tests {
                 });
             }
         }
+        if protocol.includes(Protocol::V4) {
+            frames.extend(frames_of_protocol_4());
+        }
         frames
+    }
+
+    fn frames_of_protocol_4() -> [Frame; 4] {
+        let whereabouts = Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4] };
+        let lookup = |lookup| Frame { group: 1, stamp: Stamp::default(), body: Body::GroupLookup(lookup) };
+        [
+            lookup(GroupLookup::Question { number: 8 }),
+            lookup(GroupLookup::Answer { number: 8, whereabouts }),
+            Frame { group: 0, stamp: Stamp::default(), body: Body::ShortOfSpace },
+            Frame { group: 1, stamp: stamp(Protocol::V4), body: Body::SpaceFreed },
+        ]
     }
 
     #[tokio::test]
     async fn frames_match_the_golden_files() {
-        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3] {
+        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4] {
             let mut bytes = Vec::new();
             frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);

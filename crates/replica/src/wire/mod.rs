@@ -10,6 +10,7 @@ pub(crate) mod envelope;
 pub(crate) mod frame;
 #[cfg(test)]
 pub(crate) mod golden;
+pub(crate) mod group_lookup;
 pub(crate) mod heartbeat;
 pub(crate) mod host_report;
 pub(crate) mod introduction;

@@ -12,7 +12,11 @@ impl Protocol {
     pub(crate) const V2: Protocol = Protocol(2);
     /// Adds replica ids, the registry, and the count of starts.
     pub(crate) const V3: Protocol = Protocol(3);
-    pub(crate) const NEWEST: Protocol = Protocol::V3;
+    /// Adds frames that locate a group, and that report on disk space.
+    pub(crate) const V4: Protocol = Protocol(4);
+    pub(crate) const NEWEST: Protocol = Protocol::V4;
+    /// The newest version that changes what a group stores. No group requires a later one.
+    pub(crate) const NEWEST_STORED: Protocol = Protocol::V3;
 
     /// Whether this version has everything that `other` has.
     pub(crate) fn includes(self, other: Protocol) -> bool {

@@ -167,7 +167,7 @@ async fn assert_unharmed(cluster: &Cluster) {
             once(cluster.replica(id).clone(), 10 * leader + id).await.unwrap();
             let status = cluster.replica(id).status().await.unwrap();
             assert!(!status.to_string().contains("lost its data"), "{status}");
-            assert!(status.members.iter().all(|member| member.protocol == Some(3)), "{status}");
+            assert!(status.members.iter().all(|member| member.protocol == Some(4)), "{status}");
         }
     }
 }

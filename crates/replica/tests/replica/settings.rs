@@ -63,7 +63,7 @@ async fn invalid_options_are_refused() {
         HostOptions::new().snapshot_every(0),
         HostOptions::new().largest_command(1 << 30),
         HostOptions::new().drivers(0),
-        HostOptions::new().max_protocol(4),
+        HostOptions::new().max_protocol(5),
         HostOptions::new().max_pending_bytes(0),
         HostOptions::new().cluster_name("x".repeat(256)),
         HostOptions::new().tick(Duration::ZERO),

@@ -139,6 +139,10 @@ async fn a_host_with_a_blocked_driver_hands_over_the_groups_of_its_other_driver(
     }
     let (_, blocking, other) = &hosts[1];
     status_when(other, |status| status.is_quiescent).await;
+    // The driver itself applies only the commands of a state machine that has been fast so far.
+    for _ in 0..40 {
+        blocking.propose(1).await.unwrap();
+    }
     blocking.transfer_leader(2).await.unwrap();
     other.transfer_leader(1).await.unwrap();
     blocks.store(true, Ordering::Relaxed);

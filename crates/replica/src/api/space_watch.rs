@@ -1,0 +1,56 @@
+//! Measures the free space of the host's disk, and reports a shortage before the disk is full.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::raft::RaftLog;
+use tokio::time::sleep;
+
+use crate::context::Context;
+
+/// By default a host keeps this fraction of the space that its log has had, up to a limit.
+const KEPT_FRACTION: u64 = 8;
+const MAX_KEPT_BYTES: u64 = 256 << 20;
+
+/// The next measurement comes before writes at this rate could use up the space.
+const FASTEST_BYTES_PER_MILLISECOND: u64 = 1 << 20;
+const MAX_INTERVAL_TICKS: u64 = 20;
+
+#[derive(Clone, Copy)]
+struct SpaceSample {
+    /// Includes the log's spare segments, which it can reuse.
+    free: u64,
+    used_by_log: u64,
+}
+
+impl SpaceSample {
+    /// Blocks. `None` if the disk does not know its free space.
+    fn take(log: &RaftLog) -> Option<SpaceSample> {
+        let free = log.wal().disk().free_space().ok()?;
+        let stats = log.wal().stats();
+        Some(SpaceSample { free: free.saturating_add(stats.spare_bytes), used_by_log: stats.disk_bytes })
+    }
+}
+
+/// Runs for as long as the host does.
+pub(super) async fn watch_space(log: RaftLog, context: Arc<Context>) {
+    let settings = &context.settings;
+    let longest_interval = settings.ticks(MAX_INTERVAL_TICKS);
+    // The disk's own size would mislead if other programs use most of it.
+    let mut capacity = 0;
+    loop {
+        let log = log.clone();
+        let Ok(Some(sample)) = context.tasks.block(move || SpaceSample::take(&log)).await else {
+            sleep(longest_interval).await;
+            continue;
+        };
+        capacity = sample.free.saturating_add(sample.used_by_log).max(capacity);
+        let kept = settings.min_free_bytes.unwrap_or(MAX_KEPT_BYTES.min(capacity / KEPT_FRACTION));
+        if sample.free < kept {
+            context.disk_space.record_shortage(context.id);
+        }
+        let until_short =
+            Duration::from_millis(sample.free.saturating_sub(kept) / FASTEST_BYTES_PER_MILLISECOND);
+        sleep(until_short.clamp(settings.tick, longest_interval)).await;
+    }
+}

@@ -1,0 +1,64 @@
+//! The hosts whose disks are nearly full, this one included.
+//!
+//! A group refuses to grow while its voters with enough space are no majority. The space that is
+//! left then serves the small groups, through which the application deletes data.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::settings::Settings;
+
+/// A shortage ends unless it is reported again within this many ticks.
+const SHORTAGE_TICKS: u64 = 15;
+
+pub(crate) struct DiskSpace {
+    lifetime: Duration,
+    /// Whether `reported` has entries. Every proposal asks, and must not contend.
+    has_reports: AtomicBool,
+    /// By host, the time of the last report.
+    reported: Mutex<BTreeMap<u64, Instant>>,
+}
+
+impl DiskSpace {
+    pub(super) fn new(settings: &Settings) -> DiskSpace {
+        DiskSpace {
+            lifetime: settings.ticks(SHORTAGE_TICKS),
+            has_reports: AtomicBool::new(false),
+            reported: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn record_shortage(&self, host: u64) {
+        let mut reported = self.reported.lock();
+        reported.insert(host, Instant::now());
+        self.has_reports.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_short(&self, host: u64) -> bool {
+        !self.short_among(&[host]).is_empty()
+    }
+
+    pub(crate) fn has_shortages(&self) -> bool {
+        self.has_reports.load(Ordering::Relaxed)
+    }
+
+    fn short_among(&self, hosts: &[u64]) -> Vec<u64> {
+        if !self.has_shortages() {
+            return Vec::new();
+        }
+        let mut reported = self.reported.lock();
+        reported.retain(|_, at| at.elapsed() < self.lifetime);
+        self.has_reports.store(!reported.is_empty(), Ordering::Relaxed);
+        hosts.iter().copied().filter(|host| reported.contains_key(host)).collect()
+    }
+
+    /// The voters that are short of space, if the others are no majority.
+    pub(crate) fn blocking_voters(&self, voters: &[u64]) -> Option<Vec<u64>> {
+        let short = self.short_among(voters);
+        (!short.is_empty() && 2 * short.len() >= voters.len()).then_some(short)
+    }
+}

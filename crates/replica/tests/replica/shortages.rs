@@ -1,0 +1,247 @@
+//! Disks that are nearly full, and descriptors or memory that run out for a while.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use seawall::io::Disk as _;
+use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
+use seawall_replica::{
+    Durable, Error, Factory, FailureReason, Host, HostOptions, InMemory, Partitions, Replica, StateMachine,
+    TroubleReason,
+};
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, Note, Syncing, host, host_with, once, status_with};
+use crate::mesh::Mesh;
+
+const DISK: u64 = 24 << 20;
+const MESSAGE: usize = 32 << 10;
+const EMFILE: i32 = 24;
+const ENOMEM: i32 = 12;
+
+/// Appends each command. An empty one deletes everything.
+type Topic = InMemory<Vec<u8>, Vec<u8>, ()>;
+
+fn topic() -> Topic {
+    InMemory::new(Vec::new(), |data, message| match message.is_empty() {
+        true => data.clear(),
+        false => data.extend(message),
+    })
+}
+
+struct Broker {
+    host: Host,
+    disk: SimDisk,
+    metadata: Replica<Topic>,
+    topic: Replica<Topic>,
+    _syncing: Syncing,
+}
+
+async fn brokers(spaces: [Option<u64>; 3], options: fn() -> HostOptions) -> Vec<Broker> {
+    let mesh = Mesh::default();
+    let mut brokers = Vec::new();
+    for (id, space) in (1..).zip(spaces) {
+        let disk = SimDisk::new();
+        disk.set_space(space);
+        let (host, syncing) = host_with(&mesh, id, &disk, options().retained_bytes(1 << 20)).await;
+        let metadata = host.create(0, 1..=3, topic()).await.unwrap();
+        let topic = host.create(1, 1..=3, topic()).await.unwrap();
+        brokers.push(Broker { host, disk, metadata, topic, _syncing: syncing });
+    }
+    sleep(Duration::from_secs(5)).await;
+    brokers
+}
+
+/// Writes 1.6 MB a second until a command fails, or more than a disk holds.
+async fn flood(topic: &Replica<Topic>) -> Result<(), Error> {
+    for _ in 0..DISK as usize / MESSAGE {
+        topic.propose(vec![1; MESSAGE]).await?;
+        sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
+}
+
+fn assert_lacks_space(result: Result<(), Error>) {
+    let e = result.unwrap_err();
+    assert!(e.had_no_effect() && e.is_transient() && e.to_string().contains("are nearly full"), "{e}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_not() {
+    let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
+    assert_lacks_space(flood(&brokers[0].topic).await);
+    sleep(Duration::from_secs(60)).await;
+    for broker in &brokers {
+        assert_lacks_space(broker.topic.propose(vec![1]).await);
+        broker.metadata.propose(b"delete the topic".to_vec()).await.unwrap();
+        assert!(broker.disk.free_space().unwrap() > 0);
+    }
+
+    let mut next = Vec::new();
+    for broker in &brokers {
+        broker.host.delete_group(1).await.unwrap();
+        next.push(broker.host.create(2, 1..=3, topic()).await.unwrap());
+    }
+    sleep(Duration::from_secs(10)).await;
+    for _ in 0..100 {
+        next[0].propose(vec![1; MESSAGE]).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_is_accepted_on_nearly_full_disks_and_frees_their_space() {
+    let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
+    assert_lacks_space(flood(&brokers[0].topic).await);
+    sleep(Duration::from_secs(1)).await;
+    brokers[1].topic.freeing_space().propose(Vec::new()).await.unwrap();
+    sleep(Duration::from_secs(8)).await;
+    for broker in &brokers {
+        assert!(broker.disk.free_space().unwrap() > DISK / 2);
+        broker.topic.propose(vec![1; MESSAGE]).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_space_refuses_only_if_it_has_no_majority_with_space() {
+    let one_short = brokers([None, None, Some(DISK)], HostOptions::new).await;
+    one_short[0].topic.transfer_leader(1).await.unwrap();
+    flood(&one_short[0].topic).await.unwrap();
+
+    let two_short = brokers([None, Some(DISK), Some(DISK)], HostOptions::new).await;
+    assert_lacks_space(flood(&two_short[0].topic).await);
+    two_short[1].disk.set_space(None);
+    sleep(Duration::from_secs(3)).await;
+    two_short[0].topic.propose(vec![1; MESSAGE]).await.unwrap();
+}
+
+/// Releases before `min_free_bytes` wrote until the last byte, and a program may rely on that.
+#[tokio::test(start_paused = true)]
+async fn without_a_minimum_a_group_writes_although_little_space_is_left() {
+    for (options, accepts) in
+        [(HostOptions::new as fn() -> HostOptions, false), (|| HostOptions::new().min_free_bytes(0), true)]
+    {
+        let brokers = brokers([None; 3], options).await;
+        brokers[0].topic.propose(vec![1; 100_000]).await.unwrap();
+        for _ in 0..40 {
+            brokers[0].topic.propose(vec![1; MESSAGE]).await.unwrap();
+        }
+        brokers.iter().for_each(|broker| broker.disk.set_space(Some(DISK)));
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(brokers[0].topic.propose(vec![1]).await.is_ok(), accepts);
+    }
+}
+
+fn lacking(errno: i32) -> FaultPlan {
+    let calls = [Call::Create, Call::Open, Call::List].into_iter();
+    calls.fold(FaultPlan::none(), |plan, call| plan.with(Trigger::From(call, 0), Fault::Os(errno)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_resumes_when_it_has_descriptors_or_memory_again() {
+    for errno in [EMFILE, ENOMEM] {
+        let cluster = Cluster::of_three(1).await;
+        cluster.settle().await;
+        cluster.replica(1).transfer_leader(1).await.unwrap();
+        let disk = &cluster.servers[&3].disk;
+        disk.plan(lacking(errno));
+        for command in 0..40 {
+            cluster.replica(1).propose(Note(command, 50_000)).await.unwrap();
+        }
+        status_with(cluster.replica(3), TroubleReason::Shortage).await;
+        sleep(Duration::from_secs(15)).await;
+        disk.plan(FaultPlan::none());
+        once(cluster.replica(3).clone(), 40).await.unwrap();
+        assert_eq!(cluster.journal().await, Vec::from_iter(0..=40));
+    }
+}
+
+/// A counter in a database that cannot be opened or written while the flag is set.
+#[derive(Clone, Default)]
+struct Database {
+    lacks_memory: Arc<AtomicBool>,
+    sum: u64,
+}
+
+impl Database {
+    fn call(&self) -> io::Result<()> {
+        match self.lacks_memory.load(Ordering::Relaxed) {
+            true => Err(io::ErrorKind::OutOfMemory.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Factory for Database {
+    type Machine = Database;
+
+    fn open(&self, _: u64) -> io::Result<Database> {
+        self.call().map(|()| self.clone())
+    }
+}
+
+impl StateMachine for Database {
+    type Command = u64;
+    type Answer = u64;
+
+    fn apply(&mut self, add: u64) -> u64 {
+        self.sum += add;
+        self.sum
+    }
+
+    fn save(&self, to: &mut dyn io::Write) -> io::Result<()> {
+        to.write_all(&self.sum.to_le_bytes())
+    }
+
+    fn load(&mut self, from: &mut dyn io::Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        from.read_exact(&mut bytes).map(|()| self.sum = u64::from_le_bytes(bytes))
+    }
+
+    fn durable(&mut self) -> Option<&mut dyn Durable> {
+        Some(self)
+    }
+}
+
+impl Durable for Database {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, _: &[u8]) -> io::Result<()> {
+        self.call()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
+    let database = Database::default();
+    let disk = SimDisk::new();
+    let (first, syncing) = host(&Mesh::default(), 1, &disk).await;
+    let partitions = Partitions::start(&first, .., database.clone()).await.unwrap();
+    let replica = partitions.create(7, [1]).await.unwrap().unwrap();
+    replica.propose(1).await.unwrap();
+
+    database.lacks_memory.store(true, Ordering::Relaxed);
+    assert!(matches!(replica.propose(2).await, Err(Error::Failed { .. })));
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(first.failure(7), Some(FailureReason::Shortage));
+    database.lacks_memory.store(false, Ordering::Relaxed);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(partitions.get(7).unwrap().propose(4).await.unwrap(), 7);
+
+    // The shortage may also be there at the host's start.
+    drop((first, syncing, partitions, replica));
+    database.lacks_memory.store(true, Ordering::Relaxed);
+    let (second, _syncing) = host(&Mesh::default(), 1, &disk.crash(CrashStyle::KeepAll)).await;
+    let partitions = Partitions::start(&second, .., database.clone()).await.unwrap();
+    assert!(partitions.get(7).is_none());
+    database.lacks_memory.store(false, Ordering::Relaxed);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(partitions.get(7).unwrap().propose(8).await.unwrap(), 15);
+}
