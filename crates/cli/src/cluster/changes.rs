@@ -1,6 +1,7 @@
 //! Carries out a plan that gives hosts replicas, a few groups at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanBytes, HumanDuration};
@@ -17,7 +18,36 @@ use crate::failure::Failure;
 use crate::output::{self, Format, say};
 
 /// The results by position in the plan. A change that was not tried has none.
-type Outcomes = BTreeMap<usize, Result<(), String>>;
+type Outcomes = BTreeMap<usize, Result<(), ChangeError>>;
+
+#[derive(Debug)]
+enum ChangeError {
+    /// The state of the cluster shows that the change cannot succeed.
+    Impossible {
+        why: String,
+    },
+    NoAgent,
+    NotCaughtUp {
+        why: String,
+    },
+    Call {
+        endpoint: String,
+        source: AdminError,
+    },
+}
+
+impl fmt::Display for ChangeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&printable(&match self {
+            ChangeError::Impossible { why } | ChangeError::Call { source: AdminError::Refused(why), .. } => {
+                why.clone()
+            }
+            ChangeError::NoAgent => "no host that answered runs the group".to_owned(),
+            ChangeError::NotCaughtUp { why } => format!("the new replica has not caught up: {why}"),
+            ChangeError::Call { endpoint, source } => format!("{endpoint}: {source}"),
+        }))
+    }
+}
 
 /// Less data than this moves at once, so its progress is not shown.
 const NOTABLE_BYTES: u64 = 1 << 20;
@@ -98,8 +128,8 @@ fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {
 fn print_json(plan: &Plan, outcomes: &Outcomes, is_dry_run: bool) {
     let row = |(number, change): (usize, &Change)| {
         let outcome = outcomes.get(&number);
-        let error = outcome.and_then(|outcome| outcome.as_ref().err());
-        let is_done = outcome == Some(&Ok(()));
+        let error = outcome.and_then(|outcome| outcome.as_ref().err()).map(ToString::to_string);
+        let is_done = matches!(outcome, Some(Ok(())));
         json!({ "group": change.group, "from": change.from(), "to": change.to, "done": is_done, "error": error })
     };
     let rows: Vec<_> = plan.changes.iter().enumerate().map(row).collect();
@@ -114,7 +144,7 @@ fn refused(cluster: &Cluster, plan: &Plan) -> Outcomes {
             Some(from) => refusals::of_replacement(cluster, group, from, change.to),
             None => refusals::of_any_change(cluster, group),
         };
-        Some((number, Err(why?)))
+        Some((number, Err(ChangeError::Impossible { why: why? })))
     };
     plan.changes.iter().enumerate().filter_map(refuse).collect()
 }
@@ -178,15 +208,12 @@ fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<Host
     Some(calls)
 }
 
-async fn make(calls: Option<Vec<HostCall>>, timeout: Duration) -> Result<(), String> {
-    for HostCall { client, call } in calls.ok_or("no host that answered runs the group")? {
+async fn make(calls: Option<Vec<HostCall>>, timeout: Duration) -> Result<(), ChangeError> {
+    for HostCall { client, call } in calls.ok_or(ChangeError::NoAgent)? {
         let is_wait = matches!(call, AdminCall::CatchUp { .. });
         client.call::<()>(call, timeout).await.map_err(|e| match e {
-            AdminError::Refused(why) if is_wait => {
-                printable(&format!("the new replica has not caught up: {why}"))
-            }
-            AdminError::Refused(why) => printable(&why),
-            other => printable(&format!("{}: {other}", client.endpoint())),
+            AdminError::Refused(why) if is_wait => ChangeError::NotCaughtUp { why },
+            source => ChangeError::Call { endpoint: client.endpoint().to_owned(), source },
         })?;
     }
     Ok(())

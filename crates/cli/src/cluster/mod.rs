@@ -7,6 +7,7 @@
 mod changes;
 mod delete;
 mod leadership;
+mod maintenance;
 mod plan;
 mod refusals;
 mod spread;
@@ -19,6 +20,7 @@ use seawall_replica::Tls;
 use seawall_replica::admin::AdminClient;
 use seawall_replica::admin::cluster::{Cluster, ClusterError};
 
+use self::maintenance::MaintenanceOptions;
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::Format;
@@ -129,6 +131,23 @@ enum Command {
         #[command(flatten)]
         options: ChangeOptions,
     },
+    /// Have each host copy its log into the directory that `HostOptions::backup_dir` names
+    ///
+    /// Exit status: 0 done; 2 a host has failed; 3 a host has not answered.
+    Backup {
+        /// A name that no earlier backup has; by default, the present time
+        name: Option<String>,
+        #[command(flatten)]
+        options: MaintenanceOptions,
+    },
+    /// Have each host load its encryption keys again, and rewrite its log under the newest
+    ///
+    /// Exit status: 0 done; 2 a host has failed; 3 a host has not answered, no host has a new key,
+    /// or a log still needs an earlier one.
+    RotateKey {
+        #[command(flatten)]
+        options: MaintenanceOptions,
+    },
     /// Make a host the leader of a group, until it stops, fails or is drained
     TransferLeader {
         group: u64,
@@ -234,6 +253,12 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
             }
             Command::Delete { group, options } => {
                 delete::run(&cluster().await?, *group, options, format).await
+            }
+            Command::Backup { name, options } => {
+                maintenance::back_up(&cluster().await?, name.as_deref(), options, format).await
+            }
+            Command::RotateKey { options } => {
+                maintenance::rotate_key(&cluster().await?, options, format).await
             }
             Command::TransferLeader { group, host, options } => {
                 leadership::transfer(&cluster().await?, *group, *host, options, format).await

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use seawall::Options;
+use seawall::encryption::{Encryption, KeyFile};
 use seawall::raft::RaftOptions;
 use seawall_replica::{Host, HostOptions, InMemory, Partitions, Tcp};
 use serde_json::{Value, json};
@@ -50,6 +51,14 @@ impl Cluster {
     }
 
     fn with(configure: impl Fn(HostOptions) -> HostOptions, voters: &[u64]) -> Cluster {
+        Cluster::with_logs(configure, voters, |_| Options::new())
+    }
+
+    fn with_logs(
+        configure: impl Fn(HostOptions) -> HostOptions,
+        voters: &[u64],
+        wal: impl Fn(u64) -> Options,
+    ) -> Cluster {
         let runtime = Runtime::new().unwrap();
         let slow_runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name(SLOW_THREAD)
@@ -66,7 +75,7 @@ impl Cluster {
         for (id, tcp) in (1..).zip(listeners) {
             let endpoint = address(&listen(id));
             let options = HostOptions::new().tick(Duration::from_millis(30)).transport(tcp).admin(&endpoint);
-            let log = RaftOptions::new().node_id(id).wal(Options::new().segment_size(1 << 20));
+            let log = RaftOptions::new().node_id(id).wal(wal(id).segment_size(1 << 20));
             let starting = async {
                 let host = configure(options)
                     .start_in(dir.path().join(id.to_string()), log, addresses.clone())
@@ -348,4 +357,69 @@ fn a_partition_is_deleted_on_all_hosts() {
     cluster.stop(3);
     deletions.push(cluster.json("delete 6", 3));
     check("cluster delete", deletions, [], &[]);
+}
+
+#[test]
+fn each_host_stores_a_backup_below_its_own_directory_for_them() {
+    assert!(Cluster::start().run("backup", 2).contains("set `HostOptions::backup_dir`"));
+
+    let backups = TempDir::new().unwrap();
+    let mut cluster = Cluster::with(|options| options.backup_dir(backups.path()), &[1, 2, 3]);
+    cluster.propose(5, "in the backup");
+    let mut documents = vec![cluster.json("backup monday --dry-run", 0)];
+    assert_eq!(backups.path().read_dir().unwrap().count(), 0);
+    documents.push(cluster.json("backup monday", 0));
+    let copy = backups.path().join("monday/host-1");
+    assert_eq!(documents[1]["hosts"][0]["result"]["path"], copy.to_str().unwrap());
+    assert!(seawall(&["verify", copy.to_str().unwrap()]).status.success());
+    assert!(text(&seawall(&["dump", copy.to_str().unwrap(), "--replica"])).contains("in the backup"));
+
+    documents.push(cluster.json("backup monday --host 2", 2));
+    for name in ["../outside", "/tmp", ".."] {
+        assert!(cluster.run(&format!("backup {name}"), 2).contains("a backup's name has"));
+    }
+    cluster.stop(3);
+    assert!(cluster.run("backup", 3).contains("hosts [3] were left out"));
+    cluster.run("backup --host 3", 2);
+    check("cluster backup", documents, [], &[]);
+}
+
+#[test]
+fn the_keys_of_all_hosts_are_rotated_while_they_run() {
+    assert!(Cluster::start().run("rotate-key", 2).contains("without `Options::encryption`"));
+
+    let keys = TempDir::new().unwrap();
+    let file = |id: u64| keys.path().join(id.to_string());
+    let old: Vec<_> = (1..=4).map(|id| KeyFile::new(file(id)).create().unwrap().to_string()).collect();
+    let encrypted = |id| Options::new().encryption(Encryption::from_key_file(file(id)).unwrap());
+    let cluster = Cluster::with_logs(|options| options, &[1, 2, 3], encrypted);
+    cluster.propose(5, "under the old key");
+    assert!(cluster.run("rotate-key", 3).contains("run `seawall key add`"));
+
+    let new: Vec<_> = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).collect();
+    let mut documents = vec![cluster.json("rotate-key --dry-run", 0), cluster.json("rotate-key", 0)];
+    for (id, number) in (1..=3).zip(0..) {
+        assert_eq!(documents[1]["hosts"][number]["result"]["retired"], json!([old[number]]));
+        let needed = cluster.hosts[&id].0.log().unwrap().key_usage().unwrap().keys;
+        assert_eq!(needed, [new[number]].into());
+    }
+    cluster.propose(5, "under the new key");
+    let newest = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).last().unwrap();
+    let expected = format!("host 4: the log is rewritten under key {newest}");
+    assert!(cluster.run("rotate-key", 0).contains(&expected));
+
+    std::fs::write(file(2), "not a key").unwrap();
+    documents.push(cluster.json("rotate-key --host 2", 2));
+    cluster.propose(5, "the host keeps its keys");
+    let possible = [(".still_needed", json!([""])), (".unchecked", json!([""]))];
+    check("cluster rotate-key", documents, possible, &[]);
+}
+
+#[test]
+fn the_status_names_a_nearly_full_disk_and_a_remedy() {
+    let cluster = Cluster::with(|options| options.min_free_bytes(u64::MAX), &[1, 2, 3]);
+    cluster.propose(5, &"x".repeat(900_000));
+    cluster.propose(5, &"x".repeat(900_000));
+    let status = cluster.run("status --wait 1", 3);
+    assert!(status.contains("host 1: the disk is nearly full. Its largest group is 5 (1 MiB). Add space"));
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{AdminCall, CallRequest, GroupDetail};
-use super::overview;
+use super::{maintenance, overview};
 use crate::api::group_handle::after;
 use crate::api::host::Host;
 use crate::api::membership;
@@ -69,6 +69,8 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
             json(membership::add(&replica(host, group)?, member, votes).await?)
         }
         AdminCall::CatchUp { group } => json(catch_up(host, group, limit).await?),
+        AdminCall::Backup { ref name } => json(maintenance::back_up(host, name, limit).await?),
+        AdminCall::RotateKey => json(maintenance::rotate_key(host, limit).await?),
         AdminCall::Delete { group } => {
             let unfinished =
                 |_| Error::Undecided { group, why: "the deletion is still under way".to_owned() };

@@ -133,14 +133,11 @@ fn host_rows(cluster: &Cluster) -> Vec<HostRow> {
     cluster.replica_counts().into_iter().map(row).collect()
 }
 
-fn why_full(cluster: &Cluster, host: u64) -> String {
+fn remedy_for_space(cluster: &Cluster, host: u64) -> String {
     let size_here = |(id, group): (&u64, &Group)| Some((group.replicas.get(&host)?.bytes, *id));
     let largest = cluster.groups.iter().filter_map(size_here).max();
-    let largest = largest.map(|(bytes, id)| format!(" Its largest group is {id} ({} MiB).", bytes >> 20));
-    format!(
-        "the disk is full.{} Add space, or delete a partition with `seawall cluster delete`",
-        largest.unwrap_or_default()
-    )
+    let largest = largest.map(|(bytes, id)| format!("Its largest group is {id} ({} MiB). ", bytes >> 20));
+    format!("{}Add space, or delete a partition with `seawall cluster delete`", largest.unwrap_or_default())
 }
 
 fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Findings) {
@@ -157,9 +154,12 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
             continue;
         };
         if host.is_disk_full {
-            problems.add(&format!("host {id}: {}", why_full(cluster, id)), None);
+            problems.add(&format!("host {id}: the disk is full. {}", remedy_for_space(cluster, id)), None);
         } else if let Some(problem) = &host.log_problem {
             problems.add(&format!("host {id}: {problem}"), None);
+        } else if host.is_short_of_space {
+            let remedy = remedy_for_space(cluster, id);
+            problems.add(&format!("host {id}: the disk is nearly full. {remedy}"), None);
         }
         if host.is_certificate_expiring {
             problems.add(&format!("host {id}: its certificate is about to expire, or has expired"), None);

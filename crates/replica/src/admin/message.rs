@@ -91,6 +91,14 @@ pub enum AdminCall {
     Delete {
         group: u64,
     },
+    /// Copies the log below the host's directory for backups, and returns a
+    /// [`HostBackup`](super::HostBackup).
+    Backup {
+        name: String,
+    },
+    /// Loads the log's keys again, rewrites the log under the current one, and returns a
+    /// [`KeyRotation`](super::KeyRotation).
+    RotateKey,
 }
 
 /// The [`Status`](crate::Status) of one replica.

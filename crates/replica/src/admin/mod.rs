@@ -13,13 +13,15 @@
 //! * A caller cannot make the host hold more than one short request per connection, or a
 //!   connection for longer than its timeout.
 //! * A host acts only on its own replicas, and keeps no state for a client. Every call can be
-//!   repeated.
+//!   repeated, a backup under a new name.
+//! * A caller cannot make the host write outside its log's directory and its directory for backups.
 
 mod calls;
 mod client;
 pub mod cluster;
 mod describe;
 pub mod health;
+mod maintenance;
 mod message;
 mod overview;
 mod probe;
@@ -29,6 +31,7 @@ pub(crate) mod server;
 pub use self::calls::call_directly;
 pub use self::client::{AdminClient, AdminError};
 pub use self::describe::{EntryDescription, describe_conf_change, describe_entry};
+pub use self::maintenance::{HostBackup, KeyRotation};
 pub use self::message::{AdminCall, GroupDetail};
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::message::{CallRequest, Greeting};

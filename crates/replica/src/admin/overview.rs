@@ -35,6 +35,7 @@ pub struct HostOverview {
     /// Why the log does not work as it should.
     pub log_problem: Option<String>,
     pub is_disk_full: bool,
+    pub is_short_of_space: bool,
     pub free_bytes: Option<u64>,
     /// Whether the host runs `Partitions`.
     pub has_partitions: bool,
@@ -148,6 +149,7 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         is_drained: context.balancer.is_drained(),
         log_problem: log_problem(host),
         is_disk_full: host.log(0).is_ok_and(|log| log.wal().health().full.is_some()),
+        is_short_of_space: context.disk_space.is_short(context.id),
         free_bytes: disk.free_bytes,
         has_partitions: context.invitations.has_subscriber(),
         can_add: true,
@@ -243,7 +245,7 @@ fn defect(status: &Status) -> Option<&'static str> {
     [
         (has_diverged, "has diverged: replace it"),
         (node.corrupt.iter().any(|entry| entry.is_lost), "has a corrupt entry that no member can replace"),
-        (node.failed, "waits for disk space"),
+        (node.failed, "waits for disk space, or for another resource"),
         (node.forgotten.is_some(), "has lost its data, and does not vote yet"),
         (node.awaits_snapshot || !node.corrupt.is_empty(), "is being repaired"),
         (status.members.is_empty(), "is empty"),
