@@ -34,7 +34,8 @@ pub enum Property {
     NoEffect,
     /// A dropped proposal is not applied after a later one of the same replica.
     DroppedProposalOrder,
-    /// A command is refused as overload only if it would miss its timeout or exceed the memory.
+    /// A command is refused as overload only if it would miss its timeout or exceed the memory,
+    /// and for lack of space only if a disk has been limited.
     JustifiedRefusal,
     BoundedMemory,
     /// A membership change that is not forced leaves a majority that can do the work.
@@ -47,8 +48,8 @@ pub enum Property {
     DivergenceContained,
     /// A host, or a replica, fails or refuses to start only for a fault that is present.
     ExplainedFailure,
-    /// A replica resumes by itself once a full disk has space again.
-    ResumesAfterFullDisk,
+    /// A replica resumes by itself once a shortage, such as a full disk, has passed.
+    ResumesAfterShortage,
     /// A member with corrupt files heals from its peers.
     CorruptionHeals,
     /// A group with a healthy majority elects a leader.
@@ -57,6 +58,8 @@ pub enum Property {
     CatchesUp,
     /// A healthy member serves commands, reads and leader transfers.
     Serves,
+    /// Every healthy host can find the leader and the voters of a healthy group.
+    Locates,
     /// While `seawall cluster status` says "healthy", any one host may be stopped.
     HealthyVerdict,
     /// A command whose proposal is kept gets an outcome once its member serves.

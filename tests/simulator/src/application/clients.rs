@@ -1,6 +1,6 @@
 //! The clients of a replica. They run in its process, and show the oracle what they get.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall_replica::{Error, Proposal};
@@ -25,6 +25,13 @@ static SLOWEST_APPLY: AtomicU64 = AtomicU64::new(0);
 /// Tells the oracle that applying one command may take this long from now on.
 pub fn expect_apply_time(time: Duration) {
     SLOWEST_APPLY.fetch_max(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+}
+
+static MAY_LACK_SPACE: AtomicBool = AtomicBool::new(false);
+
+/// Tells the oracle that a disk may be full from now on.
+pub fn expect_full_disks() {
+    MAY_LACK_SPACE.store(true, Ordering::Relaxed);
 }
 
 /// A command that has no outcome yet. Dropping it tells the oracle that its proposal is dropped, so
@@ -55,6 +62,8 @@ impl<'a> Call<'a> {
                 if message.contains("overloaded") {
                     report::reached("a command is refused as overload");
                     check_refusal(self.handle, history.backlog(), &message);
+                } else if message.contains("nearly full") && !MAY_LACK_SPACE.load(Ordering::Relaxed) {
+                    fail(Property::JustifiedRefusal, format!("no disk has been limited, but: {message}"));
                 }
             }
             Err(Error::Forgotten { .. }) => report::reached("the outcome of a command is forgotten"),
@@ -201,7 +210,12 @@ pub async fn work(handle: &Handle, padding: u64, pause: Duration, mut random: Ra
 pub async fn propose(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Position, Error> {
     report::called("Replica::propose");
     let call = Call::begin(handle, kind, padding);
-    let outcome = timely(handle, handle.replica.propose(call.command)).await;
+    let mut replica = handle.replica.clone();
+    if padding % 5 == 1 {
+        report::called("Replica::freeing_space");
+        replica = replica.freeing_space();
+    }
+    let outcome = timely(handle, replica.propose(call.command)).await;
     call.end(&outcome);
     if let Ok(answer) = outcome
         && let Some(local) = local_state(handle).await

@@ -27,7 +27,8 @@ pub enum Cause {
     Poison(SkippedCommand),
     OldApplication,
     DiskError,
-    FullDisk,
+    /// A full disk, or a lack of descriptors or memory.
+    Shortage,
     Corruption,
     /// The replica holds entries that an operator has discarded, or cannot show that it does not.
     Stranded,
@@ -58,7 +59,9 @@ impl Cause {
             FailureReason::OtherHistory if is_stranded || has_bit_rot => Some(Cause::Stranded),
             FailureReason::LedAfterRemoval if is_stranded => Some(Cause::Stranded),
             FailureReason::Storage if conditions.had_disk_error => Some(Cause::DiskError),
-            FailureReason::Storage if conditions.had_full_disk => Some(Cause::FullDisk),
+            FailureReason::Storage | FailureReason::Shortage if conditions.had_shortage => {
+                Some(Cause::Shortage)
+            }
             FailureReason::Storage if has_bit_rot => Some(Cause::Corruption),
             _ => None,
         }

@@ -28,9 +28,9 @@ pub struct Conditions {
     pub fails_saves: bool,
     /// A call on the disk is going to fail.
     pub has_fault_plan: bool,
-    /// Whether the present process has met a disk that returned an error, or was full.
+    /// Whether the present process has met a disk that returned an error, or a shortage.
     pub had_disk_error: bool,
-    pub had_full_disk: bool,
+    pub had_shortage: bool,
 }
 
 #[derive(Debug, Default)]

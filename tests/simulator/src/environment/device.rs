@@ -53,9 +53,11 @@ impl<T: ?Sized> Device<T> {
             network::end_process(pid, Death::PowerFailure);
         }
         kernel::unaccounted(|| call(&self.inner)).inspect_err(|e| {
-            if matches!(e.raw_os_error(), Some(libc::EIO | libc::EMFILE)) {
+            if e.raw_os_error() == Some(libc::EIO) {
                 report::reached(format_args!("a call on a disk fails: {kind:?}"));
                 self.conditions.with(|now| now.had_disk_error = true);
+            } else if seawall::error::is_shortage(e) {
+                self.conditions.with(|now| now.had_shortage = true);
             }
         })
     }

@@ -104,7 +104,7 @@ fn heal_hosts(world: &'static World, hosts: &BTreeSet<u64>) {
         server.conditions.with(|now| {
             *now = Conditions {
                 had_disk_error: now.had_disk_error,
-                had_full_disk: now.had_full_disk,
+                had_shortage: now.had_shortage,
                 ..Conditions::default()
             }
         });
@@ -238,7 +238,7 @@ fn restart_after_failed_start(world: &'static World, server: &'static Server) ->
     if server.volume().has_bit_rot && is_corrupt && may_be_needed(world, server) {
         note(format_args!("{} gets a new disk", server.site));
         server.swap_volume(share(Volume::empty()));
-    } else if !server.conditions.with(|now| now.had_disk_error || now.had_full_disk) {
+    } else if !server.conditions.with(|now| now.had_disk_error || now.had_shortage) {
         let property =
             if server.volume().has_bit_rot { Property::CorruptionHeals } else { Property::ExplainedFailure };
         fail(property, format!("{} cannot start: {error}", server.site));
@@ -296,8 +296,8 @@ async fn follow_advice_for(
         Some(Cause::Stranded) => {
             return process.call(process.delete_replica(group.group)).await == Some(true);
         }
-        Some(Cause::FullDisk) if process.replicas.has_failed(group.group) => {
-            fail(Property::ResumesAfterFullDisk, format!("{}: {message}", server.site))
+        Some(Cause::Shortage) if process.replicas.has_failed(group.group) => {
+            fail(Property::ResumesAfterShortage, format!("{}: {message}", server.site))
         }
         Some(Cause::Corruption) if process.replicas.has_failed(group.group) => {
             fail(Property::CorruptionHeals, format!("{}: {message}", server.site))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use seawall_replica::Status;
 use tokio::time::{sleep, timeout};
 
-use super::actions::shut_down;
+use super::actions::{Action, shut_down};
 use super::assessment::observe;
 use super::recovery::{POLL, SOON, follow_advice};
 use super::server::Server;
@@ -16,7 +16,7 @@ use crate::application::{Process, clients};
 use crate::kernel;
 use crate::oracle::Incarnation;
 use crate::random::Random;
-use crate::report::{Property, fail, note};
+use crate::report::{self, Property, fail, note};
 use crate::scenario::SHORT_LOG_BYTES;
 
 /// The time within which a healthy member must serve after a restart, besides its round trips.
@@ -31,6 +31,7 @@ const LOG_ALLOWANCE: u64 = 16 << 20;
 pub async fn check_steady_state(world: &'static World, random: &mut Random) {
     if let Some(group) = world.pick_group(random) {
         check_compaction(world, group).await;
+        check_location(world, group, world.pick_server(random)).await;
     }
     for group in world.live_groups() {
         // A leader keeps calling a member whose host is up, but was told to delete the group.
@@ -46,6 +47,34 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
     super::leader_placement::check_leader_placement(world).await;
     check_strays(world).await;
     check_space(world).await;
+}
+
+/// A host finds a group, whether it is a member or not.
+async fn check_location(
+    world: &'static World,
+    group: &'static Incarnation,
+    server: &'static Server,
+) -> Option<()> {
+    // A host with an earlier history may be refused by the others until an operator resets it.
+    let may_be_apart = world.plans(|action| action == Action::Stray || action.replaces_volumes());
+    if may_be_apart || !world.are_all_upgraded() {
+        return None;
+    }
+    let process = server.process()?;
+    let deadline = kernel::now() + SOON;
+    loop {
+        report::called("Host::locate");
+        let locating = async move { Some(process.service()?.host.locate(group.group).await) };
+        let found = process.call(locating).await??;
+        let voters = Vec::from_iter(group.membership().newest().voters.iter().copied());
+        if found.as_ref().is_ok_and(|it| it.voters == voters && it.leader == world.leader_of(group)) {
+            return Some(());
+        }
+        if kernel::now() > deadline {
+            fail(Property::Locates, format!("{} looks for {group}, and gets {found:?}", server.site));
+        }
+        sleep(POLL).await;
+    }
 }
 
 /// `Partitions` deletes the replicas of the groups that a host has left, without the operator.

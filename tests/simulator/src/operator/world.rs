@@ -146,7 +146,7 @@ impl World {
         server.conditions.with(|now| {
             now.has_fault_plan = false;
             now.had_disk_error = false;
-            now.had_full_disk = is_limited;
+            now.had_shortage = is_limited;
         });
         note(format_args!("{} starts", server.site));
         let mut state = server.state();

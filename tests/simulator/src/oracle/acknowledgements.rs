@@ -18,7 +18,7 @@ struct Electorate {
     since: u64,
 }
 
-/// What a commit rests on.
+/// The copies that make up the majority of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     /// The followers alone are a majority, or the voters have just changed.

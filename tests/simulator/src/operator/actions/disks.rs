@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use seawall::io::sim::{Call, Fault, FaultPlan, SECTOR, SimDisk, SyncFailure, Trigger};
 use seawall::io::{Access, Disk as _};
+use seawall_replica::admin::{AdminCall, call_directly};
 use tokio::time::{sleep, timeout};
 
 use super::Step;
-use crate::application::clients::{expect_apply_time, insist};
+use crate::application::clients::{expect_apply_time, expect_full_disks, insist};
 use crate::application::hooks::{Aim, next_moment};
 use crate::application::{COMMAND_MARKER, Process};
 use crate::environment::network::Death;
@@ -25,11 +26,34 @@ impl Step {
         let volume = server.state().volume;
         let headroom = self.random.one_of([0, 0, 10_000, 3 * self.world.scenario.segment_size]);
         let limit = volume.lock().used_bytes() + headroom;
+        expect_full_disks();
         volume.lock().disk.set_space(Some(limit));
-        server.conditions.with(|now| now.had_full_disk = true);
+        server.conditions.with(|now| now.had_shortage = true);
         self.fault_lasts().await;
         note(format_args!("{} has disk space again", server.site));
         volume.lock().disk.set_space(None);
+        Some(())
+    }
+
+    pub(super) async fn shortage(&mut self) -> Option<()> {
+        let server = self.pick_server();
+        server.process()?;
+        self.begin(server.site);
+        let plan = match self.random.one_of([libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::EDQUOT]) {
+            libc::EDQUOT => {
+                expect_full_disks();
+                FaultPlan::none().with(Trigger::From(Call::Create, 0), Fault::Os(libc::EDQUOT))
+            }
+            lacking => [Call::Create, Call::Open, Call::List]
+                .into_iter()
+                .fold(FaultPlan::none(), |plan, call| plan.with(Trigger::From(call, 0), Fault::Os(lacking))),
+        };
+        server.conditions.with(|now| now.has_fault_plan = true);
+        let volume = server.state().volume;
+        volume.lock().disk.plan(plan);
+        self.fault_lasts().await;
+        note(format_args!("the shortage of {} has passed", server.site));
+        volume.lock().disk.plan(FaultPlan::none());
         Some(())
     }
 
@@ -56,8 +80,7 @@ impl Step {
         self.world.scenario.is_encrypted.then_some(())?;
         let process = self.hit_server().process()?;
         let rewriting = async move {
-            let log = process.service()?.log;
-            tokio::task::spawn_blocking(move || log.reencrypt()).await.ok()?.ok()
+            call_directly(&process.service()?.host, AdminCall::RotateKey, Duration::MAX).await.ok()
         };
         process.call(rewriting).await??;
         report::reached("a log is rewritten under another key");
@@ -73,7 +96,7 @@ impl Step {
             1 => FaultPlan::none().with(Trigger::Nth(Call::Write, nth), Fault::Os(libc::EIO)),
             2 => FaultPlan::none().with(Trigger::Nth(Call::Rename, 0), Fault::Os(libc::EIO)),
             3 => FaultPlan::none().with(Trigger::Nth(Call::Read, nth), Fault::Os(libc::EIO)),
-            _ => FaultPlan::none().with(Trigger::From(Call::Create, 0), Fault::Os(libc::EMFILE)),
+            _ => FaultPlan::none().with(Trigger::From(Call::Create, 0), Fault::Os(libc::EIO)),
         };
         server.conditions.with(|now| now.has_fault_plan = true);
         server.volume().disk.plan(plan);
@@ -89,7 +112,7 @@ impl Step {
         sleep(SETTLED).await;
         let conditions = server.conditions.with(|now| now.clone());
         let is_slow = conditions.is_disk_stalled || !conditions.sync_delay.is_zero();
-        let is_faulty = is_slow || conditions.had_full_disk || conditions.has_fault_plan;
+        let is_faulty = is_slow || conditions.had_shortage || conditions.has_fault_plan;
         // Corruption of a block that nothing proves durable looks like a torn write.
         let is_settled = process.is_alive() && calls(server) == before && !is_faulty;
         is_settled.then_some((server, process))
@@ -136,7 +159,7 @@ impl Step {
         let group = self.random.choose(world.groups_on(server))?;
         let leader = world.server(world.leader_of(group).filter(|id| *id != server.id)?).process()?;
         let voters = group.membership().newest().voters.clone();
-        // With a voter down, the commit rests on the block that is about to rot.
+        // With a voter down, the commit depends on the block that is about to rot.
         let lagging =
             self.random.choose(voters.into_iter().filter(|id| ![server.id, leader.id()].contains(id)))?;
         if !self.random.one_in(3) {
@@ -153,7 +176,7 @@ impl Step {
             let membership = group.membership();
             membership.newest().voters.len() >= 3 && !membership.has_undecided_change()
         };
-        let is_sound = !server.volume().has_bit_rot && !server.conditions.with(|now| now.had_full_disk);
+        let is_sound = !server.volume().has_bit_rot && !server.conditions.with(|now| now.had_shortage);
         (is_sound && world.may_lose_data(server) && world.groups_on(server).iter().all(has_spare_voter))
             .then_some(())?;
         server.stop(Death::PowerFailure);

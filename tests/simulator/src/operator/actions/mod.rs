@@ -91,7 +91,7 @@ pub enum Action {
     Upgrade,
     RollBackLibrary,
     RollBackApplication,
-    /// Rewrites a running host's log under its current key.
+    /// Rotates a running host's key, as `seawall cluster rotate-key` does.
     Reencrypt,
 
     ReplaceDisk,
@@ -104,6 +104,8 @@ pub enum Action {
     CloneHost,
 
     FullDisk,
+    /// A process lacks file descriptors, memory or a quota for a while.
+    Shortage,
     SlowDisk,
     StallDisk,
     DiskError,
@@ -172,8 +174,12 @@ impl Action {
         (Action::AddLearner..=Action::Stray).contains(&self)
     }
 
+    pub(super) fn replaces_volumes(self) -> bool {
+        (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
+    }
+
     pub fn starts_empty_replicas(self) -> bool {
-        self.changes_groups() || (Action::ReplaceDisk..=Action::CloneHost).contains(&self)
+        self.changes_groups() || self.replaces_volumes()
     }
 
     /// For an action that starts another.
@@ -246,6 +252,7 @@ impl Action {
             Action::RollBackImage => step.roll_back_image().await,
             Action::CloneHost => step.clone_host().await,
             Action::FullDisk => step.full_disk().await,
+            Action::Shortage => step.shortage().await,
             Action::SlowDisk => step.slow_disk().await,
             Action::StallDisk => step.stall_disk().await,
             Action::DiskError => step.disk_error().await,
