@@ -1,6 +1,6 @@
-//! A replicated counter. Run `cargo run -p seawall-replica --example counter 1`, and the same with
-//! 2 and 3, each in its own terminal. Type a number to add it. Stop one member, and start it again
-//! with `--restart` after its id.
+//! A replicated counter. Run `cargo run -p seawall-replica --example counter -- 1 --create`, and
+//! the same with 2 and 3, each in its own terminal. Type a number to add it. Stop one member, and
+//! start it again without `--create`.
 
 use seawall::raft::RaftOptions;
 use seawall_replica::{Host, InMemory};
@@ -17,10 +17,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let log = RaftOptions::new().node_id(id).open(format!("counter-{id}"))?;
     let addresses = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
     let host = Host::start(log, addresses).await?;
-    // `create` is for the first start. `open` refuses a directory that has lost the group.
-    let counter = match std::env::args().any(|arg| arg == "--restart") {
-        false => host.create(1, [1, 2, 3], InMemory::new(0, add)).await?,
-        true => host.open(1, InMemory::new(0, add)).await?,
+    // `create` is only for the first start. `open` refuses a directory that has lost the group.
+    let counter = match std::env::args().any(|arg| arg == "--create") {
+        true => host.create(1, [1, 2, 3], InMemory::new(0, add)).await?,
+        false => host.open(1, InMemory::new(0, add)).await?,
     };
 
     println!("member {id} is up: type a number to add it; anything else shows the sum");
