@@ -1,67 +1,109 @@
-//! The application: a list of messages in each partition, and its HTTP interface.
-//!
-//! | request | does |
-//! |---|---|
-//! | `POST /7` | appends the body to partition 7, and returns its offset |
-//! | `GET /7` | returns all its messages |
-//! | `GET /7/3` | returns the message at offset 3, and waits until there is one |
-//! | `DELETE /7` | deletes this host's replica; send it to all hosts |
-//!
-//! A host without a replica of the partition answers 404, and the client tries the next host.
+//! One host of the broker. It makes its partitions match the catalog of topics.
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::routing::get;
-use axum::{Json, Router};
-use seawall_replica::{Error, InMemory, Partitions, Replica};
+use std::time::Duration;
 
-#[derive(Default, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Messages(Vec<String>);
+use seawall_replica::{Error, Host, Partitions, Replica};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-impl seawall_replica::Json for Messages {}
+use crate::Fallible;
+use crate::catalog::{self, Catalog, Change, Metadata, Topic};
+use crate::partition::{self, Command, Partition};
 
-pub(crate) type Partition = InMemory<Messages, String, u64>;
+/// The interval of retention, and of further attempts after an error.
+const ROUND: Duration = Duration::from_secs(1);
 
-pub(crate) fn empty_partition() -> Partition {
-    InMemory::new(Messages::default(), |Messages(messages), message| {
-        messages.push(message);
-        messages.len() as u64 - 1
-    })
+#[derive(Clone)]
+pub(crate) struct Broker {
+    pub(crate) host: Host,
+    pub(crate) metadata: Replica<Metadata>,
+    pub(crate) partitions: Partitions<Partition>,
 }
 
-type Broker = State<Partitions<Partition>>;
-type HttpError = (StatusCode, String);
+impl Broker {
+    pub(crate) async fn start(host: &Host, is_new_cluster: bool) -> Result<Broker, Error> {
+        let metadata = match is_new_cluster {
+            true => host.create(catalog::GROUP, [1, 2, 3], catalog::empty()).await?,
+            // Opens the group if the log has it. A new host waits for `seawall cluster add`.
+            false => host.join(catalog::GROUP, catalog::empty()).await?,
+        };
+        // Opens the partitions that the log has, joins those that add this host, and deletes those
+        // that remove it.
+        let partitions = Partitions::start(host, 1.., |_| partition::empty()).await?;
+        Ok(Broker { host: host.clone(), metadata, partitions })
+    }
 
-fn replica(State(partitions): Broker, partition: u64) -> Result<Replica<Partition>, HttpError> {
-    partitions.get(partition).ok_or((StatusCode::NOT_FOUND, format!("partition {partition} is not here\n")))
-}
+    /// Proposes a change until it is applied. A second copy of it must have no effect.
+    pub(crate) async fn insist(&self, change: impl Fn() -> Change) -> Result<(), Error> {
+        loop {
+            match self.metadata.propose(change()).await {
+                Err(e) if e.is_transient() => sleep(ROUND).await,
+                done => return done,
+            }
+        }
+    }
 
-/// After 503 the client can safely send the request again, to any host.
-fn failed(e: Error) -> HttpError {
-    let status =
-        if e.had_no_effect() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
-    (status, format!("{e}\n"))
-}
+    /// Returns when the host has been retired, or its replica of the metadata has ended otherwise.
+    pub(crate) async fn follow_catalog(&self, http_address: &str) -> Result<(), Error> {
+        loop {
+            // A stale catalog could make a host with a new disk create a partition a second time.
+            match self.metadata.read(|metadata| metadata.state.clone()).await {
+                Ok(catalog) => {
+                    if let Err(e) = self.match_catalog(&catalog, http_address).await {
+                        eprintln!("trying again: {e}");
+                    }
+                    let change = self.metadata.wait_for(|now| (now.state != catalog).then_some(()));
+                    // The next read reports an error.
+                    drop(timeout(ROUND, change).await);
+                }
+                Err(e) if e.is_transient() => sleep(ROUND).await,
+                Err(Error::Removed { .. }) => return self.host.delete_group(catalog::GROUP).await,
+                Err(e) => return Err(e),
+            }
+        }
+    }
 
-async fn append(broker: Broker, Path(partition): Path<u64>, message: String) -> Result<Json<u64>, HttpError> {
-    replica(broker, partition)?.propose(message).await.map(Json).map_err(failed)
-}
+    async fn match_catalog(&self, catalog: &Catalog, http_address: &str) -> Fallible<()> {
+        let host = self.host.id();
+        // Deletions come first, because the other steps may need the space.
+        let stored = self.host.replicas().into_keys().filter(|group| *group != catalog::GROUP);
+        for partition in stored.filter(|partition| catalog.is_deleted(*partition)) {
+            self.partitions.delete(partition).await?;
+        }
+        if catalog.http_address(host).is_none_or(|known| known != http_address) {
+            self.metadata.propose(Change::SetHttpAddress { host, address: http_address.to_owned() }).await?;
+        }
+        for topic in catalog.topics().values() {
+            if topic.awaits(host) {
+                self.create_partitions(topic).await?;
+            }
+            self.apply_retention(topic).await?;
+        }
+        Ok(())
+    }
 
-async fn list(broker: Broker, Path(partition): Path<u64>) -> Result<Json<Vec<String>>, HttpError> {
-    replica(broker, partition)?.read(|machine| Json(machine.state.0.clone())).await.map_err(failed)
-}
+    async fn create_partitions(&self, topic: &Topic) -> Fallible<()> {
+        let mut creating = JoinSet::new();
+        for partition in topic.partitions.clone() {
+            let partitions = self.partitions.clone();
+            let voters = topic.first_voters(partition);
+            creating.spawn(async move { partitions.create(partition, voters).await });
+        }
+        creating.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let created = Change::Created { first_partition: topic.partitions.start, host: self.host.id() };
+        Ok(self.metadata.propose(created).await?)
+    }
 
-async fn consume(broker: Broker, Path((partition, offset)): Path<(u64, usize)>) -> Result<String, HttpError> {
-    replica(broker, partition)?.wait_for(|machine| machine.state.0.get(offset).cloned()).await.map_err(failed)
-}
-
-async fn delete(State(partitions): Broker, Path(partition): Path<u64>) -> Result<(), HttpError> {
-    partitions.delete(partition).await.map_err(failed)
-}
-
-pub(crate) fn routes(partitions: Partitions<Partition>) -> Router {
-    Router::new()
-        .route("/{partition}", get(list).post(append).delete(delete))
-        .route("/{partition}/{offset}", get(consume))
-        .with_state(partitions)
+    /// Trims the partitions that this host leads.
+    async fn apply_retention(&self, topic: &Topic) -> Result<(), Error> {
+        let Some(keep) = topic.retain else { return Ok(()) };
+        let replicas = topic.partitions.clone().filter_map(|partition| self.partitions.get(partition));
+        for replica in replicas.filter(Replica::is_leader) {
+            let count = replica.read_within(Duration::MAX, |it| it.state.retained().len() as u64).await?;
+            if count > keep {
+                replica.freeing_space().propose(Command::Trim { keep }).await?;
+            }
+        }
+        Ok(())
+    }
 }

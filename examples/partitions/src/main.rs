@@ -1,7 +1,12 @@
-//! A partitioned message broker. This file is all the glue between Seawall and the application,
-//! which is in `broker.rs`. The guide's chapter on partitioned services shows how to run it.
+//! A partitioned message broker. The guide's chapter on partitioned services shows how to run it.
+//!
+//! A metadata group holds the `catalog` of topics. Each host's `broker` follows it, and creates,
+//! trims and deletes the replicas of each `partition`. Clients use `http`.
 
 mod broker;
+mod catalog;
+mod http;
+mod partition;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,10 +15,12 @@ use clap::Parser;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use seawall::Options;
 use seawall::raft::RaftOptions;
-use seawall_replica::{HostOptions, Partitions, Tls};
-use tokio::task::JoinSet;
+use seawall_replica::{HostOptions, Tls};
 
-type Fallible<T> = Result<T, Box<dyn std::error::Error>>;
+use crate::broker::Broker;
+use crate::catalog::Change;
+
+type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 #[derive(Parser)]
 struct Args {
@@ -33,7 +40,10 @@ struct Args {
     /// The address for clients and Prometheus
     #[arg(long)]
     http: String,
-    /// Create partitions 1 to N on hosts 1, 2 and 3. Only for the cluster's first start
+    /// The directory for `seawall cluster backup`
+    #[arg(long)]
+    backups: Option<PathBuf>,
+    /// Found the cluster on hosts 1, 2 and 3, with partitions 1 to N. Only for its first start
     #[arg(long, value_name = "N", default_value_t = 0)]
     create: u64,
 }
@@ -69,6 +79,18 @@ async fn stop_signal() -> std::io::Result<()> {
     tokio::signal::ctrl_c().await
 }
 
+/// Ends only with an error. A retired host keeps running until it is stopped.
+async fn maintain(broker: &Broker, args: &Args) -> Fallible<()> {
+    if let partitions @ 1.. = args.create {
+        let name = || "default".to_owned();
+        broker
+            .insist(|| Change::CreateTopic { name: name(), partitions, retain: None, hosts: vec![1, 2, 3] })
+            .await?;
+    }
+    broker.follow_catalog(&args.http).await?;
+    std::future::pending().await
+}
+
 #[tokio::main]
 async fn main() -> Fallible<()> {
     let args = Args::parse();
@@ -77,26 +99,19 @@ async fn main() -> Fallible<()> {
     let tls = Tls::from_files(args.certificates.join("ca.pem"), file("pem"), file("key"))?;
     // Small segments, so that the example runs on a small disk.
     let log = RaftOptions::new().node_id(args.id).wal(Options::new().segment_size(4 << 20));
-    let options = HostOptions::new().cluster_name("broker").tls(tls).admin(args.admin);
-    let host = options.start_in(&args.dir, log, (1..).zip(args.hosts)).await?;
-
-    // Opens the partitions that the log has, joins those that add this host, and deletes those
-    // that remove it.
-    let partitions = Partitions::start(&host, 1.., |_| broker::empty_partition()).await?;
-    let mut creating = JoinSet::new();
-    for partition in 1..=args.create {
-        let partitions = partitions.clone();
-        creating.spawn(async move { partitions.create(partition, [1, 2, 3]).await });
-    }
-    creating.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let options = HostOptions::new().cluster_name("broker").intended_voters(catalog::COPIES);
+    let options = args.backups.iter().fold(options.tls(tls).admin(&args.admin), HostOptions::backup_dir);
+    let host = options.start_in(&args.dir, log, (1..).zip(&args.hosts)).await?;
+    let broker = Broker::start(&host, args.create > 0).await?;
 
     let scrape = axum::routing::get(move || std::future::ready(metrics.render()));
-    let routes = broker::routes(partitions).route("/metrics", scrape);
-    let listener = tokio::net::TcpListener::bind(args.http).await?;
+    let routes = http::routes(broker.clone()).route("/metrics", scrape);
+    let listener = tokio::net::TcpListener::bind(&args.http).await?;
     let served = tokio::select! {
-        served = axum::serve(listener, routes) => served,
-        stopped = stop_signal() => stopped,
+        served = axum::serve(listener, routes) => served.map_err(Into::into),
+        failed = maintain(&broker, &args) => failed,
+        stopped = stop_signal() => stopped.map_err(Into::into),
     };
     host.shutdown().await;
-    Ok(served?)
+    served
 }

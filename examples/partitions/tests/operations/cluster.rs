@@ -13,11 +13,10 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub const PARTITIONS: u64 = 300;
 pub const HOSTS: u64 = 5;
 
 /// The program in `SEAWALL_CLI`, or else one that is built now.
-fn cli() -> &'static Path {
+pub fn cli() -> &'static Path {
     static CLI: OnceLock<PathBuf> = OnceLock::new();
     CLI.get_or_init(|| {
         std::env::var_os("SEAWALL_CLI").map(PathBuf::from).unwrap_or_else(|| {
@@ -64,7 +63,7 @@ struct Addresses {
 pub struct Cluster {
     addresses: BTreeMap<u64, Addresses>,
     processes: BTreeMap<u64, Child>,
-    mounted: Option<PathBuf>,
+    mounted: Vec<PathBuf>,
     started: Instant,
     dir: TempDir,
 }
@@ -74,7 +73,7 @@ impl Drop for Cluster {
         for id in Vec::from_iter(self.processes.keys().copied()) {
             self.kill(id);
         }
-        if let Some(mounted) = &self.mounted {
+        for mounted in &self.mounted {
             drop(Command::new("umount").arg(mounted).status());
         }
         for id in (1..=HOSTS).filter(|_| std::thread::panicking()) {
@@ -94,7 +93,7 @@ impl Cluster {
         Cluster {
             addresses: (1..=HOSTS).map(addresses).collect(),
             processes: BTreeMap::new(),
-            mounted: None,
+            mounted: Vec::new(),
             started: Instant::now(),
             dir,
         }
@@ -104,12 +103,16 @@ impl Cluster {
         self.dir.path().join(id.to_string())
     }
 
+    pub fn backups(&self) -> PathBuf {
+        self.dir.path().join("backups")
+    }
+
     /// Gives a host a file system of its own.
     pub fn mount(&mut self, id: u64, mebibytes: u64) {
         std::fs::create_dir(self.dir(id)).unwrap();
         let options = ["-t", "tmpfs", "-o", &format!("size={mebibytes}m"), "tmpfs"];
         assert!(Command::new("mount").args(options).arg(self.dir(id)).status().unwrap().success());
-        self.mounted = Some(self.dir(id));
+        self.mounted.push(self.dir(id));
     }
 
     pub fn http(&self) -> Vec<String> {
@@ -124,6 +127,7 @@ impl Cluster {
             File::options().create(true).append(true).open(self.dir.path().join(format!("{id}.err")));
         let mut command = Command::new(env!("CARGO_BIN_EXE_partitions"));
         command.arg(id.to_string()).arg(self.dir(id)).arg("--certificates").arg(self.dir.path());
+        command.arg("--backups").arg(self.backups());
         command.args([
             "--hosts",
             &hosts.join(","),

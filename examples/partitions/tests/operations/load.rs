@@ -11,8 +11,16 @@ use std::time::{Duration, Instant};
 
 const CLIENTS: u64 = 4;
 
-/// The status and the body of the response; `None` if the connection fails.
+/// Like [`http_once`], and follows a redirect.
 pub fn http(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
+    match http_once(host, request, body)? {
+        (307, url) => http_once(url.strip_prefix("http://")?.split('/').next()?, request, body),
+        response => Some(response),
+    }
+}
+
+/// The status and the body of the response, or the URL of a redirect; `None` if the connection fails.
+pub fn http_once(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(host).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
     let request = format!("{request} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
@@ -20,7 +28,8 @@ pub fn http(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
     let (head, body) = response.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
+    let url = head.lines().find_map(|line| line.strip_prefix("location: "));
+    Some((head.split(' ').nth(1)?.parse().ok()?, url.unwrap_or(body).to_owned()))
 }
 
 struct Acknowledged {
@@ -104,7 +113,8 @@ impl Load {
         }
         assert_eq!(by_partition.len() as u64, self.partitions, "the load has missed partitions");
         for (partition, acknowledged) in by_partition {
-            let responses = self.hosts.iter().filter_map(|host| http(host, &format!("GET /{partition}"), ""));
+            let responses =
+                self.hosts.iter().filter_map(|host| http_once(host, &format!("GET /{partition}"), ""));
             let copies: Vec<_> = responses.filter(|(status, _)| *status == 200).collect();
             assert_eq!(copies.len(), 3, "partition {partition}");
             for (_, copy) in copies {

@@ -6,12 +6,18 @@ mod cluster;
 mod load;
 
 use std::io::{BufRead as _, BufReader};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, PARTITIONS};
-use load::{Load, http};
+use cluster::{Cluster, cli};
+use load::{Load, http, http_once};
+use serde_json::Value;
+
+const PARTITIONS: u64 = 300;
+
+/// Enough for the tests that do not depend on the number.
+const FEW_PARTITIONS: u64 = 30;
 
 fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn() -> bool) {
     let began = Instant::now();
@@ -22,10 +28,33 @@ fn wait_until(cluster: &Cluster, what: &str, condition: impl Fn() -> bool) {
     println!("{what}: after {:.1?}", began.elapsed());
 }
 
-fn start_three(cluster: &mut Cluster) {
-    (1..=3).for_each(|id| cluster.start(id, PARTITIONS));
-    wait_until(cluster, "all partitions exist", || cluster.status()["groups"] == PARTITIONS);
+fn start_three(cluster: &mut Cluster, partitions: u64) {
+    (1..=3).for_each(|id| cluster.start(id, partitions));
+    wait_for_partitions(cluster, partitions);
+}
+
+/// The status also counts the metadata group.
+fn wait_for_partitions(cluster: &Cluster, partitions: u64) {
+    wait_until(cluster, &format!("{partitions} partitions exist"), || {
+        cluster.status()["groups"] == partitions + 1
+    });
     cluster.run("status --wait 120", 0);
+}
+
+/// Starts a new host, which then waits to be added to the metadata group.
+fn start_new(cluster: &mut Cluster, id: u64) {
+    cluster.start(id, 0);
+    wait_until(cluster, "the status advises adding the host", || {
+        cluster.status()["problems"].to_string().contains(&format!("seawall cluster add 0 {id}"))
+    });
+}
+
+/// Creates a topic through a host, and returns the id of its first partition.
+fn create_topic(cluster: &Cluster, host: u64, name_and_query: &str) -> u64 {
+    let (status, topic) =
+        http(&cluster.http()[host as usize - 1], &format!("PUT /topics/{name_and_query}"), "").unwrap();
+    assert_eq!(status, 200, "{topic}");
+    serde_json::from_str::<Value>(&topic).unwrap()["partitions"]["start"].as_u64().unwrap()
 }
 
 fn metric(cluster: &Cluster, id: u64, name: &str) -> Option<f64> {
@@ -44,7 +73,7 @@ fn wait_for_spread_leaders(cluster: &Cluster) {
 #[test]
 fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     let mut cluster = Cluster::new();
-    start_three(&mut cluster);
+    start_three(&mut cluster, PARTITIONS);
     let began = Instant::now();
     let mut load = Load::start(cluster.http(), PARTITIONS);
     let as_member = cluster.command("member-1", "status").output().unwrap();
@@ -75,10 +104,9 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
         let status = cluster.status();
         status["verdict"] == "degraded" && status["hosts"][2]["leads"] == 0
     });
-    assert!(cluster.run("status", 3).contains("300 lacking a replica"));
-    cluster.start(4, 0);
-    wait_until(&cluster, "host 4 is up", || metric(&cluster, 4, "seawall_replica_groups").is_some());
-    assert!(cluster.run("replace 3 4 --dry-run", 3).contains("300 replicas would move"));
+    assert!(cluster.run("status", 3).contains("301 lacking a replica"));
+    start_new(&mut cluster, 4);
+    assert!(cluster.run("replace 3 4 --dry-run", 3).contains("301 replicas would move"));
     let began = Instant::now();
     // The operator's terminal is closed after the first few groups.
     let mut interrupted = cluster.command("admin", "replace 3 4").stdout(Stdio::piped()).spawn().unwrap();
@@ -89,54 +117,121 @@ fn hosts_are_restarted_replaced_and_added_without_a_loss() {
     cluster.run("replace 3 4", 3);
     load.end_phase("during the replacement", began);
     cluster.run("status --wait 120", 0);
-    assert_eq!(cluster.by_host("replicas"), [(1, 300), (2, 300), (4, 300)].into());
+    assert_eq!(cluster.by_host("replicas"), [(1, 301), (2, 301), (4, 301)].into());
 
-    cluster.start(5, 0);
+    start_new(&mut cluster, 5);
+    cluster.run("add 0 5", 0);
     cluster.run("status --wait 120", 0);
     cluster.run("move --to 5", 0);
-    assert_eq!(cluster.by_host("replicas"), [(1, 225), (2, 225), (4, 225), (5, 225)].into());
+    assert_eq!(cluster.by_host("replicas"), [(1, 226), (2, 226), (4, 226), (5, 226)].into());
     wait_for_spread_leaders(&cluster);
     cluster.run("status --wait 120", 0);
     wait_until(&cluster, "the moved replicas are deleted", || {
-        [1, 2, 4, 5].into_iter().all(|id| metric(&cluster, id, "seawall_replica_groups") == Some(225.0))
+        [1, 2, 4, 5].into_iter().all(|id| metric(&cluster, id, "seawall_replica_groups") == Some(226.0))
     });
+    load.check_nothing_is_lost();
+}
+
+#[test]
+fn three_hosts_grow_to_five_and_shrink_to_three_while_topics_come_and_go() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, FEW_PARTITIONS);
+    let hosts = cluster.http();
+    let load = Load::start(hosts.clone(), FEW_PARTITIONS);
+    for id in 4..=5 {
+        start_new(&mut cluster, id);
+        cluster.run(&format!("add 0 {id}"), 0);
+        cluster.run(&format!("move --to {id}"), 0);
+    }
+    cluster.run("status --wait 120", 0);
+    assert!(cluster.by_host("replicas").values().all(|replicas| (18..=20).contains(replicas)));
+
+    let news = create_topic(&cluster, 5, "news?partitions=5&retain=3");
+    wait_for_partitions(&cluster, FEW_PARTITIONS + 5);
+    let statuses = hosts.iter().map(|host| http_once(host, &format!("GET /{news}"), "").unwrap().0);
+    assert_eq!(statuses.filter(|status| *status == 307).count(), 2);
+    for (offset, host) in hosts.iter().enumerate() {
+        assert_eq!(
+            http(host, &format!("POST /{news}"), &format!("m{offset}")),
+            Some((200, offset.to_string()))
+        );
+    }
+    let retained = Some((200, r#"["m2","m3","m4"]"#.to_owned()));
+    wait_until(&cluster, "old messages expire", || http(&hosts[0], &format!("GET /{news}"), "") == retained);
+    assert_eq!(http(&hosts[0], &format!("GET /{news}/1"), "").unwrap().0, 410);
+
+    // Both are voters of the metadata group.
+    for id in 1..=2 {
+        cluster.run(&format!("retire {id}"), 0);
+        cluster.run("status --wait 120", 0);
+        assert_eq!(cluster.by_host("replicas")[&id], 0);
+        cluster.stop(id);
+    }
+    assert_eq!(http(&hosts[3], &format!("GET /{news}"), ""), retained);
+    assert_eq!(http(&hosts[3], "DELETE /topics/news", "").unwrap().0, 200);
+    wait_for_partitions(&cluster, FEW_PARTITIONS);
+    assert_eq!(http(&hosts[4], &format!("GET /{news}"), "").unwrap().0, 404);
+    assert_eq!(cluster.by_host("replicas"), [3, 4, 5].map(|id| (id, FEW_PARTITIONS + 1)).into());
+    load.check_nothing_is_lost();
+}
+
+#[test]
+fn three_copies_are_regained_from_one_backup() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, FEW_PARTITIONS);
+    let hosts = cluster.http();
+    assert_eq!(http(&hosts[0], "POST /7", "before the backup").unwrap().0, 200);
+    cluster.run("backup nightly", 0);
+    for id in 1..=3 {
+        cluster.kill(id);
+        std::fs::remove_dir_all(cluster.dir(id)).unwrap();
+    }
+    std::fs::rename(cluster.backups().join("nightly/host-1"), cluster.dir(1)).unwrap();
+    let mut recover = Command::new(cli());
+    recover.arg("recover").arg(cluster.dir(1)).args(["--all-groups", "--voters", "1", "--yes"]);
+    assert!(recover.output().unwrap().status.success());
+
+    cluster.start(1, 0);
+    wait_until(&cluster, "one host serves", || cluster.status()["verdict"] == "degraded");
+    assert!(cluster.run("status", 3).contains("only 1 of 3 intended voters"));
+    let load = Load::start(hosts.clone(), FEW_PARTITIONS);
+    (4..=5).for_each(|id| start_new(&mut cluster, id));
+    cluster.run("replicate", 0);
+    cluster.run("status --wait 120", 0);
+    assert_eq!(cluster.by_host("replicas"), [1, 4, 5].map(|id| (id, FEW_PARTITIONS + 1)).into());
+    assert_eq!(http(&hosts[4], "GET /7/0", ""), Some((200, "before the backup".to_owned())));
     load.check_nothing_is_lost();
 }
 
 #[test]
 #[ignore = "needs mount"]
-fn a_disk_that_one_partition_has_filled_is_freed() {
+fn disks_that_a_topic_has_filled_are_freed() {
     let mut cluster = Cluster::new();
-    cluster.mount(3, 48);
-    start_three(&mut cluster);
-    let load = Load::start(cluster.http(), PARTITIONS - 1);
+    (1..=3).for_each(|id| cluster.mount(id, 64));
+    start_three(&mut cluster, FEW_PARTITIONS);
     let hosts = cluster.http();
+    let load = Load::start(hosts.clone(), FEW_PARTITIONS);
     let large = "x".repeat(256 << 10);
-    wait_until(&cluster, "the disk of host 3 is full", || {
-        (0..8).for_each(|_| drop(http(&hosts[0], &format!("POST /{PARTITIONS}"), &large)));
-        metric(&cluster, 3, "seawall_full") == Some(1.0)
-    });
-    wait_until(&cluster, "the status says so", || {
-        let status = cluster.status();
-        status["verdict"] == "degraded" && status["problems"].to_string().contains("host 3: the disk is full")
-    });
-
-    for host in &hosts[..3] {
-        assert_eq!(http(host, &format!("DELETE /{PARTITIONS}"), ""), Some((200, String::new())));
+    for way in ["the program", "the operator"] {
+        let videos = create_topic(&cluster, 1, "videos?partitions=1");
+        wait_for_partitions(&cluster, FEW_PARTITIONS + 1);
+        wait_until(&cluster, "large messages are refused", || {
+            let mut responses = (0..8).filter_map(|_| http(&hosts[0], &format!("POST /{videos}"), &large));
+            responses.any(|(status, why)| status == 503 && why.contains("are nearly full"))
+        });
+        wait_until(&cluster, "the status names the group", || {
+            cluster.status()["problems"]
+                .to_string()
+                .contains(&format!("full. Its largest group is {videos} "))
+        });
+        if way == "the operator" {
+            cluster.run(&format!("delete {videos}"), 0);
+        } else {
+            assert_eq!(http(&hosts[1], "DELETE /topics/videos", ""), Some((200, String::new())));
+        }
+        wait_for_partitions(&cluster, FEW_PARTITIONS);
+        let is_free = || cluster.by_host("free_bytes").values().all(|bytes| *bytes > 24 << 20);
+        wait_until(&cluster, &format!("{way} has freed the space"), is_free);
     }
-    assert!(cluster.run("status --wait 120", 0).contains("299 groups"));
-    wait_until(&cluster, "the space is free", || {
-        metric(&cluster, 3, "seawall_full") == Some(0.0)
-            && metric(&cluster, 3, "seawall_disk_bytes").is_some_and(|bytes| bytes < f64::from(16 << 20))
-    });
-    wait_until(&cluster, "host 3 leads again", || cluster.by_host("leads")[&3] >= 90);
     load.check_nothing_is_lost();
-}
-
-#[test]
-fn the_glue_has_at_most_100_lines() {
-    let lines = include_str!("../../src/main.rs").lines().map(str::trim);
-    let code = lines.filter(|line| !line.is_empty() && !line.starts_with("//")).count();
-    println!("{code} lines");
-    assert!(code <= 100, "{code}");
 }

@@ -1,0 +1,141 @@
+//! The broker's interface for clients.
+//!
+//! | request | does |
+//! |---|---|
+//! | `PUT /topics/news?partitions=4&retain=1000` | creates a topic, unless it exists |
+//! | `GET /topics` | lists the topics, with the ids of their partitions |
+//! | `DELETE /topics/news` | deletes a topic on all hosts |
+//! | `POST /7` | appends the body to partition 7, and returns its offset |
+//! | `GET /7` | returns the messages that it retains |
+//! | `GET /7/3` | returns the message at offset 3, and waits until there is one |
+//! | `DELETE /7` | deletes only this host's replica |
+//!
+//! A host without a replica of the partition redirects the client to one that has it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use axum::extract::{Path, Query, State};
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, put};
+use axum::{Json, Router};
+use seawall_replica::{Error, Replica};
+
+use crate::broker::Broker;
+use crate::catalog::{Change, Topic};
+use crate::partition::{Command, Partition};
+
+const MAX_PARTITIONS: u64 = 1000;
+
+enum Rejection {
+    Elsewhere { url: String },
+    Failed { status: StatusCode, why: String },
+}
+
+/// After 503 the client can safely send the request again, to any host.
+impl From<Error> for Rejection {
+    fn from(e: Error) -> Rejection {
+        let status = if e.had_no_effect() {
+            StatusCode::SERVICE_UNAVAILABLE
+        } else {
+            StatusCode::INTERNAL_SERVER_ERROR
+        };
+        Rejection::Failed { status, why: e.to_string() }
+    }
+}
+
+impl IntoResponse for Rejection {
+    fn into_response(self) -> Response {
+        match self {
+            Rejection::Elsewhere { url } => Redirect::temporary(&url).into_response(),
+            Rejection::Failed { status, why } => (status, why + "\n").into_response(),
+        }
+    }
+}
+
+type Reply<T> = Result<T, Rejection>;
+
+/// This host's replica of a partition, or else the way to one.
+async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Replica<Partition>> {
+    if let Some(replica) = broker.partitions.get(partition) {
+        return Ok(replica);
+    }
+    let not_found = |why: String| Rejection::Failed { status: StatusCode::NOT_FOUND, why };
+    let location = broker.host.locate(partition).await.map_err(|e| not_found(e.to_string()))?;
+    let mut hosts =
+        location.leader.into_iter().chain(location.voters).filter(|host| *host != broker.host.id());
+    let reading = broker.metadata.read_within(Duration::MAX, |metadata| {
+        hosts.find_map(|host| metadata.state.http_address(host).cloned())
+    });
+    Err(match reading.await? {
+        Some(address) => Rejection::Elsewhere { url: format!("http://{address}{uri}") },
+        None => not_found(format!("partition {partition} is not here")),
+    })
+}
+
+async fn append(
+    State(broker): State<Broker>,
+    Path(id): Path<u64>,
+    uri: Uri,
+    message: String,
+) -> Reply<Json<u64>> {
+    Ok(Json(route(&broker, id, &uri).await?.propose(Command::Append(message)).await?))
+}
+
+async fn list(State(broker): State<Broker>, Path(id): Path<u64>, uri: Uri) -> Reply<Json<VecDeque<String>>> {
+    Ok(Json(route(&broker, id, &uri).await?.read(|it| it.state.retained().clone()).await?))
+}
+
+async fn consume(
+    State(broker): State<Broker>,
+    Path((id, offset)): Path<(u64, u64)>,
+    uri: Uri,
+) -> Reply<String> {
+    let message = route(&broker, id, &uri).await?.wait_for(|it| it.state.get(offset)).await?;
+    let expired =
+        |first| Rejection::Failed { status: StatusCode::GONE, why: format!("the first offset is {first}") };
+    message.map_err(expired)
+}
+
+async fn delete_replica(State(broker): State<Broker>, Path(id): Path<u64>) -> Reply<()> {
+    Ok(broker.partitions.delete(id).await?)
+}
+
+#[derive(serde::Deserialize)]
+struct NewTopic {
+    partitions: u64,
+    retain: Option<u64>,
+}
+
+async fn create_topic(
+    State(broker): State<Broker>,
+    Path(name): Path<String>,
+    Query(NewTopic { partitions, retain }): Query<NewTopic>,
+) -> Reply<Json<Option<Topic>>> {
+    if !(1..=MAX_PARTITIONS).contains(&partitions) {
+        let why = format!("a topic has 1 to {MAX_PARTITIONS} partitions");
+        return Err(Rejection::Failed { status: StatusCode::BAD_REQUEST, why });
+    }
+    let view = broker.metadata.watch().borrow().clone();
+    let hosts = [view.voters, view.learners].concat();
+    broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retain, hosts }).await?;
+    Ok(Json(broker.metadata.read(|it| it.state.topics().get(&name).cloned()).await?))
+}
+
+async fn list_topics(State(broker): State<Broker>) -> Reply<Json<BTreeMap<String, Topic>>> {
+    Ok(Json(broker.metadata.read(|it| it.state.topics().clone()).await?))
+}
+
+async fn delete_topic(State(broker): State<Broker>, Path(name): Path<String>) -> Reply<()> {
+    Ok(broker.metadata.freeing_space().propose(Change::DeleteTopic { name }).await?)
+}
+
+pub(crate) fn routes(broker: Broker) -> Router {
+    Router::new()
+        .route("/topics", get(list_topics))
+        .route("/topics/{name}", put(create_topic).delete(delete_topic))
+        .route("/{partition}", get(list).post(append).delete(delete_replica))
+        .route("/{partition}/{offset}", get(consume))
+        .with_state(broker)
+}
