@@ -37,7 +37,7 @@ struct HostOutcome<T> {
 /// One call, and the words for its outcome.
 struct Job<T> {
     call: AdminCall,
-    /// What a host would do.
+    /// The words that follow "would" in a dry run.
     intent: String,
     describe: fn(&T) -> String,
 }
@@ -130,7 +130,7 @@ fn describe_rotation(rotation: &KeyRotation) -> String {
     let KeyRotation { current, was_rewritten, retired, still_needed, unchecked } = rotation;
     let mut text = match was_rewritten {
         true => format!("the log is rewritten under key {current}"),
-        false => format!("the log was under key {current} already"),
+        false => format!("the log has no data under another key than {current}"),
     };
     for (words, items) in
         [("it no longer needs", retired), ("it still needs", still_needed), ("not checked:", unchecked)]

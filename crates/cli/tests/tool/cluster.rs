@@ -404,8 +404,8 @@ fn the_keys_of_all_hosts_are_rotated_while_they_run() {
         assert_eq!(needed, [new[number]].into());
     }
     cluster.propose(5, "under the new key");
-    let newest = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).last().unwrap();
-    let expected = format!("host 4: the log is rewritten under key {newest}");
+    let newest: Vec<_> = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).collect();
+    let expected = format!("host 1: the log is rewritten under key {}", newest[0]);
     assert!(cluster.run("rotate-key", 0).contains(&expected));
 
     std::fs::write(file(2), "not a key").unwrap();

@@ -87,8 +87,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// A handle for commands that make the state smaller, such as deletions. They are accepted even
-    /// while the disks are [nearly full](crate::HostOptions::min_free_bytes), and such a member then
-    /// saves a snapshot soon, which frees the space.
+    /// while the disks are [nearly full](crate::HostOptions::min_free_bytes), and such a member
+    /// then saves a snapshot soon, which frees the space.
     #[must_use]
     pub fn freeing_space(&self) -> Self {
         Replica { frees_space: true, ..self.clone() }

@@ -19,7 +19,8 @@ pub fn http(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
     }
 }
 
-/// The status and the body of the response, or the URL of a redirect; `None` if the connection fails.
+/// The status and the body of the response, or the URL of a redirect; `None` if the connection
+/// fails.
 pub fn http_once(host: &str, request: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(host).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
