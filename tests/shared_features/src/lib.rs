@@ -1,0 +1,1 @@
+//! This package only selects features of dependencies; its manifest says why.
