@@ -17,7 +17,7 @@ pub enum ClusterError {
     DuplicateHost { host: u64, first: String, second: String },
     #[error("none of the endpoints has answered as host {0}")]
     UnknownHost(u64),
-    #[error("no host that answered has a group {0}")]
+    #[error("no host that answered has a group {0}. If it has been deleted, leave it out")]
     UnknownGroup(u64),
     #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
@@ -165,6 +165,10 @@ impl Cluster {
         let mut counts: BTreeMap<_, _> = self.hosts.keys().map(|id| (*id, 0)).collect();
         self.groups.values().flat_map(Group::members).for_each(|id| *counts.entry(id).or_default() += 1);
         counts
+    }
+
+    pub fn is_short_of_space(&self, id: u64) -> bool {
+        self.hosts.get(&id).is_some_and(|host| host.overview.is_short_of_space || host.overview.is_disk_full)
     }
 
     pub fn is_drained(&self, id: u64) -> bool {

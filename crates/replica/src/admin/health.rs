@@ -134,10 +134,17 @@ fn host_rows(cluster: &Cluster) -> Vec<HostRow> {
 }
 
 fn remedy_for_space(cluster: &Cluster, host: u64) -> String {
-    let size_here = |(id, group): (&u64, &Group)| Some((group.replicas.get(&host)?.bytes, *id));
-    let largest = cluster.groups.iter().filter_map(size_here).max();
-    let largest = largest.map(|(bytes, id)| format!("Its largest group is {id} ({} MiB). ", bytes >> 20));
-    format!("{}Add space, or delete a partition with `seawall cluster delete`", largest.unwrap_or_default())
+    let with_size = |(id, group): (&u64, &Group)| {
+        Some((group.replicas.get(&host)?.bytes >> 20, *id, group.is_partition()))
+    };
+    let Some((mebibytes @ 1.., id, is_partition)) = cluster.groups.iter().filter_map(with_size).max() else {
+        return "Its groups are small: add space, or remove other files".to_owned();
+    };
+    let deletion = match is_partition {
+        true => "delete a partition with `seawall cluster delete`",
+        false => "have your program delete data",
+    };
+    format!("Its largest group is {id} ({mebibytes} MiB). Add space, or {deletion}")
 }
 
 fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Findings) {
@@ -185,7 +192,9 @@ fn find_strays(cluster: &Cluster, only: Option<u64>, problems: &mut Findings) {
     {
         for host in group.replicas.keys().copied().filter(|host| !group.has(*host)) {
             let text = match !group.is_partition() && group.waiting().any(|waiting| waiting == host) {
-                true => format!("host {host} waits to be added: run `seawall cluster add {id} {host}`"),
+                true => format!(
+                    "host {host} waits to be added: run `seawall cluster add {id} {host}`, or stop the host if you have retired it"
+                ),
                 false => stray(host),
             };
             problems.add(&text, Some(id));

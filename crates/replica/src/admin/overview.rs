@@ -148,7 +148,7 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         cluster_name: context.settings.cluster_name.clone(),
         is_drained: context.balancer.is_drained(),
         log_problem: log_problem(host),
-        is_disk_full: host.log(0).is_ok_and(|log| log.wal().health().full.is_some()),
+        is_disk_full: host.log(0).is_ok_and(|log| context.is_disk_full(&log.wal().health())),
         is_short_of_space: context.disk_space.is_short(context.id),
         free_bytes: disk.free_bytes,
         has_partitions: context.invitations.has_subscriber(),
@@ -224,7 +224,7 @@ fn log_problem(host: &RunningHost) -> Option<String> {
     if let Some(e) = &health.poisoned {
         return Some(format!("the log is poisoned: {e}"));
     }
-    if let Some(e) = &health.full {
+    if let Some(e) = health.full.as_ref().filter(|_| host.context().is_disk_full(&health)) {
         return Some(format!("the disk is full: {e}"));
     }
     match health.condition() {

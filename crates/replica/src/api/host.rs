@@ -171,8 +171,8 @@ impl Host {
     /// it, and ask again when that host refuses.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no host that answered runs the group. Hosts that do not speak
-    /// [protocol 4](crate::HostOptions::max_protocol) do not answer.
+    /// [`Error::Unavailable`] if no host that answered runs the group. A host answers only if it
+    /// speaks [protocol 4](crate::HostOptions::max_protocol), and knows the address of this one.
     pub async fn locate(&self, group: u64) -> Result<Location, Error> {
         location::locate(&self.runtime, group).await
     }

@@ -62,12 +62,13 @@ impl<T> Sampler<T> {
 
 struct LogSample {
     health: seawall::Health,
+    is_full: bool,
     stats: seawall::Stats,
 }
 
 const LOG_GAUGES: &[GaugeSource<LogSample>] = &[
     ("seawall_poisoned", |log| log.health.poisoned.is_some().into()),
-    ("seawall_full", |log| log.health.full.is_some().into()),
+    ("seawall_full", |log| log.is_full.into()),
     ("seawall_on_standby", |log| log.health.on_standby.is_some().into()),
     ("seawall_standby_failed", |log| log.health.standby_failed.is_some().into()),
     ("seawall_corrupt_ranges", |log| log.health.unreadable.len() as f64),
@@ -148,7 +149,8 @@ pub(crate) fn start(host: &Arc<RunningHost>, log: &RaftLog) {
 
 async fn sample_log(log: RaftLog, gauges: Sampler<LogSample>, context: Arc<Context>) {
     loop {
-        gauges.set(&LogSample { health: log.wal().health(), stats: log.wal().stats() });
+        let health = log.wal().health();
+        gauges.set(&LogSample { is_full: context.is_disk_full(&health), health, stats: log.wal().stats() });
         sleep(context.settings.ticks(GAUGE_TICKS)).await;
     }
 }

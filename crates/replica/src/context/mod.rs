@@ -119,6 +119,13 @@ impl Context {
         }))
     }
 
+    /// Whether the log has run out of space, and the space has not returned. The log itself finds
+    /// that out only when it needs its next segment, which an idle log never does.
+    #[cfg(any(feature = "admin", feature = "metrics"))]
+    pub(crate) fn is_disk_full(&self, health: &seawall::Health) -> bool {
+        health.full.is_some() && self.disk_space.is_short(self.id)
+    }
+
     /// See [`LogUsage::allowance`].
     pub(crate) fn log_allowance(&self) -> u64 {
         self.log_usage.allowance(self.settings.max_log_bytes)

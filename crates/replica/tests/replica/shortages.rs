@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use seawall::io::Disk as _;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
+use seawall_replica::admin::{AdminCall, HostOverview, call_directly};
 use seawall_replica::{
     Durable, Error, Factory, FailureReason, Host, HostOptions, InMemory, Partitions, Replica, StateMachine,
     TroubleReason,
@@ -131,6 +132,33 @@ async fn without_a_minimum_a_group_writes_although_little_space_is_left() {
         sleep(Duration::from_secs(3)).await;
         assert_eq!(brokers[0].topic.propose(vec![1]).await.is_ok(), accepts);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_host_stops_reporting_a_full_disk_when_the_space_has_returned() {
+    let brokers = brokers([None; 3], HostOptions::new).await;
+    let Broker { host, disk, topic, .. } = &brokers[2];
+    let overview = async || {
+        let overview =
+            call_directly(host, AdminCall::Overview { first_group: 0 }, Duration::from_secs(5)).await;
+        serde_json::from_value::<HostOverview>(overview.unwrap()).unwrap()
+    };
+    let has_been_full = || host.log().unwrap().wal().health().full.is_some();
+    disk.set_space(Some(0));
+    while !has_been_full() {
+        topic.propose(vec![1; 4096]).await.unwrap();
+    }
+    sleep(Duration::from_secs(3)).await;
+    assert!(overview().await.is_disk_full);
+
+    disk.set_space(None);
+    sleep(Duration::from_secs(5)).await;
+    assert!(has_been_full(), "the log has needed a segment, so this test shows nothing");
+    let overview = overview().await;
+    assert_eq!(
+        (overview.is_disk_full, overview.is_short_of_space, overview.log_problem),
+        (false, false, None)
+    );
 }
 
 fn lacking(errno: i32) -> FaultPlan {
