@@ -104,7 +104,8 @@ pub(super) async fn run(
     }
     if !is_dry_run && done < changes.len() {
         return Err(Failure::Undone(format!(
-            "{} replicas were not {did}. No group has lost a voter; fix the cause, and run the command again",
+            "{} replicas were not {did}. No group has lost a voter; fix the cause, and run the command again. \
+             A group that has been deleted meanwhile needs nothing more",
             changes.len() - done
         )));
     }
@@ -144,7 +145,8 @@ fn refused(cluster: &Cluster, plan: &Plan) -> Outcomes {
             Some(from) => refusals::of_replacement(cluster, group, from, change.to),
             None => refusals::of_any_change(cluster, group),
         };
-        Some((number, Err(ChangeError::Impossible { why: why? })))
+        let why = why.or_else(|| refusals::of_copy(cluster, group, change.to))?;
+        Some((number, Err(ChangeError::Impossible { why })))
     };
     plan.changes.iter().enumerate().filter_map(refuse).collect()
 }

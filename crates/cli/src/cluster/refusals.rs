@@ -1,7 +1,11 @@
 //! Predicts from the state of a cluster that a change cannot succeed. A dry run and the real
 //! command both use this, so that they agree, and the real one does not wait for its timeout.
 
+use indicatif::HumanBytes;
 use seawall_replica::admin::cluster::{Cluster, Group, printable};
+
+/// A larger group would refuse commands on hosts that are nearly full.
+const SMALL_GROUP_BYTES: u64 = 1 << 20;
 
 /// Why a host's replica cannot take part in its group. A replica that merely lags can.
 fn why_unusable(cluster: &Cluster, group: &Group, host: u64) -> Option<String> {
@@ -22,6 +26,20 @@ pub(super) fn of_any_change(cluster: &Cluster, group: &Group) -> Option<String> 
     let unusable: Vec<_> = voters.iter().filter_map(|id| why_unusable(cluster, group, *id)).collect();
     let lacks_majority = group.leader.is_none() && 2 * unusable.len() >= voters.len();
     lacks_majority.then(|| format!("the group has no majority: {}", unusable.join(", ")))
+}
+
+/// Why a host has no space for a replica of the group.
+pub(super) fn of_copy(cluster: &Cluster, group: &Group, to: u64) -> Option<String> {
+    let free = cluster.hosts.get(&to).filter(|_| !group.has(to))?.overview.free_bytes?;
+    let bytes = group.bytes();
+    if !cluster.is_short_of_space(to) || bytes <= free.min(SMALL_GROUP_BYTES) {
+        return None;
+    }
+    Some(format!(
+        "the disk of host {to} is nearly full, with {} free, and the group has {}: add space there",
+        HumanBytes(free),
+        HumanBytes(bytes)
+    ))
 }
 
 pub(super) fn of_replacement(cluster: &Cluster, group: &Group, old: u64, new: u64) -> Option<String> {

@@ -23,7 +23,8 @@ impl<'a> Spreader<'a> {
     }
 
     /// Plans a new voter on the host that has the fewest replicas. A learner comes first, because
-    /// it has the data already. A drained host comes last, because it is about to stop.
+    /// it has the data already. A drained host comes late, because it is about to stop, and
+    /// one that is nearly full comes last.
     fn add_voter(&mut self, id: u64, group: &Group, role: Role) {
         let planned = self.changes.iter().rev().take_while(|change| change.group == id);
         let planned: Vec<u64> = planned.map(|change| change.to).collect();
@@ -33,8 +34,15 @@ impl<'a> Spreader<'a> {
             let has_replica = group.has(*host) || group.waiting().any(|waiting| waiting == *host);
             (joins || has_replica) && !group.view.voters.contains(host) && !planned.contains(host)
         };
-        let rank =
-            |host: &u64| (self.cluster.is_drained(*host), !group.has(*host), self.counts.get(host).copied());
+        let cluster = self.cluster;
+        let rank = |host: &u64| {
+            (
+                cluster.is_short_of_space(*host),
+                cluster.is_drained(*host),
+                !group.has(*host),
+                self.counts.get(host).copied(),
+            )
+        };
         let Some(to) = self.cluster.hosts.keys().copied().filter(can_vote).min_by_key(rank) else {
             return self.unplaced.push(id);
         };

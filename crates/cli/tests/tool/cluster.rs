@@ -422,4 +422,13 @@ fn the_status_names_a_nearly_full_disk_and_a_remedy() {
     cluster.propose(5, &"x".repeat(900_000));
     let status = cluster.run("status --wait 1", 3);
     assert!(status.contains("host 1: the disk is nearly full. Its largest group is 5 (1 MiB). Add space"));
+    assert!(status.contains("host 4: the disk is nearly full. Its groups are small"));
+    for command in ["retire 1 --dry-run", "move 5 --from 1 --to 4"] {
+        assert!(
+            cluster
+                .run(command, 2)
+                .contains("group 5: host 1 -> host 4 REFUSED: the disk of host 4 is nearly full")
+        );
+    }
+    cluster.run("move 6 --from 1 --to 4", 0);
 }
