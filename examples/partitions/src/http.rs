@@ -10,7 +10,8 @@
 //! | `GET /7/3` | returns the message at offset 3, and waits until there is one |
 //! | `DELETE /7` | deletes only this host's replica |
 //!
-//! A host without a replica of the partition redirects the client to one that has it.
+//! A host without a replica of the partition redirects the client to one that has it. A host that
+//! is no member of the metadata group, because it is new or retired, answers 503 instead.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
-use seawall_replica::{Error, Replica};
+use seawall_replica::{Error, Replica, View};
 
 use crate::broker::Broker;
 use crate::catalog::{Change, Topic};
@@ -60,6 +61,11 @@ type Reply<T> = Result<T, Rejection>;
 async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Replica<Partition>> {
     if let Some(replica) = broker.partitions.get(partition) {
         return Ok(replica);
+    }
+    let is_member = |view: &View| view.voters.iter().chain(&view.learners).any(|id| *id == broker.host.id());
+    if !is_member(&broker.metadata.watch().borrow()) {
+        let why = "this host is not part of the cluster: ask another".to_owned();
+        return Err(Rejection::Failed { status: StatusCode::SERVICE_UNAVAILABLE, why });
     }
     let not_found = |why: String| Rejection::Failed { status: StatusCode::NOT_FOUND, why };
     let location = broker.host.locate(partition).await.map_err(|e| not_found(e.to_string()))?;

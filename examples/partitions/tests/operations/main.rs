@@ -140,6 +140,7 @@ fn three_hosts_grow_to_five_and_shrink_to_three_while_topics_come_and_go() {
     let load = Load::start(hosts.clone(), FEW_PARTITIONS);
     for id in 4..=5 {
         start_new(&mut cluster, id);
+        assert_eq!(http(&hosts[id as usize - 1], "GET /1", "").unwrap().0, 503);
         cluster.run(&format!("add 0 {id}"), 0);
         cluster.run(&format!("move --to {id}"), 0);
     }
@@ -165,6 +166,7 @@ fn three_hosts_grow_to_five_and_shrink_to_three_while_topics_come_and_go() {
         cluster.run(&format!("retire {id}"), 0);
         cluster.run("status --wait 120", 0);
         assert_eq!(cluster.by_host("replicas")[&id], 0);
+        assert_eq!(http(&hosts[id as usize - 1], "GET /1", "").unwrap().0, 503);
         cluster.stop(id);
     }
     assert_eq!(http(&hosts[3], &format!("GET /{news}"), ""), retained);
