@@ -228,7 +228,11 @@ impl Driver {
         if self.next_sweep.take()? == Scope::All {
             return Some(Sweep { next_slot: 0, checked: 0..usize::MAX });
         }
-        let checked = self.next_check..self.next_check + CHECKS_PER_TICK;
+        // The slots of replicas that have ended stay empty, and must not slow the rotation down.
+        let mut occupied =
+            self.slots.iter().enumerate().skip(self.next_check).filter(|(_, slot)| slot.is_some());
+        let end = occupied.nth(CHECKS_PER_TICK).map_or(self.slots.len(), |(slot, _)| slot);
+        let checked = self.next_check..end;
         self.next_check = if checked.end < self.slots.len() { checked.end } else { 0 };
         Some(Sweep { next_slot: 0, checked })
     }

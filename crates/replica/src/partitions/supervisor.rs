@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -43,6 +44,9 @@ const ABANDONED_TICKS: u64 = 300;
 /// Ticks before a failed join or deletion is repeated.
 const REPEAT_TICKS: u64 = 10;
 
+/// The longest pause between two restarts of a replica during a shortage.
+const MAX_RESTART_TICKS: u64 = 50;
+
 pub(super) struct Supervisor<M> {
     host: Host,
     groups: RangeInclusive<u64>,
@@ -51,6 +55,8 @@ pub(super) struct Supervisor<M> {
     locks: BTreeMap<u64, tokio::sync::Mutex<()>>,
     /// The groups whose invitation has been accepted, and that have not started yet.
     joining: Mutex<HashSet<u64>>,
+    /// The groups that a task starts again after a shortage.
+    restarting: Mutex<HashSet<u64>>,
     /// By group, the latest replica that a task watches.
     supervised: Mutex<BTreeMap<u64, Weak<Mailbox>>>,
     suspects: Suspects,
@@ -124,6 +130,7 @@ impl<M: StateMachine> Supervisor<M> {
             replicas: watch::Sender::default(),
             locks: (0..GROUP_LOCKS).map(|number| (number, tokio::sync::Mutex::default())).collect(),
             joining: Mutex::default(),
+            restarting: Mutex::default(),
             supervised: Mutex::default(),
             suspects: Suspects::default(),
         });
@@ -139,7 +146,7 @@ impl<M: StateMachine> Supervisor<M> {
             invitations,
             Arc::clone(&context),
         ));
-        context.tasks.spawn(Self::review_suspects(Arc::downgrade(&this), Arc::clone(&context)));
+        context.tasks.spawn(Self::delete_strays(Arc::downgrade(&this), Arc::clone(&context)));
         Ok(this)
     }
 
@@ -221,8 +228,46 @@ impl<M: StateMachine> Supervisor<M> {
         self.host.failure(group) == Some(FailureReason::Shortage)
     }
 
-    async fn restart_after_shortage(self: Arc<Self>, group: u64) -> Result<(), Error> {
-        // An earlier round may have started it, or the application deleted it.
+    fn restart_if_short(self: &Arc<Self>, group: u64) {
+        if self.has_met_shortage(group) && self.restarting.lock().insert(group) {
+            let context = Arc::clone(self.context());
+            self.context().tasks.spawn(Self::keep_restarting(Arc::downgrade(self), group, context));
+        }
+    }
+
+    /// Ends once the replica has survived a whole pause, or has failed for another reason.
+    // Boxed, because the start that it repeats may spawn it.
+    fn keep_restarting(
+        this: Weak<Self>,
+        group: u64,
+        context: Arc<Context>,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            let mut pause = REPEAT_TICKS;
+            loop {
+                sleep(context.settings.ticks(pause)).await;
+                pause = MAX_RESTART_TICKS.min(2 * pause);
+                let Some(this) = this.upgrade().filter(|this| this.needs_restart(group)) else { return };
+                let restarted = this.run(group, move |this| this.restart(group));
+                drop(this);
+                // An error is recorded as the replica's failure.
+                drop(restarted.await);
+            }
+        })
+    }
+
+    /// Decides under the lock, so that a new failure finds either this task or none.
+    fn needs_restart(&self, group: u64) -> bool {
+        let mut restarting = self.restarting.lock();
+        let is_needed = self.has_met_shortage(group) && self.is_stored(group);
+        if !is_needed {
+            restarting.remove(&group);
+        }
+        is_needed
+    }
+
+    async fn restart(self: Arc<Self>, group: u64) -> Result<(), Error> {
+        // The application may have deleted the group meanwhile.
         if !self.has_met_shortage(group) || !self.is_stored(group) {
             return Ok(());
         }
@@ -267,6 +312,7 @@ impl<M: StateMachine> Supervisor<M> {
                 };
                 self.host.runtime().start_failed(group, reason.unwrap_or(FailureReason::Storage), e.clone());
                 self.suspects.add(group);
+                self.restart_if_short(group);
             }
         })?;
         self.replicas.send_modify(|replicas| drop(replicas.insert(group, replica.clone())));
@@ -369,21 +415,15 @@ impl<M: StateMachine> Supervisor<M> {
         self.start_replica(group, Beginning::Join).await.map(drop)
     }
 
-    /// Deletes strays, and restarts the replicas that have failed in a shortage.
-    async fn review_suspects(this: Weak<Self>, context: Arc<Context>) {
+    async fn delete_strays(this: Weak<Self>, context: Arc<Context>) {
         for round in 0.. {
             sleep(context.settings.ticks(STRAY_ROUND_TICKS)).await;
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
             this.adopt_unsupervised();
             for suspect in this.suspects.due(host, round) {
-                let group = suspect.group();
-                if this.has_met_shortage(group) {
-                    // A failure is recorded as the replica's, and the next round tries again.
-                    drop(this.run(group, move |this| this.restart_after_shortage(group)));
-                }
                 // A running replica that is empty waits for its first snapshot, or is abandoned.
-                if suspect.has_failed() || !this.is_empty(group) {
+                if suspect.has_failed() || !this.is_empty(suspect.group()) {
                     let is_stray = suspect.ask(host, round);
                     context.tasks.spawn(Self::delete_if_stray(Arc::downgrade(&this), suspect, is_stray));
                 }
@@ -477,7 +517,10 @@ impl<M: StateMachine> Supervisor<M> {
             return self.delete_replica(group, cause).await;
         }
         match ended.end_reason() {
-            Error::Failed { .. } => self.suspects.add(group),
+            Error::Failed { .. } => {
+                self.suspects.add(group);
+                self.restart_if_short(group);
+            }
             _ => {
                 let has_ended = |replica: &Replica<M>| Arc::ptr_eq(replica.handle().mailbox(), &ended);
                 self.replicas.send_if_modified(|replicas| {
