@@ -417,7 +417,10 @@ fn the_keys_of_all_hosts_are_rotated_while_they_run() {
 
 #[test]
 fn the_status_names_a_nearly_full_disk_and_a_remedy() {
-    let cluster = Cluster::with(|options| options.min_free_bytes(u64::MAX), &[1, 2, 3]);
+    // The hosts start in the order of their ids.
+    let minimums = std::cell::RefCell::new([u64::MAX, 0, 0, u64::MAX].into_iter());
+    let cluster =
+        Cluster::with(|options| options.min_free_bytes(minimums.borrow_mut().next().unwrap()), &[1, 2, 3]);
     cluster.propose(5, &"x".repeat(900_000));
     cluster.propose(5, &"x".repeat(900_000));
     let status = cluster.run("status --wait 1", 3);

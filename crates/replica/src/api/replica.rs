@@ -17,7 +17,7 @@ use crate::apply::applier::{AnyApplier as _, Applier};
 use crate::context::telemetry::ProposalOutcome;
 use crate::error::Error;
 use crate::mailbox::Mailbox;
-use crate::mailbox::route::{EventKind, Route};
+use crate::mailbox::route::Route;
 use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
@@ -87,8 +87,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// A handle for commands that make the state smaller, such as deletions. They are accepted even
-    /// while the disks are [nearly full](crate::HostOptions::min_free_bytes), and such a member
-    /// then saves a snapshot soon, which frees the space.
+    /// while the disks are [nearly full](crate::HostOptions::min_free_bytes), and the members
+    /// then save a snapshot, which frees the space.
     #[must_use]
     pub fn freeing_space(&self) -> Self {
         Replica { frees_space: true, ..self.clone() }
@@ -180,13 +180,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn check_space(&self) -> Result<(), Error> {
-        let Shared { runtime, mailbox, applier, .. } = &*self.shared;
-        let context = runtime.context();
-        if self.frees_space || !context.disk_space.has_shortages() || mailbox.has_ended() {
-            return Ok(());
-        }
-        let short = context.disk_space.blocking_voters(&mailbox.view().borrow().voters);
-        let Some(short) = short.filter(|_| applier.state_bytes() > context.settings.limits.small_group_bytes)
+        let Shared { mailbox, applier, .. } = &*self.shared;
+        let Some(short) = applier.blocking_voters().filter(|_| !self.frees_space && !mailbox.has_ended())
         else {
             return Ok(());
         };
@@ -476,9 +471,6 @@ impl<M: StateMachine> Proposal<M> {
         metrics.count_proposal(ProposalOutcome::of(&outcome));
         if outcome.is_ok() {
             metrics.proposal_seconds.record(self.submitted.elapsed());
-        }
-        if outcome.is_ok() && self.replica.frees_space {
-            self.replica.shared.route.try_send(EventKind::SpaceFreed);
         }
         self.outcome = Some(outcome);
     }

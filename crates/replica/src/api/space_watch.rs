@@ -21,8 +21,6 @@ struct SpaceSample {
     /// Includes the log's spare segments, which it can reuse.
     free: u64,
     used_by_log: u64,
-    /// Whether the log's last attempt to get space has failed.
-    was_full: bool,
 }
 
 impl SpaceSample {
@@ -30,11 +28,7 @@ impl SpaceSample {
     fn take(log: &RaftLog) -> Option<SpaceSample> {
         let free = log.wal().disk().free_space().ok()?;
         let stats = log.wal().stats();
-        Some(SpaceSample {
-            free: free.saturating_add(stats.spare_bytes),
-            used_by_log: stats.disk_bytes,
-            was_full: log.wal().health().full.is_some(),
-        })
+        Some(SpaceSample { free: free.saturating_add(stats.spare_bytes), used_by_log: stats.disk_bytes })
     }
 }
 
@@ -52,10 +46,8 @@ pub(super) async fn watch_space(log: RaftLog, context: Arc<Context>) {
         };
         capacity = sample.free.saturating_add(sample.used_by_log).max(capacity);
         let by_default = MAX_KEPT_BYTES.min(capacity / KEPT_FRACTION);
-        let kept = match settings.min_free_bytes {
-            Some(bytes) if sample.was_full => bytes.max(by_default),
-            configured => configured.unwrap_or(by_default),
-        };
+        context.disk_space.set_low(sample.free < by_default);
+        let kept = settings.min_free_bytes.unwrap_or(by_default);
         if sample.free < kept {
             context.disk_space.record_shortage(context.id);
         }

@@ -52,9 +52,6 @@ const DURABLE_SLICE: Duration = Duration::from_millis(50);
 /// following batches are applied in a separate task instead.
 const INLINE_BACKOFF: u32 = 1000;
 
-/// The ticks after which a snapshot follows a command that has made the state smaller.
-const SAVE_SOON_TICKS: u64 = 10;
-
 /// Queued batches are merged up to this many entries.
 const MAX_BATCH: usize = 4096;
 
@@ -73,8 +70,10 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// because the host's log has become too long.
     fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>);
 
-    /// Makes a snapshot due after a few ticks, so that one covers a series of commands.
-    fn save_soon(&self);
+    /// Saves a snapshot if the group refuses commands for lack of space, and has applied some since
+    /// its last one. Its log would never grow enough for the next, and only a snapshot shows
+    /// whether the state has shrunk, and frees the space.
+    fn save_if_blocked(self: Arc<Self>, activity: &Arc<Activity>);
 
     fn snapshots_received(&self) -> u64;
 
@@ -168,8 +167,15 @@ impl<M: StateMachine> Applier<M> {
         self.state.read().await.as_ref().and_then(ReplicatedState::machine).map(read)
     }
 
-    pub(crate) fn state_bytes(&self) -> u64 {
-        self.queue.lock().growth.state_bytes()
+    /// The voters whose nearly full disks keep this group from growing, if it is a large one.
+    pub(crate) fn blocking_voters(&self) -> Option<Vec<u64>> {
+        let context = self.context();
+        if !context.disk_space.has_shortages() {
+            return None;
+        }
+        let short = context.disk_space.blocking_voters(&self.mailbox.view().borrow().voters)?;
+        let is_large = self.queue.lock().growth.state_bytes() > context.settings.limits.small_group_bytes;
+        is_large.then_some(short)
     }
 
     /// Changes the queue, and starts the task that works through the queue unless that task is
@@ -515,8 +521,13 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
         }
     }
 
-    fn save_soon(&self) {
-        self.queue.lock().growth.save_within(self.context().settings.ticks(SAVE_SOON_TICKS));
+    fn save_if_blocked(self: Arc<Self>, activity: &Arc<Activity>) {
+        let queue = self.queue.lock();
+        let is_outdated = !queue.is_saving && queue.growth.has_new_data();
+        drop(queue);
+        if is_outdated && self.blocking_voters().is_some() && self.context().disk_space.admit_snapshot() {
+            self.schedule(activity, |queue| queue.is_snapshot_requested = true);
+        }
     }
 
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

@@ -62,8 +62,7 @@ pub(crate) struct LogGrowth {
     /// The bytes of entries up to the newest snapshot that was begun, if that is not complete.
     unsaved_bytes: u64,
     has_save_failed: bool,
-    /// When a snapshot is due, whatever the log's length.
-    due_at: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl LogGrowth {
@@ -92,7 +91,7 @@ impl LogGrowth {
     pub(super) fn begin_snapshot(&mut self) {
         self.unsaved_bytes = self.unsaved_bytes.saturating_add(std::mem::take(&mut self.bytes));
         self.entries = 0;
-        self.due_at = None;
+        self.retry_at = None;
     }
 
     pub(super) fn finish_snapshot(&mut self, length: u64) {
@@ -103,12 +102,12 @@ impl LogGrowth {
 
     pub(super) fn snapshot_failed(&mut self) {
         self.has_save_failed = true;
-        self.save_within(SAVE_AGAIN_AFTER);
+        self.retry_at = Some(Instant::now() + SAVE_AGAIN_AFTER);
     }
 
-    pub(super) fn save_within(&mut self, time: Duration) {
-        let at = Instant::now() + time;
-        self.due_at = Some(self.due_at.map_or(at, |earlier| earlier.min(at)));
+    /// Whether an entry with data has been applied since the last snapshot was begun.
+    pub(super) fn has_new_data(&self) -> bool {
+        self.bytes > self.entries * ENTRY_LOG_SPACE
     }
 
     /// The size of the group's state. Its entries stand in for that while no snapshot shows it.
@@ -126,6 +125,6 @@ impl LogGrowth {
             Some(entries) => self.entries >= entries,
             None => self.bytes >= least.max(2 * self.snapshot_length),
         };
-        has_grown || self.due_at.is_some_and(|at| at <= Instant::now())
+        has_grown || self.retry_at.is_some_and(|at| at <= Instant::now())
     }
 }

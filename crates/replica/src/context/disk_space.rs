@@ -15,8 +15,16 @@ use super::settings::Settings;
 /// A shortage ends unless it is reported again within this many ticks.
 const SHORTAGE_TICKS: u64 = 15;
 
+/// The ticks between two of the snapshots that a shortage causes. Each needs space before it frees
+/// any, so they must not all begin at once.
+const SNAPSHOT_TICKS: u64 = 3;
+
 pub(crate) struct DiskSpace {
     lifetime: Duration,
+    snapshot_interval: Duration,
+    last_snapshot: Mutex<Option<Instant>>,
+    /// Whether this host has less space than it would keep by default, whatever its options say.
+    is_low: AtomicBool,
     /// Whether `reported` has entries. Every proposal asks, and must not contend.
     has_reports: AtomicBool,
     /// By host, the time of the last report.
@@ -27,6 +35,9 @@ impl DiskSpace {
     pub(super) fn new(settings: &Settings) -> DiskSpace {
         DiskSpace {
             lifetime: settings.ticks(SHORTAGE_TICKS),
+            snapshot_interval: settings.ticks(SNAPSHOT_TICKS),
+            last_snapshot: Mutex::default(),
+            is_low: AtomicBool::new(false),
             has_reports: AtomicBool::new(false),
             reported: Mutex::default(),
         }
@@ -36,6 +47,25 @@ impl DiskSpace {
         let mut reported = self.reported.lock();
         reported.insert(host, Instant::now());
         self.has_reports.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_low(&self, is_low: bool) {
+        self.is_low.store(is_low, Ordering::Relaxed);
+    }
+
+    #[cfg(any(feature = "admin", feature = "metrics"))]
+    pub(super) fn is_low(&self) -> bool {
+        self.is_low.load(Ordering::Relaxed)
+    }
+
+    /// Whether a group may now begin a snapshot because of a shortage.
+    pub(crate) fn admit_snapshot(&self) -> bool {
+        let mut last = self.last_snapshot.lock();
+        let is_admitted = last.is_none_or(|at| at.elapsed() >= self.snapshot_interval);
+        if is_admitted {
+            *last = Some(Instant::now());
+        }
+        is_admitted
     }
 
     pub(crate) fn is_short(&self, host: u64) -> bool {

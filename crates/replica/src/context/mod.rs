@@ -123,7 +123,10 @@ impl Context {
     /// that out only when it needs its next segment, which an idle log never does.
     #[cfg(any(feature = "admin", feature = "metrics"))]
     pub(crate) fn is_disk_full(&self, health: &seawall::Health) -> bool {
-        health.full.is_some() && self.disk_space.is_short(self.id)
+        // A quota does not show in the free space.
+        let is_quota = |e: &seawall::Error| e.io_kind() == Some(std::io::ErrorKind::QuotaExceeded);
+        let lacks_space = self.disk_space.is_low() || self.disk_space.is_short(self.id);
+        health.full.as_ref().is_some_and(|e| lacks_space || is_quota(e))
     }
 
     /// See [`LogUsage::allowance`].

@@ -106,8 +106,6 @@ pub(crate) enum EventKind {
     Locate {
         responder: Box<dyn FnOnce(Whereabouts) + Send>,
     },
-    /// A command that makes the state smaller has been applied, here or on the sender.
-    SpaceFreed,
     /// Check now, instead of at the next tick, whether another member should lead.
     PlaceLeader,
     /// Hand over leadership and stop this replica.

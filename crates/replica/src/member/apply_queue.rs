@@ -136,8 +136,10 @@ impl ApplyQueue {
         Arc::clone(&self.applier).save_if_due(&self.activity);
     }
 
-    pub(super) fn save_soon(&self) {
-        self.applier.save_soon();
+    pub(super) fn save_if_blocked(&self) {
+        if self.activity.0.context().disk_space.has_shortages() {
+            Arc::clone(&self.applier).save_if_blocked(&self.activity);
+        }
     }
 
     pub(super) fn request_snapshot(&self, at_least: u64, is_corrupt: bool) {

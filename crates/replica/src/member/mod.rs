@@ -389,6 +389,7 @@ impl Member {
         self.probe_hanging_disk();
         self.place_leader(Occasion::Tick);
         self.compact();
+        self.queue.save_if_blocked();
         if self.is_quiescent() || now.is_multiple_of(ACTIVE_TICKS) {
             self.queue.save_if_due();
         }
@@ -491,7 +492,6 @@ impl Member {
             EventKind::Unreachable { to } => self.report_unreachable(to),
             EventKind::Report { reply } => drop(reply.send(self.report())),
             EventKind::Locate { responder } => responder(self.mailbox.view().borrow().whereabouts()),
-            EventKind::SpaceFreed => self.space_freed(sender.is_none()),
             EventKind::PlaceLeader => self.place_leader(Occasion::DrainCall),
             EventKind::Stop => self.begin_stop(),
         }

@@ -22,6 +22,9 @@ const DEFER_CAMPAIGN_TICKS: u64 = 50;
 /// The same for a member on a drained host: the longest election timeout of the others.
 const DRAINED_CAMPAIGN_TICKS: u64 = 20;
 
+/// The bytes that a group keeps below its snapshot while its host's disk is nearly full.
+const RETAINED_WHEN_SHORT: u64 = 64 << 10;
+
 impl Member {
     /// Passes on what the handles and the applier have left in the mailbox.
     pub(crate) fn prepare(&mut self) {
@@ -117,7 +120,9 @@ impl Member {
 
     pub(super) fn compact(&mut self) {
         let settings = &self.context().settings;
-        let bytes = settings.retained_bytes.min(self.context().log_allowance());
+        let is_short = self.context().disk_space.is_short(self.node.id());
+        let allowance = if is_short { RETAINED_WHEN_SHORT } else { self.context().log_allowance() };
+        let bytes = settings.retained_bytes.min(allowance);
         // A member that joins later has no option to skip a command, so it must get a snapshot.
         let above = settings.last_skipped(self.node.group());
         let entries = if hooks::takes(RareBranch::NoRetention) { 0 } else { settings.retained_entries() };

@@ -43,19 +43,6 @@ impl Member {
         self.check_leader();
     }
 
-    /// Lets a snapshot turn a smaller state into free space. The log would not grow enough for the
-    /// next one while the group refuses commands.
-    pub(super) fn space_freed(&mut self, is_proposer: bool) {
-        let context = self.context();
-        if context.disk_space.is_short(context.id) {
-            self.queue.save_soon();
-        }
-        for peer in self.peers.ids().iter().filter(|peer| is_proposer && context.disk_space.is_short(**peer))
-        {
-            self.outbox.send(*peer, Body::SpaceFreed);
-        }
-    }
-
     pub(super) fn restart_node(&mut self) {
         let is_due = self.restart_at.is_some_and(|tick| tick <= self.now);
         let Some(Position { index, term }) = self.queue.resting_position().filter(|_| is_due) else { return };

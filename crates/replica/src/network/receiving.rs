@@ -261,7 +261,6 @@ async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> R
         Body::Raft(_) | Body::Repair(_) | Body::Snapshot { .. } => return Ok(()),
         Body::Heartbeats { .. } | Body::HostReport(_) | Body::AddressLookup(_) => return Ok(()),
         Body::GroupLookup(_) | Body::ShortOfSpace => return Ok(()),
-        Body::SpaceFreed => EventKind::SpaceFreed,
         Body::Command(entry) => EventKind::Command { from, entry },
         Body::Rejected { session, number, refusal } => EventKind::Rejected { session, number, refusal },
         Body::Registration(message) => EventKind::Registration(message),

@@ -91,8 +91,6 @@ pub(crate) enum Body {
     GroupLookup(GroupLookup),
     /// The sender's disk is nearly full. The frame's group is 0, and its stamp is empty.
     ShortOfSpace,
-    /// The sender has applied a command that makes the group's state smaller.
-    SpaceFreed,
 }
 
 fn invalid(what: String) -> io::Error {
@@ -185,7 +183,7 @@ impl Frame {
     /// The lowest protocol version that a peer must speak to be sent this frame.
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
-            Body::GroupLookup(_) | Body::ShortOfSpace | Body::SpaceFreed => Protocol::V4,
+            Body::GroupLookup(_) | Body::ShortOfSpace => Protocol::V4,
             Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
             Body::Outvoted { .. } => Protocol::V3,
             Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
@@ -217,7 +215,6 @@ impl Frame {
             Body::Outvoted { .. } => 18,
             Body::GroupLookup(_) => 19,
             Body::ShortOfSpace => 20,
-            Body::SpaceFreed => 21,
         });
         put_u64(to, self.group);
         self.stamp.encode(protocol, to);
@@ -276,7 +273,7 @@ impl Body {
             Body::HostReport(report) => report.encode(to),
             Body::AddressLookup(lookup) => lookup.encode(to),
             Body::GroupLookup(lookup) => lookup.encode(to),
-            Body::ShortOfSpace | Body::SpaceFreed => {}
+            Body::ShortOfSpace => {}
             Body::Heartbeats { number, heartbeats } => {
                 let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
@@ -312,7 +309,6 @@ impl Body {
             18 => Body::Outvoted { index: from.u64()? },
             19 => Body::GroupLookup(GroupLookup::decode(from)?),
             20 => Body::ShortOfSpace,
-            21 => Body::SpaceFreed,
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
@@ -409,14 +405,13 @@ mod tests {
         frames
     }
 
-    fn frames_of_protocol_4() -> [Frame; 4] {
+    fn frames_of_protocol_4() -> [Frame; 3] {
         let whereabouts = Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4] };
         let lookup = |lookup| Frame { group: 1, stamp: Stamp::default(), body: Body::GroupLookup(lookup) };
         [
             lookup(GroupLookup::Question { number: 8 }),
             lookup(GroupLookup::Answer { number: 8, whereabouts }),
             Frame { group: 0, stamp: Stamp::default(), body: Body::ShortOfSpace },
-            Frame { group: 1, stamp: stamp(Protocol::V4), body: Body::SpaceFreed },
         ]
     }
 

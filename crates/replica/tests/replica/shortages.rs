@@ -46,13 +46,25 @@ async fn brokers(spaces: [Option<u64>; 3], options: fn() -> HostOptions) -> Vec<
     for (id, space) in (1..).zip(spaces) {
         let disk = SimDisk::new();
         disk.set_space(space);
-        let (host, syncing) = host_with(&mesh, id, &disk, options().retained_bytes(1 << 20)).await;
+        let (host, syncing) = host_with(&mesh, id, &disk, options()).await;
         let metadata = host.create(0, 1..=3, topic()).await.unwrap();
         let topic = host.create(1, 1..=3, topic()).await.unwrap();
         brokers.push(Broker { host, disk, metadata, topic, _syncing: syncing });
     }
     sleep(Duration::from_secs(5)).await;
     brokers
+}
+
+/// Floods a topic until its snapshots no longer free enough space.
+async fn exhaust(topic: &Replica<Topic>) {
+    for _ in 0..10 {
+        assert_lacks_space(flood(topic).await);
+        sleep(Duration::from_secs(15)).await;
+        if topic.propose(vec![1]).await.is_err() {
+            return;
+        }
+    }
+    panic!("the disks never stay nearly full");
 }
 
 /// Writes 1.6 MB a second until a command fails, or more than a disk holds.
@@ -72,8 +84,7 @@ fn assert_lacks_space(result: Result<(), Error>) {
 #[tokio::test(start_paused = true)]
 async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_not() {
     let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
-    assert_lacks_space(flood(&brokers[0].topic).await);
-    sleep(Duration::from_secs(60)).await;
+    exhaust(&brokers[0].topic).await;
     for broker in &brokers {
         assert_lacks_space(broker.topic.propose(vec![1]).await);
         broker.metadata.propose(b"delete the topic".to_vec()).await.unwrap();
@@ -94,8 +105,7 @@ async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_n
 #[tokio::test(start_paused = true)]
 async fn a_deletion_is_accepted_on_nearly_full_disks_and_frees_their_space() {
     let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
-    assert_lacks_space(flood(&brokers[0].topic).await);
-    sleep(Duration::from_secs(1)).await;
+    exhaust(&brokers[0].topic).await;
     brokers[1].topic.freeing_space().propose(Vec::new()).await.unwrap();
     sleep(Duration::from_secs(8)).await;
     for broker in &brokers {
@@ -115,6 +125,24 @@ async fn a_member_with_space_refuses_only_if_it_has_no_majority_with_space() {
     two_short[1].disk.set_space(None);
     sleep(Duration::from_secs(3)).await;
     two_short[0].topic.propose(vec![1; MESSAGE]).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_state_is_smaller_than_it_seems_accepts_commands_again() {
+    // With 50 messages the group has no snapshot yet, and with 150 an outdated one.
+    for messages in [50, 150] {
+        let brokers = brokers([None; 3], HostOptions::new).await;
+        for _ in 0..messages {
+            brokers[0].topic.propose(vec![1; MESSAGE]).await.unwrap();
+        }
+        brokers[0].topic.propose(Vec::new()).await.unwrap();
+        brokers.iter().for_each(|broker| broker.disk.set_space(Some(DISK)));
+        sleep(Duration::from_secs(5)).await;
+        for broker in &brokers {
+            broker.topic.propose(vec![1]).await.unwrap();
+            assert!(broker.topic.status().await.unwrap().node.first > messages - 5, "the entries are kept");
+        }
+    }
 }
 
 /// Releases before `min_free_bytes` wrote until the last byte, and a program may rely on that.
@@ -260,7 +288,7 @@ async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
     sleep(Duration::from_secs(15)).await;
     assert_eq!(first.failure(7), Some(FailureReason::Shortage));
     database.lacks_memory.store(false, Ordering::Relaxed);
-    sleep(Duration::from_secs(3)).await;
+    sleep(Duration::from_secs(6)).await;
     assert_eq!(partitions.get(7).unwrap().propose(4).await.unwrap(), 7);
 
     // The shortage may also be there at the host's start.

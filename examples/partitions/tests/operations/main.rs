@@ -217,14 +217,13 @@ fn disks_that_a_topic_has_filled_are_freed() {
     for way in ["the program", "the operator"] {
         let videos = create_topic(&cluster, 1, "videos?partitions=1");
         wait_for_partitions(&cluster, FEW_PARTITIONS + 1);
-        wait_until(&cluster, "large messages are refused", || {
+        // A refused group saves a snapshot, which may free enough space for some more messages.
+        wait_until(&cluster, "large messages are refused, and the status names the group", || {
             let mut responses = (0..8).filter_map(|_| http(&hosts[0], &format!("POST /{videos}"), &large));
             responses.any(|(status, why)| status == 503 && why.contains("are nearly full"))
-        });
-        wait_until(&cluster, "the status names the group", || {
-            cluster.status()["problems"]
-                .to_string()
-                .contains(&format!("full. Its largest group is {videos} "))
+                && cluster.status()["problems"]
+                    .to_string()
+                    .contains(&format!("full. Its largest group is {videos} "))
         });
         if way == "the operator" {
             cluster.run(&format!("delete {videos}"), 0);
