@@ -78,8 +78,16 @@ fn corrupt(dir: &Path, number: u64) -> Fallible<()> {
 }
 
 async fn wait_for_repair(id: u64, replica: &Replica<Ledger>, dir: &Path) -> Fallible<()> {
-    while replica.status().await?.node.repaired == 0 {
-        sleep(Duration::from_millis(50)).await;
+    let is_repaired = async || Fallible::Ok(replica.status().await?.node.repaired > 0);
+    while !is_repaired().await? {
+        // A purge moves entries, and then frees their old copies without reading them again.
+        if seawall::raft::verify(dir)?.verdict() != Verdict::Damaged && !is_repaired().await? {
+            corrupt(dir, id)?;
+            println!(
+                "member {id}: that copy of order {id} was no longer needed; flipped a byte of the present one"
+            );
+        }
+        sleep(Duration::from_millis(200)).await;
     }
     println!("member {id}: replaced the corrupt entry with a peer's copy");
     while seawall::raft::verify(dir)?.verdict() == Verdict::Damaged {
