@@ -197,6 +197,16 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Stages a ConfState that a peer knows to be committed, although this log may not have reached
+    /// its index. That index must be above the stored one.
+    pub(crate) fn set_conf_state_ahead(&mut self, group: u64, index: u64, cs: &ConfState) -> Result<()> {
+        let (nth, mut view) = self.view(group)?;
+        view.set_conf_ahead(index);
+        self.groups.set(group, state_fields::CONF, Position { index, term: 0 }, &encode_conf(cs))?;
+        self.store_view(nth, view);
+        Ok(())
+    }
+
     /// Lets the batch use the disk space that is reserved for a full disk. For batches that must be
     /// durable before a snapshot or compaction can free space.
     pub(crate) fn allow_reserve(&mut self) {

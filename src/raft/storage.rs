@@ -124,11 +124,13 @@ pub struct GroupStorage {
     fetches: bool,
     /// Whether this handle serves the `RawNode` of a `ReadyLoop`.
     has_ready_loop: bool,
+    /// Whether snapshots are offered at the start of the log, because its entries are the data.
+    retains_entries: bool,
 }
 
 impl GroupStorage {
     pub(crate) fn new(shared: RaftShared, group: Group) -> Self {
-        GroupStorage { shared, group, fetches: false, has_ready_loop: false }
+        GroupStorage { shared, group, fetches: false, has_ready_loop: false, retains_entries: false }
     }
 
     /// A handle for a `Node`, which fetches cold (not recently written) entries asynchronously.
@@ -144,6 +146,15 @@ impl GroupStorage {
 
     pub(super) fn has_ready_loop(&self) -> bool {
         self.has_ready_loop
+    }
+
+    /// A handle for a `Node` with `NodeConfig::retain_entries`.
+    pub(super) fn retaining_entries(self) -> GroupStorage {
+        GroupStorage { retains_entries: true, ..self }
+    }
+
+    pub(super) fn retains_entries(&self) -> bool {
+        self.retains_entries
     }
 
     /// The group's id.

@@ -255,6 +255,10 @@ impl View {
         Ok(())
     }
 
+    pub(crate) fn set_conf_ahead(&mut self, index: u64) {
+        self.fixed.conf_index = index;
+    }
+
     /// Returns the new compaction point, or `None` if the log is already compacted that far.
     pub(crate) fn compact(&mut self, terms: TermAt<'_>, index: u64) -> Result<Option<Position>> {
         let group = self.log.group;

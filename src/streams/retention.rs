@@ -53,6 +53,20 @@ impl Keep {
         self.bytes = Some(bytes);
         self
     }
+
+    /// The argument of [`Keep::for_at_most`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn time(&self) -> Option<Duration> {
+        self.time
+    }
+
+    /// The argument of [`Keep::about`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn bytes(&self) -> Option<u64> {
+        self.bytes
+    }
 }
 
 /// A clock mark: the entries below `end` existed at `time`, in seconds since 1970.

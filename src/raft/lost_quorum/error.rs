@@ -89,6 +89,20 @@ pub enum RecoverError {
         voters: Vec<u64>,
     },
 
+    /// The replica has the state of a stream, but not yet the entries that hold its messages.
+    #[error(
+        "group {group}: this replica was still catching up: its snapshot is of index {needed}, and its log ends at {last}. \
+         Recover another replica, or restore a backup"
+    )]
+    CatchingUp {
+        /// The group.
+        group: u64,
+        /// The last index of its log.
+        last: u64,
+        /// The index that its log must reach.
+        needed: u64,
+    },
+
     /// The replica's term is too high to derive a recovery term from it.
     #[error("group {group}: its term {term} is too high for another recovery: restore it from a backup")]
     TermExhausted {

@@ -71,6 +71,10 @@ impl Replica {
         if self.has_quorum(voters) {
             return Err(RecoverError::QuorumRemains { group, voters: self.committed.get_voters().to_vec() });
         }
+        let last = self.state.last_index;
+        if last < self.state.conf_state_index {
+            return Err(RecoverError::CatchingUp { group, last, needed: self.state.conf_state_index });
+        }
         if !non_members.is_empty() {
             return Err(RecoverError::NotMembers { group, ids: non_members, members: all(&self.members) });
         }

@@ -76,7 +76,7 @@ impl Node {
         if self.is_writing_snapshot() || self.raft.raft_log.unstable_snapshot().is_some() {
             return false;
         }
-        !(self.is_only_voter() && self.log_unsettled())
+        !(self.is_behind_its_snapshot() || (self.is_only_voter() && self.log_unsettled()))
     }
 
     /// Steps down to follower without changing the term.

@@ -43,6 +43,8 @@ pub struct NodeConfig {
     pub(super) snapshots: SnapshotLimits,
     pub(super) is_restored: bool,
     pub(super) repairs: bool,
+    pub(super) syncs_on_request: bool,
+    pub(super) retains_entries: bool,
     election_tick: usize,
     stuck_tick: Option<usize>,
     election_timeout: Range<usize>,
@@ -89,6 +91,8 @@ impl NodeConfig {
             snapshots: SnapshotLimits { deadline: 100, hold_ticks: 1000, hold_bytes: 1 << 30 },
             is_restored: false,
             repairs: false,
+            syncs_on_request: false,
+            retains_entries: false,
             election_tick: 10,
             stuck_tick: None,
             election_timeout: 0..0,
@@ -261,6 +265,26 @@ impl NodeConfig {
     /// ```
     pub fn repair_from_peers(mut self, on: bool) -> Self {
         self.repairs = on;
+        self
+    }
+
+    /// For a group with snapshots on demand whose state machine is durable only when it is told to
+    /// sync. [`Output::wanted_snapshot`](super::Output::wanted_snapshot) then names an index to
+    /// report as durably applied. A node that [repairs](NodeConfig::repair_from_peers) also accepts
+    /// a state machine that is older than the log's start, and fetches a peer's snapshot.
+    #[doc(hidden)]
+    pub fn sync_on_request(mut self, on: bool) -> Self {
+        self.syncs_on_request = on;
+        self
+    }
+
+    /// For a group whose entries are its data, and are needed after they have been applied. Only
+    /// the application compacts them, and a member that gets a snapshot also gets them all. The
+    /// state machine must store its position in its snapshots, and ignore the entries up to there.
+    /// `src/raft/node/snapshot/retained_entries.rs` has the design.
+    #[doc(hidden)]
+    pub fn retain_entries(mut self, on: bool) -> Self {
+        self.retains_entries = on;
         self
     }
 

@@ -242,6 +242,11 @@ impl Node {
             }
             // The snapshot brings its own configuration and applied index.
             if !ready.snapshot().is_empty() {
+                let meta = ready.snapshot().get_metadata();
+                let members_index = self.incoming.members_index(ready.snapshot());
+                if members_index > meta.index {
+                    batch.set_conf_state_ahead(self.group, members_index, meta.get_conf_state())?;
+                }
                 return Ok(());
             }
         }
@@ -342,7 +347,7 @@ impl Node {
         self.with_raft(|raft| raft.advance_append_async(ready))?;
         if !snapshot.is_empty() {
             let meta = snapshot.get_metadata();
-            self.configurations.restart(meta.index, meta.get_conf_state().clone());
+            self.configurations.restart(self.incoming.members_index(&snapshot), meta.get_conf_state().clone());
             let content = self.incoming.take_content(&snapshot);
             let is_kept =
                 mutant!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);
@@ -447,12 +452,16 @@ impl Node {
                 "message out"
             );
         }
-        for message in messages.extract_if(.., |message| message.get_msg_type() == MessageType::MsgSnapshot) {
+        let is_snapshot = |message: &mut Message| message.get_msg_type() == MessageType::MsgSnapshot;
+        for mut message in messages.extract_if(.., is_snapshot) {
             let metadata = message.get_snapshot().get_metadata();
             // If `take_snapshot` returns no data, raft has since requested another snapshot, or the
             // read failed. Treat the message as lost.
             match self.storage.take_snapshot(message.to, metadata) {
-                Some(data) => self.out.snapshots.push(self.outgoing.send(message, data)),
+                Some(data) => {
+                    self.set_state_index(&mut message, &data);
+                    self.out.snapshots.push(self.outgoing.send(message, data));
+                }
                 None => self.with_raft(|raft| raft.report_snapshot(message.to, SnapshotStatus::Failure))?,
             }
         }

@@ -188,6 +188,7 @@ impl Node {
         }
         let drive = storage.shared().drive(group).ok_or(NodeError::AlreadyDriven { group })?;
         let drive = drive.streaming_snapshots();
+        let storage = if config.retains_entries { storage.retaining_entries() } else { storage };
         Node::start(config, storage, Arc::new(drive))
     }
 
@@ -211,7 +212,7 @@ impl Node {
         let stored = Position { index: recovered.applied, term: recovered.applied_term };
         let Position { index, term } = config.applied.unwrap_or(stored);
         let start = match config.repairs {
-            true => healing::start_with_corruption::start_from(&storage, config.id, index, term)?,
+            true => healing::start_with_corruption::start_from(&storage, &config, index, term)?,
             false => storage.start_from(index, term)?,
         };
         let reads = config

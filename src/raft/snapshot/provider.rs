@@ -175,6 +175,8 @@ enum Source {
     /// Never locked: the mutex lets a node that holds this reader, which need not be `Sync`, be
     /// shared between threads.
     Program(Mutex<Box<dyn Read + Send>>),
+    /// The same, and its end is the end of the data.
+    Unbounded(Mutex<Box<dyn Read + Send>>),
 }
 
 impl fmt::Debug for SnapshotData {
@@ -193,6 +195,17 @@ impl SnapshotData {
         SnapshotData { len, read: 0, source: Source::Program(Mutex::new(Box::new(source))) }
     }
 
+    /// The [length](SnapshotData::len) of data whose end has not been read yet.
+    #[doc(hidden)]
+    pub const UNKNOWN_LENGTH: u64 = u64::MAX;
+
+    /// All bytes up to the end of this source.
+    #[doc(hidden)]
+    pub fn of_unknown_length(source: impl Read + Send + 'static) -> Self {
+        let source = Source::Unbounded(Mutex::new(Box::new(source)));
+        SnapshotData { len: SnapshotData::UNKNOWN_LENGTH, read: 0, source }
+    }
+
     /// Wraps in-memory data.
     #[must_use]
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
@@ -201,6 +214,14 @@ impl SnapshotData {
 
     pub(crate) fn from_file(source: SnapshotSource) -> Self {
         SnapshotData { len: source.len(), read: 0, source: Source::File(Box::new(source)) }
+    }
+
+    /// The index at which the snapshot was saved, if it comes from a file.
+    pub(crate) fn file_index(&self) -> Option<u64> {
+        match &self.source {
+            Source::File(source) => Some(source.index()),
+            Source::Program(_) | Source::Unbounded(_) => None,
+        }
     }
 
     /// Its length in bytes.
@@ -239,7 +260,14 @@ impl Read for SnapshotData {
         let n = match &mut self.source {
             // Read even with an empty buffer, so that the trailer is verified at the end.
             Source::File(source) => source.read(buf)?,
-            Source::Program(_) if buf.is_empty() => 0,
+            Source::Program(_) | Source::Unbounded(_) if buf.is_empty() => 0,
+            Source::Unbounded(source) => {
+                let n = source.get_mut().read(buf)?;
+                if n == 0 {
+                    self.len = self.read;
+                }
+                n
+            }
             Source::Program(source) => match source.get_mut().read(buf)? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => n,
@@ -367,7 +395,8 @@ impl GroupStorage {
     /// A snapshot at or above `request_index`. `None` if there is none yet; raft asks again.
     pub(in crate::raft) fn snapshot_for(&self, request_index: u64, to: u64) -> Result<Option<Snapshot>> {
         let group = self.read()?;
-        let snapshots = state_fields::fixed_of(group.state()).snapshots;
+        let Fixed { snapshots, conf_index, .. } = state_fields::fixed_of(group.state());
+        let request_index = request_index.max(if self.retains_entries() { conf_index } else { 0 });
         match snapshots {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
@@ -413,11 +442,17 @@ impl GroupStorage {
         if !self.shared().providers().streams(self.id()) {
             return self.snapshot_data();
         }
-        Ok(self.snapshot_source()?.and_then(|source| {
-            let at = Position { index: source.index(), term: source.term() };
-            let conf_state = source.conf_state().clone();
-            self.hand_over(to, at, conf_state, SnapshotData::from_file(source))
-        }))
+        let Some(source) = self.snapshot_source()? else { return Ok(None) };
+        let mut at = Position { index: source.index(), term: source.term() };
+        if self.retains_entries() {
+            let group = self.read()?;
+            // Raft has no snapshot at index 0. The first entry of a log is a leader's empty one.
+            let index = compacted(&group).index.max(1);
+            let Some(term) = group.term(index).filter(|_| index <= at.index) else { return Ok(None) };
+            at = Position { index, term };
+        }
+        let conf_state = source.conf_state().clone();
+        Ok(self.hand_over(to, at, conf_state, SnapshotData::from_file(source)))
     }
 
     fn request(

@@ -60,6 +60,14 @@ impl SnapshotReceiver {
         metadata: &SnapshotMetadata,
     ) -> Result<Self> {
         check_kept(storage.id(), &*storage.read()?)?;
+        Self::begin_unchecked(storage, metadata)
+    }
+
+    /// Begins to receive a snapshot, whatever the group's policy and commit index are.
+    pub(in crate::raft) fn begin_unchecked(
+        storage: &GroupStorage,
+        metadata: &SnapshotMetadata,
+    ) -> Result<Self> {
         let at = Position { index: metadata.index, term: metadata.term };
         Self::create(storage.shared(), storage.as_group(), at, metadata.get_conf_state())
     }

@@ -31,7 +31,7 @@
 //!    restart.
 
 use ::raft::StateRole;
-use ::raft::eraftpb::{HardState, Message, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, HardState, Message, Snapshot, SnapshotMetadata};
 
 use crate::Ticket;
 use crate::groups::Position;
@@ -40,6 +40,7 @@ use crate::raft::driving::pending_writes::{InFlight, SharedTicket};
 use crate::raft::node::drive::FollowUp;
 use crate::raft::node::error::{NodeError, NodeResult};
 use crate::raft::node::snapshot::incoming::{Content, IncomingSnapshot};
+use crate::raft::node::snapshot::retained_entries::state_index;
 use crate::raft::node::status::Membership;
 use crate::raft::node::{Node, trace};
 use crate::raft::{Error, ReceivedSnapshot, SnapshotPolicy, SnapshotReceiver};
@@ -106,7 +107,10 @@ impl Node {
         if self.raft.state != StateRole::Follower {
             self.step_down()?;
         }
-        let ticket = self.submit_adoption(meta, file.as_ref())?;
+        // A durable state machine only reads the file.
+        let kept = file.as_ref().filter(|_| self.storage.snapshot_policy() == SnapshotPolicy::Kept);
+        let members_index = if self.config.retains_entries { state_index(message) } else { meta.index };
+        let ticket = self.submit_adoption(meta, members_index, kept)?;
         self.raft.pause_applying(meta.index);
         self.healing.adopting = Some(meta.index);
         let is_new = meta.index > self.healing.already_applied;
@@ -123,7 +127,7 @@ impl Node {
             index = meta.index,
             "adopted a peer's snapshot"
         );
-        self.adopt_configuration(meta)
+        self.adopt_configuration(members_index, meta.get_conf_state())
     }
 
     /// Writes a message's snapshot data to a file, if the group keeps its snapshots.
@@ -139,6 +143,7 @@ impl Node {
     fn submit_adoption(
         &self,
         meta: &SnapshotMetadata,
+        members_index: u64,
         file: Option<&ReceivedSnapshot>,
     ) -> Result<Ticket, Error> {
         let log = self.storage.log();
@@ -151,8 +156,8 @@ impl Node {
             hard.vote = self.raft.vote;
             hard.commit = self.storage.hard_state().commit.max(index);
             batch.set_hard_state(group, &hard)?;
-            if index > self.configurations.newest_index() {
-                batch.set_conf_state(group, index, meta.get_conf_state())?;
+            if members_index > self.configurations.newest_index() {
+                batch.set_conf_state_ahead(group, members_index, meta.get_conf_state())?;
             }
             if let Some(file) = file {
                 if index > self.storage.applied().0 {
@@ -170,14 +175,14 @@ impl Node {
     }
 
     /// Switches to the snapshot's configuration, unless the node already has a later one.
-    fn adopt_configuration(&mut self, meta: &SnapshotMetadata) -> NodeResult<()> {
-        if meta.index <= self.configurations.newest_index() {
+    fn adopt_configuration(&mut self, index: u64, members: &ConfState) -> NodeResult<()> {
+        if index <= self.configurations.newest_index() {
             return Ok(());
         }
         let was_member = self.membership() != Membership::None;
         let config = self.config.to_raft(0);
-        self.configurations.restart(meta.index, meta.get_conf_state().clone());
-        self.with_raft(|raft| raft.set_configuration(&config, meta.get_conf_state()))?;
+        self.configurations.restart(index, members.clone());
+        self.with_raft(|raft| raft.set_configuration(&config, members))?;
         self.note_removal(was_member);
         Ok(())
     }

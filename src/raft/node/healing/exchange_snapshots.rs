@@ -18,7 +18,6 @@ use ::raft::eraftpb::{Message, MessageType};
 use super::RepairMessage;
 use super::message::Item;
 use crate::groups::Position;
-use crate::raft::SnapshotPolicy;
 use crate::raft::node::error::NodeResult;
 use crate::raft::node::{Node, trace};
 use crate::util::size_conversions::in_memory;
@@ -141,15 +140,15 @@ impl Node {
                 continue;
             }
             self.healing.snapshots.open.insert(to, OpenRequest { at_least, expires_at });
-            if at_least <= self.applying.applied {
-                match self.storage.snapshot_policy() {
-                    SnapshotPolicy::Kept => {
-                        self.out.wanted_snapshot = self.out.wanted_snapshot.max(Some(at_least))
-                    }
-                    SnapshotPolicy::OnDemand => {
-                        self.outgoing.awaited = self.outgoing.awaited.max(Some(at_least))
-                    }
-                }
+            let index = self.lowest_offer(at_least);
+            if index > self.applying.applied {
+                continue;
+            }
+            if self.applying.durable.is_some() {
+                self.outgoing.awaited = self.outgoing.awaited.max(Some(index));
+            }
+            if self.saves_on_request() && self.applying.durable < Some(index) {
+                self.out.wanted_snapshot = self.out.wanted_snapshot.max(Some(index));
             }
         }
     }
@@ -166,13 +165,21 @@ impl Node {
             );
             None
         });
-        let Some(snapshot) = found else { return false };
+        let Some(mut snapshot) = found else { return false };
         let Some(data) = self.storage.take_snapshot(to, snapshot.get_metadata()) else { return false };
+        // A snapshot that is offered at the start of this log must reach the start of the peer's.
+        let meta = snapshot.mut_metadata();
+        if meta.index < at_least {
+            let Ok(term) = self.raft.raft_log.term(at_least) else { return false };
+            meta.index = at_least;
+            meta.term = term;
+        }
         let mut message = Message { from: self.config.id, to, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         message.log_term = self.raft.term;
         message.request_snapshot = at_least.max(1);
         message.set_snapshot(snapshot);
+        self.set_state_index(&mut message, &data);
         self.out.snapshots.push(self.outgoing.untracked(message, data));
         true
     }

@@ -54,7 +54,6 @@ use super::status::CorruptEntry;
 use super::{Node, trace};
 use crate::groups::raft_interface::Rewrite;
 use crate::groups::{EntryKind, Position};
-use crate::raft::SnapshotPolicy;
 use crate::raft::scrub_and_replace::mark_snapshot;
 
 /// Ticks between requests for copies of corrupt entries, while no repair succeeds.
@@ -307,7 +306,7 @@ impl Node {
         let entry = |(index, wanted): (&u64, &Wanted)| CorruptEntry {
             index: *index,
             term: wanted.term,
-            is_lost: *index > self.applying.handed_out
+            is_lost: (*index > self.applying.handed_out || self.config.retains_entries)
                 && wanted.compacted_by.is_empty()
                 && self.peers().is_subset(&wanted.replied),
         };
@@ -319,11 +318,12 @@ impl Node {
 impl Node {
     /// Replaces a corrupt snapshot by asking the application for a new one. Also compacts away
     /// corrupt entries that the state machine has applied and that no peer supplied within an
-    /// election timeout.
+    /// election timeout, unless the entries are the group's data.
     fn cover_with_own_snapshot(&mut self) {
         let applied = self.applying.applied;
         let corrupt = self.storage.corrupt_snapshot().map(|(index, _)| index);
-        let highest = |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|index| *index <= most);
+        let is_dispensable = |index: u64, most| index <= most && !self.config.retains_entries;
+        let highest = |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|at| is_dispensable(*at, most));
         if self.raft.lacks_state() || (corrupt.is_none() && highest(applied).is_none()) {
             return;
         }
@@ -331,7 +331,7 @@ impl Node {
         let covered = self.applying.durable.or(intact).unwrap_or(0).min(applied);
         let compact = highest(covered);
         let needed = highest(applied).filter(|index| *index > covered);
-        if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
+        if self.saves_on_request() {
             let wanted = needed.max(corrupt.filter(|index| *index <= applied));
             self.out.wanted_snapshot = self.out.wanted_snapshot.max(wanted);
         }

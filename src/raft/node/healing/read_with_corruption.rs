@@ -51,6 +51,18 @@ impl GuardedReads {
     }
 }
 
+impl GroupStorage {
+    /// Reads about `max_size` bytes of the entries in `range`, and stops before a corrupt one. The
+    /// group's node then repairs that entry.
+    ///
+    /// # Errors
+    /// [`Error::BelowFirst`], [`Error::NoSuchGroup`]; [`Error::Log`] when the log fails.
+    #[doc(hidden)]
+    pub fn intact_entries(&self, range: Range<u64>, max_size: u64) -> Result<Vec<Entry>> {
+        Ok(intact_prefix(self, range, Some(max_size), GetEntriesContext::empty(false))?.unwrap_or_default())
+    }
+}
+
 fn intact_prefix(
     storage: &GroupStorage,
     range: Range<u64>,

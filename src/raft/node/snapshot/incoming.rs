@@ -19,6 +19,7 @@ use std::task::Waker;
 use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
+use super::retained_entries::state_index;
 use crate::groups::Position;
 use crate::raft::node::error::{NodeError, NodeResult};
 use crate::raft::node::healing::exchange_snapshots::is_peer_snapshot;
@@ -139,6 +140,8 @@ pub(in crate::raft::node) struct Incoming {
 /// The data of a snapshot whose message raft has accepted.
 struct Restoring {
     at: Position,
+    /// See [`state_index`].
+    state_index: u64,
     received: Option<ReceivedSnapshot>,
     content: Content,
 }
@@ -164,6 +167,12 @@ impl Incoming {
     pub(in crate::raft::node) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
         let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
         restoring.received.as_ref()
+    }
+
+    /// The index from which the members of `snapshot` hold.
+    pub(in crate::raft::node) fn members_index(&self, snapshot: &Snapshot) -> u64 {
+        let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot));
+        restoring.map_or(snapshot.get_metadata().index, |restoring| restoring.state_index)
     }
 
     /// Takes the location of the data of `snapshot`, if that data was streamed separately.
@@ -326,6 +335,18 @@ impl Node {
         Ok(self.incoming.receiving(message, Destination::Application(writer)))
     }
 
+    /// Like [`Node::receive_snapshot_into`], with a file beside the log as the writer.
+    /// [`IncomingSnapshot::reader`] reads the file, which is removed after the installation.
+    ///
+    /// # Errors
+    /// As [`Node::step`]; errors of the store.
+    #[doc(hidden)]
+    pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
+        let receiver = SnapshotReceiver::begin_unchecked(&self.storage, message.get_snapshot().get_metadata())?;
+        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
+    }
+
     fn check_incoming(&self, message: &Message) -> NodeResult<()> {
         self.alive()?;
         if message.get_msg_type() != MessageType::MsgSnapshot {
@@ -361,11 +382,12 @@ impl Node {
                 }
                 continue;
             }
+            let state_index = if self.config.retains_entries { state_index(&message) } else { at.index };
             let stepped = self.step(message);
             let restoring = self.raft.raft_log.unstable_snapshot().as_ref().map(position);
             let accepted = restoring == Some(at);
             if accepted {
-                self.incoming.restoring = Some(Restoring { at, received, content });
+                self.incoming.restoring = Some(Restoring { at, state_index, received, content });
             }
             trace::event!(
                 info,

@@ -3,6 +3,7 @@
 pub(super) mod incoming;
 pub(super) mod install;
 pub(super) mod outgoing;
+pub(super) mod retained_entries;
 
 use ::raft::eraftpb::ConfState;
 
@@ -111,6 +112,11 @@ impl Node {
             self.write_bookkeeping(None)?;
         }
         Ok(SnapshotWriter { storage: self.storage.clone(), index, conf_state })
+    }
+
+    /// Whether the application saves a snapshot, or syncs its state machine, when the output asks.
+    pub(super) fn saves_on_request(&self) -> bool {
+        self.config.syncs_on_request || self.storage.snapshot_policy() == SnapshotPolicy::Kept
     }
 
     /// Saves a snapshot of the state machine as of `index` on this thread. It is durable when this

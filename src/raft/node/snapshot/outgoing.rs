@@ -24,7 +24,7 @@ use crate::raft::node::config::SnapshotLimits;
 use crate::raft::node::error::NodeResult;
 use crate::raft::node::{Node, trace};
 use crate::raft::scrub_and_replace::shows_corrupt_snapshot;
-use crate::raft::{Error, SnapshotData, SnapshotPolicy};
+use crate::raft::{Error, SnapshotData};
 
 /// A snapshot to be streamed to a member: raft's message, without the data, and the data.
 ///
@@ -374,8 +374,9 @@ impl Node {
         let unreadable = self.outgoing.unreadable.filter(|index| *index < self.applying.applied);
         let awaited = self.outgoing.awaited.map(|index| index.max(unreadable.map_or(0, |index| index + 1)));
         let index = awaited.max(self.outgoing.predates_member.map(|index| index + 1))?;
-        let is_there = self.storage.recovered().snapshot.is_some_and(|(newest, _)| newest >= index);
-        (self.storage.snapshot_policy() == SnapshotPolicy::Kept && !is_there).then_some(index)
+        let index = self.lowest_offer(index);
+        let newest = self.storage.recovered().snapshot.map(|(newest, _)| newest).or(self.applying.durable);
+        (self.saves_on_request() && newest < Some(index)).then_some(index)
     }
 
     /// Whether the durably applied index must be written now, because a member needs an on-demand
