@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 
 use redb::{Database, ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 use seawall::raft::RaftOptions;
-use seawall_replica::{Durable, Host, SnapshotView, StateMachine};
+use seawall_replica::{Durable, HostOptions, SnapshotView, StateMachine};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -132,6 +132,11 @@ impl Durable for Accounts {
         };
         commit().map_err(io::Error::other)
     }
+
+    /// redb syncs each commit.
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[tokio::main]
@@ -139,7 +144,8 @@ async fn main() -> Result<(), Failure> {
     let id = std::env::args().nth(1).ok_or("which member is this: 1, 2 or 3?")?.parse()?;
     let log = RaftOptions::new().node_id(id).open(format!("accounts-{id}"))?;
     let addresses = [(1, "127.0.0.1:7201"), (2, "127.0.0.1:7202"), (3, "127.0.0.1:7203")];
-    let host = Host::start(log, addresses).await?;
+    // The database holds the state, so no snapshot file is kept beside the log.
+    let host = HostOptions::new().snapshots_on_demand(true).start(log, addresses).await?;
     let database = Accounts::open(&format!("accounts-{id}.redb"))?;
     let accounts = match std::env::args().any(|arg| arg == "--restart") {
         false => host.create(1, [1, 2, 3], database).await?,

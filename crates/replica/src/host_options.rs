@@ -100,6 +100,22 @@ impl HostOptions {
         self
     }
 
+    /// Whether [durable](crate::Durable) state machines do without snapshot files. The default is
+    /// false. Other state machines are not affected.
+    ///
+    /// When a snapshot would be due, the host calls [`Durable::sync`](crate::Durable::sync) instead,
+    /// and compacts the log. It sends a [view](StateMachine::snapshot_view) of the database to a
+    /// member that needs a snapshot. A state machine that lacks one of these two methods fails to
+    /// start.
+    ///
+    /// The hosts of a group can turn the option on or off one at a time, once all of them speak
+    /// protocol 4. **The log alone then no longer restores the group**: see [large
+    /// state](seawall::guide::large_state).
+    pub fn snapshots_on_demand(mut self, is_on: bool) -> Self {
+        self.settings.snapshots_on_demand = is_on;
+        self
+    }
+
     /// Limits the bytes of entries that a group keeps below its snapshot, so that a follower that
     /// lags a little needs no snapshot. The default is 8 MiB; at most 1,000 entries are kept.
     pub fn retained_bytes(mut self, bytes: u64) -> Self {
@@ -111,6 +127,9 @@ impl HostOptions {
     /// equal part save their snapshots early and retain less. A group still waits for 64 KiB or
     /// twice its last snapshot's size, or for [`HostOptions::snapshot_every`]. The default is
     /// 1 GiB.
+    ///
+    /// While a snapshot is sent, its group's log may grow by this much, or by 1 GiB if that is
+    /// more.
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.settings.max_log_bytes = bytes;
         self
@@ -193,7 +212,8 @@ impl HostOptions {
     /// to protocol 2 or 3 for good as soon as all its members are up and speak it. Set the old one
     /// during an upgrade to keep a rollback possible. Stored addresses, application versions,
     /// digests and the repair of corruption need protocol 2, and replica ids protocol 3.
-    /// [`Host::locate`] and the reports of nearly full disks need protocol 4, which stores nothing.
+    /// [`Host::locate`], the reports of nearly full disks and snapshots on demand need protocol 4,
+    /// which no group switches to for good.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.settings.max_protocol = Protocol(version);
         self
@@ -431,6 +451,9 @@ fn check_settings(settings: &Settings) -> Result<(), Error> {
         format!("`cluster_name` may have {MAX_TEXT} bytes at most")
     } else if !(Protocol::V1..=Protocol::NEWEST).contains(&settings.max_protocol) {
         format!("`max_protocol` must be from 1 to {}", Protocol::NEWEST)
+    } else if settings.snapshots_on_demand && !settings.max_protocol.includes(Protocol::V4) {
+        "`snapshots_on_demand` needs protocol 4: finish the upgrade first, and remove `max_protocol`"
+            .to_owned()
     } else {
         return Ok(());
     };

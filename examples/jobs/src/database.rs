@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use parking_lot::Mutex;
 use rusqlite::{Connection, Error, OptionalExtension as _, Result};
-use seawall_replica::{Durable, StateMachine};
+use seawall_replica::{Durable, SnapshotView, StateMachine};
 
 use crate::queue;
 
@@ -12,6 +12,7 @@ const BEGIN: &str = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; -- Wh
     CREATE TABLE IF NOT EXISTS position (id INTEGER PRIMARY KEY, at BLOB NOT NULL)";
 
 pub(crate) struct Database {
+    path: String,
     pub(crate) connection: Mutex<Connection>,
     /// The first error of the open transaction, which must then not be committed.
     failed: Option<Error>,
@@ -22,7 +23,7 @@ impl Database {
         let connection = Connection::open(path)?;
         connection.execute_batch(BEGIN)?;
         connection.execute_batch(queue::TABLES)?;
-        Ok(Database { connection: Mutex::new(connection), failed: None })
+        Ok(Database { path: path.to_owned(), connection: Mutex::new(connection), failed: None })
     }
 }
 
@@ -40,6 +41,14 @@ impl StateMachine for Database {
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
         queue::save(&self.connection.lock(), to)
+    }
+
+    /// A second connection keeps seeing the state at its first read, while commands continue.
+    fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
+        let reader = Connection::open(&self.path).map_err(io::Error::other)?;
+        reader.execute_batch("BEGIN").map_err(io::Error::other)?;
+        reader.query_row("SELECT count(*) FROM position", [], |_| Ok(())).map_err(io::Error::other)?;
+        Ok(Some(SnapshotView::new(move |to| queue::save(&reader, to))))
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
@@ -66,5 +75,10 @@ impl Durable for Database {
         let connection = self.connection.get_mut();
         connection.execute("REPLACE INTO position VALUES (1, ?)", [position]).map_err(io::Error::other)?;
         connection.execute_batch("COMMIT").map_err(io::Error::other)
+    }
+
+    /// With `synchronous = FULL`, SQLite has synced each commit.
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

@@ -63,8 +63,9 @@ pub(crate) fn all(database: &Connection) -> Result<Vec<Job>> {
 
 /// Writes all jobs as a snapshot.
 pub(crate) fn save(database: &Connection, to: &mut dyn Write) -> io::Result<()> {
-    let jobs = all(database).map_err(io::Error::other)?;
-    jobs.iter().try_for_each(|job| writeln!(to, "{}", serde_json::to_string(job)?))
+    let mut select = database.prepare("SELECT * FROM jobs ORDER BY id").map_err(io::Error::other)?;
+    let mut jobs = select.query_map([], job).map_err(io::Error::other)?;
+    jobs.try_for_each(|job| writeln!(to, "{}", serde_json::to_string(&job.map_err(io::Error::other)?)?))
 }
 
 /// Replaces all jobs with those of a snapshot.

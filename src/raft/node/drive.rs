@@ -347,7 +347,8 @@ impl Node {
         self.with_raft(|raft| raft.advance_append_async(ready))?;
         if !snapshot.is_empty() {
             let meta = snapshot.get_metadata();
-            self.configurations.restart(self.incoming.members_index(&snapshot), meta.get_conf_state().clone());
+            self.configurations
+                .restart(self.incoming.members_index(&snapshot), meta.get_conf_state().clone());
             let content = self.incoming.take_content(&snapshot);
             let is_kept =
                 mutant!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);

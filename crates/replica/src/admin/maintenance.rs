@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::RaftLog;
+use seawall::raft::{RaftLog, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -69,6 +69,19 @@ fn check_backup_name(name: &str) -> Result<(), Error> {
     )))
 }
 
+/// Fails if a copy of the log would not restore one of its groups.
+fn check_restorable(log: &RaftLog) -> Result<(), Error> {
+    let mut groups = log.groups().into_iter().filter_map(|group| log.group(group));
+    let Some(storage) = groups.find(|storage| storage.snapshot_policy() == SnapshotPolicy::OnDemand) else {
+        return Ok(());
+    };
+    Err(Error::invalid(format!(
+        "group {} has its state only in the application's database, which this backup would lack. Take the backup \
+         from a host without `HostOptions::snapshots_on_demand`, or stop the host and copy its log and its database",
+        storage.id()
+    )))
+}
+
 pub(super) async fn back_up(
     host: Arc<RunningHost>,
     name: &str,
@@ -82,6 +95,7 @@ pub(super) async fn back_up(
     // The hosts may share the directory.
     let path = dir.join(name).join(format!("host-{}", context.id));
     let copy = move |log: &RaftLog| {
+        check_restorable(log)?;
         let report = log.backup(&path).map_err(Error::invalid)?;
         Ok(HostBackup { path: path.display().to_string(), bytes: report.bytes })
     };

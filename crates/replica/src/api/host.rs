@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::raft::raft::eraftpb::ConfState;
-use seawall::raft::{GroupStorage, RaftLog, SnapshotPolicy};
+use seawall::raft::{GroupStorage, RaftLog};
 
 use crate::api::drain;
 use crate::api::group_handle::GroupHandle;
@@ -326,7 +326,7 @@ fn storage_of(
 ) -> Result<GroupStorage, Error> {
     let own = runtime.context().id;
     // An existing group may name members without a configured address: its log has their addresses.
-    let storage = match (log.group(group), if_missing) {
+    Ok(match (log.group(group), if_missing) {
         (Some(storage), _) => storage,
         (None, IfMissing::Fail) => {
             return Err(Error::invalid(format!(
@@ -349,11 +349,5 @@ fn storage_of(
             }
             log.create_group(group, ConfState::from((voters, Vec::new())))?
         }
-    };
-    if storage.snapshot_policy() != SnapshotPolicy::Kept {
-        return Err(Error::invalid(format!(
-            "group {group} uses on-demand snapshots, which a replica does not support"
-        )));
-    }
-    Ok(storage)
+    })
 }

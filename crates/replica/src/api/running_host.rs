@@ -15,9 +15,8 @@ use super::space_watch::watch_space;
 use crate::api::group_handle::GroupHandle;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier, Applier};
-use crate::apply::error::ApplyError;
 use crate::apply::log_growth::{LogGrowth, StoredEntries};
-use crate::apply::replicated_state::ReplicatedState;
+use crate::apply::startup::{StartupError, recover_state};
 use crate::context::Context;
 use crate::driver::DriverHandle;
 use crate::error::Error;
@@ -32,6 +31,9 @@ use crate::wire::protocol::Protocol;
 
 /// The interval at which the log is purged, if that may free something.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The ticks for which entries are kept for the receiver of a snapshot that makes no progress.
+const TRANSFER_HOLD_TICKS: u64 = 1000;
 
 /// An entry's bytes besides the command: the envelope and the node's context.
 const ENTRY_ENVELOPE_BYTES: u64 = COMMAND_OVERHEAD as u64 + 82;
@@ -135,28 +137,15 @@ impl RunningHost {
     ) -> Result<Started<M>, Error> {
         let context = self.context();
         let group = storage.id();
-        let failed = |e: ApplyError| {
-            let error = Error::failed(group, format_args!("its state cannot be loaded: {e}"));
-            self.start_failed(group, e.reason(), error)
-        };
-        let repairs = context.settings.max_protocol.includes(Protocol::V2);
-        // A failed load would leave the state machine half changed, so a snapshot that a peer could
-        // replace is verified in full before it is loaded.
-        let conf = storage.conf_state();
-        let can_fetch = repairs && conf.voters.iter().chain(&conf.learners).any(|id| *id != context.id);
-        let snapshot = |applied| match storage.recovered().snapshot {
-            Some((index, _)) if index <= applied => Ok(None),
-            _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),
-            _ => storage.snapshot_source(),
-        };
-        let mut state = ReplicatedState::recover(group, context, machine).map_err(failed)?;
-        if state.applied().index > storage.recovered().last_index && context.inventory.is_rebuilt(group) {
-            state.await_snapshot();
-        }
-        state.restore(snapshot(state.applied().index)?).map_err(failed)?;
+        let refused = |e| self.refuse_start(group, e);
+        let state = recover_state(context, &storage, machine).map_err(refused)?;
         let Position { index: applied, term } = state.applied();
-        let has_digest = state.digest().map_err(failed)?.is_some();
-        let config = node_config(context, repairs).applied(applied, term);
+        let has_digest = state.digest().map_err(|e| refused(e.into()))?.is_some();
+        let config = node_config(context).sync_on_request(state.is_on_demand()).state_machine(
+            applied,
+            term,
+            storage.conf_state(),
+        );
         let stored = StoredEntries::estimate(&storage, applied);
         let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
@@ -173,6 +162,9 @@ impl RunningHost {
         let mailbox = Mailbox::new(group, context, wakeup, applied);
         let metadata = state.system().metadata.clone();
         let applier = Applier::new(&mailbox, state, growth);
+        if let Some(offer) = applier.view_offer() {
+            node.storage().set_snapshot_provider(offer.provider());
+        }
         let erased: Arc<dyn AnyApplier> = Arc::<Applier<M>>::clone(&applier);
         let hosted = HostedGroup {
             mailbox: Arc::clone(&mailbox),
@@ -196,6 +188,14 @@ impl RunningHost {
         self.groups.lock().insert(group, hosted);
         self.unstartable.lock().remove(&group);
         Ok(Started { mailbox, applier, route })
+    }
+
+    fn refuse_start(&self, group: u64, why: StartupError) -> Error {
+        match why {
+            StartupError::Store(e) => e.into(),
+            StartupError::State(ref e) => self.start_failed(group, e.reason(), Error::failed(group, &why)),
+            StartupError::NotDurable => Error::invalid(format!("group {group} {why}")),
+        }
     }
 
     /// Gives a replica that has no entries its id, and makes the id durable. Blocks.
@@ -321,9 +321,10 @@ impl Drop for RunningHost {
     }
 }
 
-fn node_config(context: &Context, repairs: bool) -> NodeConfig {
+fn node_config(context: &Context) -> NodeConfig {
     NodeConfig::new(context.id)
-        .repair_from_peers(repairs)
+        .repair_from_peers(context.settings.max_protocol.includes(Protocol::V2))
+        .hold_for_snapshots(TRANSFER_HOLD_TICKS, context.settings.transfer_hold_bytes())
         // The network reports the end of every transfer, and measures its progress more finely.
         .snapshot_deadline(u64::MAX)
         .max_apply_size(context.settings.limits.apply_batch_bytes)

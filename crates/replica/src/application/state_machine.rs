@@ -246,4 +246,18 @@ pub trait Durable {
     /// # Errors
     /// Those of the database, including one that `apply` met since [`Durable::begin`].
     fn commit(&mut self, position: &[u8]) -> io::Result<()>;
+
+    /// Makes all committed transactions survive a power failure, because the log is about to be
+    /// compacted behind them. A database that syncs each commit just returns `Ok(())`.
+    ///
+    /// Only a host with [`HostOptions::snapshots_on_demand`](crate::HostOptions::snapshots_on_demand)
+    /// calls this, and never within a transaction. The default fails, so that no log is compacted
+    /// behind a database that has made no such promise.
+    ///
+    /// # Errors
+    /// Those of the database.
+    fn sync(&mut self) -> io::Result<()> {
+        let why = "`HostOptions::snapshots_on_demand` needs an implementation of `Durable::sync`";
+        Err(io::Error::new(io::ErrorKind::Unsupported, why))
+    }
 }

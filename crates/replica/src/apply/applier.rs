@@ -9,6 +9,8 @@
 //!
 //! A snapshot is begun between two slices, so that its state belongs to its index. A second task
 //! writes the state machine's view, if it has one, and syncs the file, while entries are applied.
+//! With snapshots on demand, a sync of the database takes the place of saving, and a view is taken
+//! only to [offer](super::view_offer) it to another member.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -18,13 +20,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use seawall::groups::Position;
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::{Apply, Error as StoreError, IncomingSnapshot, NodeError, SnapshotSink, SnapshotWriter};
 use tokio::sync::RwLock;
 
 use super::error::ApplyError;
 use super::log_growth::LogGrowth;
+use super::view_offer::{Capture, ViewOffer};
 use crate::application::snapshot_view::SnapshotView;
 use crate::application::state_machine::StateMachine;
 use crate::apply::replicated_state::ReplicatedState;
@@ -77,6 +79,9 @@ pub(crate) trait AnyApplier: Send + Sync {
 
     fn snapshots_received(&self) -> u64;
 
+    /// `None` unless the group has snapshots on demand.
+    fn view_offer(&self) -> Option<&Arc<ViewOffer>>;
+
     /// Drops the state machine, and with it any open transaction that would block other groups.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }
@@ -84,6 +89,7 @@ pub(crate) trait AnyApplier: Send + Sync {
 pub(crate) struct Applier<M> {
     mailbox: Arc<Mailbox>,
     is_durable: bool,
+    view_offer: Option<Arc<ViewOffer>>,
     /// An asynchronous lock, because loading a snapshot may take long. `None` once closed.
     state: RwLock<Option<ReplicatedState<M>>>,
     queue: Mutex<WorkQueue>,
@@ -149,6 +155,7 @@ impl<M: StateMachine> Applier<M> {
         Arc::new(Applier {
             mailbox: Arc::clone(mailbox),
             is_durable: state.is_durable(),
+            view_offer: state.is_on_demand().then(|| ViewOffer::new(mailbox)),
             state: RwLock::new(Some(state)),
             queue: Mutex::new(WorkQueue { growth, ..WorkQueue::default() }),
             inline_backoff: AtomicU32::new(0),
@@ -174,7 +181,9 @@ impl<M: StateMachine> Applier<M> {
             return None;
         }
         let short = context.disk_space.blocking_voters(&self.mailbox.view().borrow().voters)?;
-        let is_large = self.queue.lock().growth.state_bytes() > context.settings.limits.small_group_bytes;
+        // Without a snapshot, the size of a database is not known.
+        let is_large = self.view_offer.is_some()
+            || self.queue.lock().growth.state_bytes() > context.settings.limits.small_group_bytes;
         is_large.then_some(short)
     }
 
@@ -198,6 +207,7 @@ impl<M: StateMachine> Applier<M> {
             let done = match work {
                 Work::Entries(entries) => self.apply_all(entries).await,
                 Work::Install(snapshot) => self.install(snapshot).await,
+                Work::Save if self.view_offer.is_some() => self.sync(activity).await,
                 Work::Save => {
                     Arc::clone(&self).save(activity).await;
                     Ok(())
@@ -215,7 +225,8 @@ impl<M: StateMachine> Applier<M> {
         let context = self.context();
         let is_log_long =
             queue.growth.is_snapshot_due(context.settings.snapshot_every, context.log_allowance());
-        !queue.is_saving && (queue.is_snapshot_requested || is_log_long)
+        let is_view_wanted = self.view_offer.as_ref().is_some_and(|offer| offer.is_wanted());
+        !queue.is_saving && (queue.is_snapshot_requested || is_log_long || is_view_wanted)
     }
 
     fn next(&self) -> Option<Work> {
@@ -347,7 +358,7 @@ impl<M: StateMachine> Applier<M> {
             let length = data.len();
             let mut state = this.state.blocking_write();
             let state = state.as_mut().ok_or(ApplyError::Ended)?;
-            let loaded = state.load(Position { index, term: snapshot.term() }, &mut data);
+            let loaded = state.install(&snapshot, &mut data);
             loaded.map_err(failed).inspect_err(|e| this.mailbox.fail(e.reason(), e))?;
             let mut queue = this.queue.lock();
             queue.growth = LogGrowth::after_snapshot(length);
@@ -366,6 +377,52 @@ impl<M: StateMachine> Applier<M> {
             index = index
         );
         Ok(())
+    }
+
+    /// Syncs the database, so that the log can be compacted, and offers a view if one is wanted.
+    async fn sync(self: &Arc<Self>, activity: &Arc<Activity>) -> Result<(), ApplyError> {
+        self.is_save_superseded.store(false, Ordering::Relaxed);
+        let capture = self.view_offer.as_ref().and_then(ViewOffer::begin_capture);
+        let this = Arc::clone(self);
+        let syncing = self.context().tasks.block(move || {
+            let mut state = this.state.blocking_write();
+            let state = state.as_mut().ok_or(ApplyError::Ended)?;
+            state.sync().inspect_err(|e| this.mailbox.fail(e.reason(), e))?;
+            Ok::<_, ApplyError>((state.applied().index, capture.map(|capture| (capture, state.view()))))
+        });
+        let (index, captured) = syncing.await??;
+        self.mailbox.snapshot_saved(index);
+        let mut queue = self.queue.lock();
+        queue.last_saved = index;
+        queue.growth.finish_snapshot(0);
+        queue.is_saving = captured.is_some();
+        drop(queue);
+        if let Some((capture, view)) = captured {
+            let view = view.and_then(|view| view.ok_or(ApplyError::NoView));
+            self.context().tasks.spawn(Arc::clone(self).offer(capture, index, view, Arc::clone(activity)));
+        }
+        Ok(())
+    }
+
+    async fn offer(
+        self: Arc<Self>,
+        capture: Capture,
+        index: u64,
+        view: Result<SnapshotView, ApplyError>,
+        activity: Arc<Activity>,
+    ) {
+        let check = || match self.queue.lock().growth.new_bytes() {
+            _ if self.is_save_obsolete() => Err(ApplyError::ObsoleteSnapshot),
+            bytes if bytes > self.context().settings.transfer_hold_bytes() => {
+                Err(ApplyError::SlowTransfer(bytes))
+            }
+            _ => Ok(()),
+        };
+        if let Err(why) = async { capture.offer(index, view?, check).await }.await {
+            self.report_unsaved(index, &why);
+        }
+        self.queue.lock().is_saving = false;
+        self.save_if_due(&activity);
     }
 
     /// Begins a snapshot, and returns as soon as entries may be applied again.
@@ -392,9 +449,7 @@ impl<M: StateMachine> Applier<M> {
             let stored = self.context().tasks.block(move || this.store(captured)).await;
             self.finish_saving(index, stored.unwrap_or_else(|e| Err(e.into())));
             // Another snapshot may have become due meanwhile, in a group that is now idle.
-            if self.is_snapshot_due(&self.queue.lock()) && !self.mailbox.has_ended() {
-                self.schedule(&activity, |_| {});
-            }
+            self.save_if_due(&activity);
         });
     }
 
@@ -473,20 +528,24 @@ impl<M: StateMachine> Applier<M> {
                 self.mailbox.snapshot_saved(index);
             }
             Err(_) if is_obsolete => {}
-            Err(why) => {
-                context.metrics.snapshots_failed.increment(1);
-                self.mailbox.troubles().record(
-                    TroubleReason::SnapshotNotSaved,
-                    format!("no snapshot was saved at {index}: {why}"),
-                );
-            }
+            Err(why) => self.report_unsaved(index, &why),
         }
+    }
+
+    fn report_unsaved(&self, index: u64, why: &ApplyError) {
+        self.context().metrics.snapshots_failed.increment(1);
+        let problem = format!("no snapshot was saved at {index}: {why}");
+        self.mailbox.troubles().record(TroubleReason::SnapshotNotSaved, problem);
     }
 }
 
 impl<M: StateMachine> AnyApplier for Applier<M> {
     fn snapshots_received(&self) -> u64 {
         self.queue.lock().snapshots_received
+    }
+
+    fn view_offer(&self) -> Option<&Arc<ViewOffer>> {
+        self.view_offer.as_ref()
     }
 
     fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64> {
@@ -516,7 +575,7 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
     }
 
     fn save_if_due(self: Arc<Self>, activity: &Arc<Activity>) {
-        if self.is_snapshot_due(&self.queue.lock()) {
+        if self.is_snapshot_due(&self.queue.lock()) && !self.mailbox.has_ended() {
             self.schedule(activity, |_| {});
         }
     }
@@ -536,6 +595,8 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
             // that too.
             let mut slot = self.state.write().await;
             let state = slot.take();
+            // Returns the permit for a view that nobody will take.
+            drop(self.view_offer.as_ref().and_then(ViewOffer::begin_capture));
             // A panic in the application's `Drop` no longer matters.
             drop(self.context().tasks.block(move || drop(state)).await);
         })

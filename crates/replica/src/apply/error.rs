@@ -68,6 +68,14 @@ pub(crate) enum ApplyError {
     Install { index: u64, source: Box<ApplyError> },
     #[error("the snapshot is no longer needed: the replica has ended, or has a newer one")]
     ObsoleteSnapshot,
+    #[error("the state machine has failed to sync: {0}")]
+    Sync(ApplicationError),
+    #[error("`HostOptions::snapshots_on_demand` needs an implementation of `StateMachine::snapshot_view`")]
+    NoView,
+    #[error(
+        "the log has grown by {0} bytes during the transfer, and must be compacted. Raise `HostOptions::max_log_bytes`"
+    )]
+    SlowTransfer(u64),
     #[error(transparent)]
     Application(#[from] ApplicationError),
     #[error(transparent)]
@@ -85,6 +93,7 @@ impl ApplyError {
         use ApplicationError::Io;
         match self {
             ApplyError::Begin(Io(e))
+            | ApplyError::Sync(Io(e))
             | ApplyError::CommitOfSnapshot(Io(e))
             | ApplyError::CommitOfCommand { source: Io(e), .. }
             | ApplyError::CommitOfBatch { source: Io(e), .. }
@@ -107,6 +116,8 @@ impl ApplyError {
             ApplyError::FailedEarlier
             | ApplyError::DigestPanic(_)
             | ApplyError::Begin(_)
+            | ApplyError::Sync(_)
+            | ApplyError::NoView
             | ApplyError::CommitOfSnapshot(_)
             | ApplyError::CommitOfBatch { .. }
             | ApplyError::Application(_) => FailureReason::StateMachine,
@@ -117,7 +128,10 @@ impl ApplyError {
             ApplyError::Install { source, .. } => source.reason(),
             ApplyError::Io(_) | ApplyError::Store(_) => FailureReason::Storage,
             ApplyError::Node(e) => FailureReason::of_node(e),
-            ApplyError::Ended | ApplyError::ObsoleteSnapshot | ApplyError::Task(_) => FailureReason::Internal,
+            ApplyError::Ended
+            | ApplyError::ObsoleteSnapshot
+            | ApplyError::SlowTransfer(_)
+            | ApplyError::Task(_) => FailureReason::Internal,
         }
     }
 }

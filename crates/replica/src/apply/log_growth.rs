@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use seawall::raft::GroupStorage;
 use seawall::raft::raft::eraftpb::Entry;
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
+use seawall::raft::{GroupStorage, SnapshotPolicy};
 use tokio::time::Instant;
 
 /// A snapshot is saved after this many bytes of entries, or twice the last snapshot's size if more.
@@ -72,7 +72,10 @@ impl LogGrowth {
         let snapshot = storage.snapshot_source().ok().flatten();
         let saved = storage.recovered().snapshot.map_or(0, |(index, _)| index);
         let entries = (stored.after + stored.count).saturating_sub(saved).min(stored.count);
+        // Snapshots on demand have been turned off, and the log alone must restore the group again.
+        let lacks_snapshot = storage.snapshot_policy() == SnapshotPolicy::Kept && saved < stored.after;
         LogGrowth {
+            retry_at: lacks_snapshot.then(Instant::now),
             entries,
             bytes: stored.bytes / stored.count.max(1) * entries,
             ..LogGrowth::after_snapshot(snapshot.map_or(0, |snapshot| snapshot.len()))
@@ -103,6 +106,11 @@ impl LogGrowth {
     pub(super) fn snapshot_failed(&mut self) {
         self.has_save_failed = true;
         self.retry_at = Some(Instant::now() + SAVE_AGAIN_AFTER);
+    }
+
+    /// The bytes of entries since the last snapshot was begun.
+    pub(super) fn new_bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Whether an entry with data has been applied since the last snapshot was begun.

@@ -3,4 +3,7 @@
 pub(crate) mod applier;
 pub(crate) mod error;
 pub(crate) mod log_growth;
+mod pipe;
 pub(crate) mod replicated_state;
+pub(crate) mod startup;
+pub(crate) mod view_offer;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seawall::groups::Position;
-use seawall::raft::SnapshotSource;
-use seawall::raft::raft::eraftpb::{Entry, EntryType};
+use seawall::raft::raft::eraftpb::{ConfState, Entry, EntryType, SnapshotMetadata};
+use seawall::raft::{IncomingSnapshot, SnapshotSource};
 
 use super::error::{ApplicationError, ApplyError, Versioned};
 use crate::application::data::Data as _;
@@ -25,6 +25,7 @@ use crate::mailbox::session::{Outcome, cached_outcome};
 use crate::util::mutant::mutant;
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
+use crate::wire::installed_members::StoredPosition;
 use crate::wire::metadata::Control;
 use crate::wire::protobuf::decode_conf_change;
 
@@ -36,6 +37,8 @@ pub(crate) struct ReplicatedState<M> {
     /// The last applied entry.
     applied: Position,
     is_durable: bool,
+    /// The members of the snapshot at `applied`, while the log may have yet to install it.
+    installed_members: Option<ConfState>,
     /// False while the state is being changed, and for good if the change fails, so that nobody
     /// reads a half-changed state.
     is_consistent: bool,
@@ -65,9 +68,10 @@ impl<M: StateMachine> ReplicatedState<M> {
     /// start.
     pub(crate) fn recover(group: u64, context: &Arc<Context>, mut machine: M) -> Result<Self, ApplyError> {
         let stored = machine.durable().map(|durable| durable.position()).transpose()?;
-        let position = stored.as_ref().and_then(|stored| stored.as_deref()).map(SystemState::from_position);
-        let position = position.transpose().map_err(ApplyError::Position)?;
-        let (applied, system) = position.unwrap_or_default();
+        let parts = stored.as_ref().and_then(|stored| stored.as_deref()).map(StoredPosition::decode);
+        let parts = parts.transpose().map_err(ApplyError::Position)?;
+        let position = parts.as_ref().map(|parts| SystemState::from_position(parts.position));
+        let (applied, system) = position.transpose().map_err(ApplyError::Position)?.unwrap_or_default();
         Ok(ReplicatedState {
             group,
             context: Arc::clone(context),
@@ -75,6 +79,7 @@ impl<M: StateMachine> ReplicatedState<M> {
             system,
             applied,
             is_durable: stored.is_some(),
+            installed_members: parts.and_then(|parts| parts.members),
             is_consistent: true,
             failed_batch: context.directories.failed_batch(group),
         })
@@ -85,11 +90,13 @@ impl<M: StateMachine> ReplicatedState<M> {
     pub(crate) fn await_snapshot(&mut self) {
         self.applied = Position::default();
         self.system = SystemState::default();
+        self.installed_members = None;
     }
 
     /// Loads a snapshot that is later than the recovered state, if there is one.
     pub(crate) fn restore(&mut self, snapshot: Option<SnapshotSource>) -> Result<(), ApplyError> {
         if let Some(mut snapshot) = snapshot {
+            self.installed_members = None;
             self.load(Position { index: snapshot.index(), term: snapshot.term() }, &mut snapshot)?;
         }
         self.check_version(Versioned::StoredState, self.system.metadata.required_version)
@@ -110,6 +117,40 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     pub(crate) fn is_durable(&self) -> bool {
         self.is_durable
+    }
+
+    /// Whether the database replaces snapshot files.
+    pub(crate) fn is_on_demand(&self) -> bool {
+        self.is_durable && self.context.settings.snapshots_on_demand
+    }
+
+    /// The snapshot that was the database's last transaction, if it came on demand.
+    pub(crate) fn installed_snapshot(&self) -> Option<SnapshotMetadata> {
+        let mut metadata = SnapshotMetadata::default();
+        metadata.index = self.applied.index;
+        metadata.term = self.applied.term;
+        metadata.set_conf_state(self.installed_members.clone()?);
+        Some(metadata)
+    }
+
+    /// Stores the position again without the snapshot's members, as earlier releases read it.
+    pub(crate) fn forget_installed_snapshot(&mut self) -> Result<(), ApplyError> {
+        if self.installed_members.take().is_none() {
+            return Ok(());
+        }
+        self.begin()?;
+        self.commit().map_err(ApplyError::CommitOfSnapshot)
+    }
+
+    /// Makes the state survive a power failure.
+    pub(crate) fn sync(&mut self) -> Result<(), ApplyError> {
+        if !std::mem::take(&mut self.is_consistent) {
+            return Err(ApplyError::FailedEarlier);
+        }
+        catch_io(|| self.machine.durable().map_or(Ok(()), |durable| durable.sync()))
+            .map_err(ApplyError::Sync)?;
+        self.is_consistent = true;
+        Ok(())
     }
 
     pub(crate) fn digest(&self) -> Result<Option<u64>, ApplyError> {
@@ -135,7 +176,11 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     fn commit(&mut self) -> Result<(), ApplicationError> {
         if let Some(durable) = self.machine.durable() {
-            catch_io(|| durable.commit(&self.system.position(self.applied)))?;
+            let mut position = self.system.position(self.applied);
+            if let Some(members) = self.installed_members.clone() {
+                position = StoredPosition { members: Some(members), position: &position }.encode();
+            }
+            catch_io(|| durable.commit(&position))?;
         }
         self.is_consistent = true;
         Ok(())
@@ -162,8 +207,19 @@ impl<M: StateMachine> ReplicatedState<M> {
         })))
     }
 
+    /// Replaces the whole state with another member's snapshot. On demand, the result is durable.
+    pub(crate) fn install(
+        &mut self,
+        snapshot: &IncomingSnapshot,
+        from: &mut dyn Read,
+    ) -> Result<(), ApplyError> {
+        self.installed_members = self.is_on_demand().then(|| snapshot.conf_state().clone());
+        self.load(Position { index: snapshot.index(), term: snapshot.term() }, from)?;
+        if self.is_on_demand() { self.sync() } else { Ok(()) }
+    }
+
     /// Replaces the whole state with a snapshot at this position.
-    pub(crate) fn load(&mut self, at: Position, from: &mut dyn Read) -> Result<(), ApplyError> {
+    fn load(&mut self, at: Position, from: &mut dyn Read) -> Result<(), ApplyError> {
         let mut from = io::BufReader::new(from);
         let (system, required_version) = SystemState::read_snapshot_header(&mut from)?;
         self.check_version(Versioned::Snapshot, required_version)?;
@@ -187,6 +243,7 @@ impl<M: StateMachine> ReplicatedState<M> {
         let failed_batch = self.failed_batch.clone();
         let is_suspect = |index| failed_batch.as_ref().is_some_and(|batch| batch.contains(&index));
         self.begin()?;
+        self.installed_members = None;
         let started = Instant::now();
         while let Some(entry) = entries.pop_front() {
             self.applied = Position { index: entry.index, term: entry.term };

@@ -13,6 +13,7 @@ pub(crate) mod tasks;
 pub(crate) mod telemetry;
 pub(crate) mod troubles;
 mod truncated_tail;
+mod view_permits;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,7 @@ use self::settings::Settings;
 use self::tasks::Tasks;
 use self::telemetry::Metrics;
 use self::troubles::Troubles;
+use self::view_permits::ViewPermits;
 use crate::balance::Balancer;
 use crate::identity::{Directories, IdentityError, IdentityFile, Incarnations, IncarnationsFile, is_corrupt};
 use crate::reason::TroubleReason;
@@ -64,6 +66,7 @@ pub(crate) struct Context {
     pub(crate) log_usage: Arc<LogUsage>,
     pub(crate) disk_space: DiskSpace,
     pub(crate) apply_isolation: ApplyIsolation,
+    pub(crate) view_permits: ViewPermits,
     pub(crate) balancer: Arc<Balancer>,
     identity_changed: Notify,
 }
@@ -103,6 +106,7 @@ impl Context {
             id,
             disk_space: DiskSpace::new(&settings),
             apply_isolation: ApplyIsolation::new(&settings),
+            view_permits: ViewPermits::new(settings.limits.snapshot_seats),
             settings,
             tasks: Tasks::new(),
             directories,

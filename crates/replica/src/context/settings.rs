@@ -10,6 +10,9 @@ use crate::wire::protocol::Protocol;
 /// snapshot.
 const RETAINED_ENTRIES: u64 = 1000;
 
+/// The least that [`Settings::transfer_hold_bytes`] returns.
+const TRANSFER_HOLD_BYTES: u64 = 1 << 30;
+
 /// The options of a running host. Each is documented at one of the methods of
 /// [`HostOptions`](crate::HostOptions), usually under the same name.
 #[derive(Clone, Debug)]
@@ -19,6 +22,7 @@ pub(crate) struct Settings {
     pub(crate) drivers: usize,
     pub(crate) largest_command: u64,
     pub(crate) snapshot_every: Option<u64>,
+    pub(crate) snapshots_on_demand: bool,
     pub(crate) retained_bytes: u64,
     pub(crate) max_log_bytes: u64,
     pub(crate) min_free_bytes: Option<u64>,
@@ -55,6 +59,7 @@ impl Default for Settings {
             drivers: (cores / 2).clamp(2, 4),
             largest_command: 8 << 20,
             snapshot_every: None,
+            snapshots_on_demand: false,
             retained_bytes: 8 << 20,
             max_log_bytes: 1 << 30,
             min_free_bytes: None,
@@ -83,6 +88,11 @@ impl Settings {
     /// The number of entries that compaction keeps below a snapshot.
     pub(crate) fn retained_entries(&self) -> u64 {
         self.snapshot_every.map_or(RETAINED_ENTRIES, |every| every.min(RETAINED_ENTRIES))
+    }
+
+    /// The bytes by which a group's log may grow while it is kept for the receiver of a snapshot.
+    pub(crate) fn transfer_hold_bytes(&self) -> u64 {
+        self.max_log_bytes.max(TRANSFER_HOLD_BYTES)
     }
 
     /// The highest index at which a command of this group is skipped; 0 if there is none.

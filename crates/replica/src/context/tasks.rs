@@ -1,6 +1,7 @@
 //! Tracks the tasks of a host, so that a shutdown can stop all of them.
 
 use std::future::Future;
+use std::io;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -70,6 +71,21 @@ impl Tasks {
             done
         });
         done.await
+    }
+
+    /// Runs a function on a thread of its own, because it waits for work that needs the blocking
+    /// pool. A shutdown waits for it.
+    pub(crate) fn spawn_thread(
+        &self,
+        name: &str,
+        function: impl FnOnce() + Send + 'static,
+    ) -> io::Result<()> {
+        let is_running = self.blocking.subscribe();
+        let run = move || {
+            function();
+            drop(is_running);
+        };
+        std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
     }
 
     /// Aborts all tasks.

@@ -11,7 +11,9 @@ pub(crate) enum Corruption {
     LostEntry(u64),
     #[error("entry {0} is corrupt here, and no peer has sent a copy yet")]
     Entry(u64),
-    #[error("this member's snapshot is corrupt, and no peer has sent one yet")]
+    #[error(
+        "this member's snapshot is corrupt or its database is older than its log, and no peer has sent a snapshot yet"
+    )]
     Snapshot,
 }
 

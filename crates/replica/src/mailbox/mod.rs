@@ -105,7 +105,7 @@ pub(crate) struct Progress {
     pub(crate) metadata: Option<Box<Metadata>>,
     pub(crate) digest: Option<Digest>,
     pub(crate) save: Option<SaveRequest>,
-    /// The index of a snapshot that has become durable.
+    /// The index of a snapshot that has become durable, or up to which the database has synced.
     pub(crate) saved: Option<u64>,
 }
 

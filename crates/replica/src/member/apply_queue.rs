@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use seawall::groups::Position;
 use seawall::raft::Apply;
-use seawall::raft::raft::eraftpb::EntryType;
+use seawall::raft::raft::eraftpb::{EntryType, SnapshotMetadata};
 
 use crate::apply::applier::AnyApplier;
+use crate::apply::view_offer::ViewOffer;
 use crate::context::limits::Limits;
 use crate::mailbox::Activity;
 use crate::util::hooks::{self, RareBranch};
@@ -25,6 +26,10 @@ pub(super) struct ApplyQueue {
     progressed_at: u64,
     /// The index of the last unapplied snapshot.
     snapshot: Option<u64>,
+    /// The last snapshot that was handed out on demand, which the log installs after the database.
+    installed: Option<Box<SnapshotMetadata>>,
+    /// `None` unless the group has snapshots on demand.
+    view_offer: Option<Arc<ViewOffer>>,
     /// The batches that the applier has not finished.
     batches: VecDeque<QueuedBatch>,
     bytes: u64,
@@ -50,6 +55,8 @@ pub(super) struct AppliedInline {
 impl ApplyQueue {
     pub(super) fn new(applier: Arc<dyn AnyApplier>, applied: Position, activity: Activity) -> ApplyQueue {
         ApplyQueue {
+            installed: None,
+            view_offer: applier.view_offer().cloned(),
             applier,
             applied: applied.index,
             handed_out: applied,
@@ -92,6 +99,20 @@ impl ApplyQueue {
         self.snapshot.is_some()
     }
 
+    pub(super) fn is_on_demand(&self) -> bool {
+        self.view_offer.is_some()
+    }
+
+    /// The index of an unreported snapshot that the database has installed durably by `applied`.
+    pub(super) fn durable_snapshot(&self, applied: u64) -> Option<u64> {
+        self.snapshot.filter(|index| *index <= applied && self.is_on_demand())
+    }
+
+    /// The last snapshot on demand, if the database has got nothing since.
+    pub(super) fn installed_snapshot(&self) -> Option<&SnapshotMetadata> {
+        self.installed.as_deref().filter(|snapshot| snapshot.index == self.handed_out.index)
+    }
+
     /// The state machine's position, if it has no work left.
     pub(super) fn resting_position(&self) -> Option<Position> {
         self.is_empty().then_some(self.handed_out)
@@ -108,6 +129,11 @@ impl ApplyQueue {
             change = last_change.map(|entry| entry.index);
         } else {
             self.snapshot = Some(last_index);
+        }
+        if let Apply::Snapshot(snapshot) = &work
+            && self.is_on_demand()
+        {
+            self.installed = Some(Box::new(snapshot.metadata().clone()));
         }
         self.membership_change = change.or(self.membership_change);
         self.batches.push_back(QueuedBatch { last_index, bytes, arrived: now });
@@ -134,6 +160,12 @@ impl ApplyQueue {
 
     pub(super) fn save_if_due(&self) {
         Arc::clone(&self.applier).save_if_due(&self.activity);
+    }
+
+    pub(super) fn capture_view_if_wanted(&self) {
+        if self.view_offer.as_ref().is_some_and(|offer| offer.is_wanted()) {
+            self.save_if_due();
+        }
     }
 
     pub(super) fn save_if_blocked(&self) {

@@ -62,6 +62,7 @@ impl Member {
         }
         if let Some(index) = progress.saved {
             hooks::reach(self.node.group(), Moment::SnapshotSaved);
+            self.report_durable(index);
             self.retention.snapshot_saved(index);
             self.compact();
         }
@@ -100,8 +101,14 @@ impl Member {
         if index <= self.queue.applied() {
             return;
         }
-        let reported = self.node.report_applied(index);
-        self.check(reported);
+        let installed = self.queue.durable_snapshot(index);
+        if let Some(snapshot) = installed {
+            self.report_durable(snapshot);
+        }
+        if installed != Some(index) {
+            let reported = self.node.report_applied(index);
+            self.check(reported);
+        }
         if let Some(leader) = self.leadership.own_mut() {
             leader.applied(index);
         }
@@ -115,6 +122,14 @@ impl Member {
         }
         if self.leadership.handover(self.now).is_some() {
             self.mailbox.wakeup().wake_driver();
+        }
+    }
+
+    /// Lets the node compact its log behind a database that has synced up to `index`.
+    fn report_durable(&mut self, index: u64) {
+        if self.queue.is_on_demand() {
+            let reported = self.node.report_durably_applied(index);
+            self.check(reported);
         }
     }
 
@@ -197,6 +212,7 @@ impl Member {
         if self.identity.has_unanswered() && (self.node.is_leader() || self.node.in_flight() == 0) {
             self.tell_identity(IdentityEvent::Answered);
         }
+        self.queue.capture_view_if_wanted();
         self.review_quiescence(clock.hosts());
         self.assert_may_rest();
         self.review_candidacy(clock);

@@ -47,6 +47,11 @@ impl Member {
         let is_due = self.restart_at.is_some_and(|tick| tick <= self.now);
         let Some(Position { index, term }) = self.queue.resting_position().filter(|_| is_due) else { return };
         self.restart_at = None;
+        if let Some(Err(e)) =
+            self.queue.installed_snapshot().map(|it| self.node.storage().finish_snapshot(it))
+        {
+            return self.node_failed(&e.into());
+        }
         if let Err(e) = self.node.restart(index, term) {
             return self.node_failed(&e);
         }

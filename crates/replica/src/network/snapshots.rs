@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::OutgoingSnapshot;
+use seawall::raft::{OutgoingSnapshot, SnapshotData};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -18,6 +18,7 @@ use crate::util::hooks::{self, Moment};
 use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
+use crate::wire::protocol::Protocol;
 use crate::wire::stamp::{FrameSender, Stamp};
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
@@ -91,13 +92,14 @@ async fn send(
     if let Some(why) = peer.error() {
         return Err(TransferError::Disconnected(why));
     }
-    let body = Body::Snapshot { length: snapshot.len(), message: Box::new(snapshot.message().clone()) };
+    let length = snapshot.len();
+    let has_end_frame = length == SnapshotData::UNKNOWN_LENGTH;
+    let body = Body::Snapshot { length, message: Box::new(snapshot.message().clone()) };
     let Outgoing { stream: mut connection, versions, .. } =
         connect(network, &peer, Purpose::Snapshot).await?;
-    if !versions.protocol.includes(stamp.protocol()) {
-        return Err(
-            UnloadableSnapshot::Protocol { required: stamp.protocol(), spoken: versions.protocol }.into()
-        );
+    let required = if has_end_frame { Protocol::V4 } else { stamp.protocol() };
+    if !versions.protocol.includes(required) {
+        return Err(UnloadableSnapshot::Protocol { required, spoken: versions.protocol }.into());
     }
     let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
     // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
@@ -108,6 +110,9 @@ async fn send(
     while !chunk.is_empty() {
         write_frame(&mut connection, &chunk, STALL).await?;
         (snapshot, chunk) = read_chunk(network, snapshot).await?;
+    }
+    if has_end_frame {
+        write_frame(&mut connection, &[], STALL).await?;
     }
     read_frame(&mut connection, MAX_FRAME, &mut bytes, STALL).await?;
     match bytes.split_first() {
@@ -162,14 +167,16 @@ async fn store(
         .await;
     let mut receiving = receiving.await.map_err(|_| TransferError::Stopped)??;
     hooks::reach(frame.group, Moment::SnapshotBegins);
-    loop {
+    let has_end_frame = remaining == SnapshotData::UNKNOWN_LENGTH;
+    while !(has_end_frame && chunk.is_empty()) {
         let fits = remaining.checked_sub(chunk.len() as u64).filter(|_| !chunk.is_empty());
         remaining = fits.ok_or(TransferError::WrongLength)?;
         let writing = context.tasks.block(move || receiving.write_all(&chunk).map(|()| (receiving, chunk)));
         (receiving, chunk) = writing.await??;
         if remaining == 0 {
-            return Ok(context.tasks.block(move || receiving.finish()).await??);
+            break;
         }
         read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
     }
+    Ok(context.tasks.block(move || receiving.finish()).await??)
 }

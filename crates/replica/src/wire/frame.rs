@@ -62,7 +62,8 @@ pub(crate) enum Body {
         number: u64,
         reply: Reply,
     },
-    /// Announces a snapshot, whose `length` bytes follow in raw frames.
+    /// Announces a snapshot, whose `length` bytes follow in raw frames. With `u64::MAX`, an empty
+    /// frame ends them.
     Snapshot {
         length: u64,
         message: Box<Message>,

@@ -12,7 +12,7 @@ impl Protocol {
     pub(crate) const V2: Protocol = Protocol(2);
     /// Adds replica ids, the registry, and the count of starts.
     pub(crate) const V3: Protocol = Protocol(3);
-    /// Adds frames that locate a group, and that report on disk space.
+    /// Adds frames that locate a group and report on disk space, and snapshots of unknown length.
     pub(crate) const V4: Protocol = Protocol(4);
     pub(crate) const NEWEST: Protocol = Protocol::V4;
     /// The newest version that changes what a group stores. No group requires a later one.

@@ -323,7 +323,8 @@ impl Node {
         let applied = self.applying.applied;
         let corrupt = self.storage.corrupt_snapshot().map(|(index, _)| index);
         let is_dispensable = |index: u64, most| index <= most && !self.config.retains_entries;
-        let highest = |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|at| is_dispensable(*at, most));
+        let highest =
+            |most| self.healing.overdue(0).map(|(index, _)| *index).rfind(|at| is_dispensable(*at, most));
         if self.raft.lacks_state() || (corrupt.is_none() && highest(applied).is_none()) {
             return;
         }

@@ -343,7 +343,8 @@ impl Node {
     #[doc(hidden)]
     pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
         self.check_incoming(&message)?;
-        let receiver = SnapshotReceiver::begin_unchecked(&self.storage, message.get_snapshot().get_metadata())?;
+        let receiver =
+            SnapshotReceiver::begin_unchecked(&self.storage, message.get_snapshot().get_metadata())?;
         Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
     }
 

@@ -1,0 +1,145 @@
+//! Connects a view, which writes its snapshot on one thread, to a transfer, which reads it on
+//! others. At most three chunks are in memory.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::wire::frame::CHUNK;
+
+#[derive(Default)]
+pub(super) struct Pipe {
+    state: Mutex<PipeState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct PipeState {
+    chunk: Option<Vec<u8>>,
+    /// Set after the last chunk.
+    is_complete: bool,
+    /// Why nothing more passes: one end has been dropped, or the transfer has been given up.
+    broken: Option<String>,
+}
+
+pub(super) struct PipeWriter {
+    pipe: Arc<Pipe>,
+    buffer: Vec<u8>,
+}
+
+pub(super) struct PipeReader {
+    pipe: Arc<Pipe>,
+    chunk: io::Cursor<Vec<u8>>,
+}
+
+impl Pipe {
+    pub(super) fn ends(self: &Arc<Self>) -> (PipeWriter, PipeReader) {
+        let writer = PipeWriter { pipe: Arc::clone(self), buffer: Vec::new() };
+        (writer, PipeReader { pipe: Arc::clone(self), chunk: io::Cursor::default() })
+    }
+
+    /// Fails both ends, except that a complete snapshot can still be read. The first reason is kept.
+    pub(super) fn fail(&self, why: impl ToString) {
+        self.state.lock().broken.get_or_insert_with(|| why.to_string());
+        self.changed.notify_all();
+    }
+
+    pub(super) fn is_broken(&self) -> bool {
+        self.state.lock().broken.is_some()
+    }
+}
+
+impl PipeWriter {
+    fn pass_chunk(&mut self, is_last: bool) -> io::Result<()> {
+        let mut state = self.pipe.state.lock();
+        self.pipe.changed.wait_while(&mut state, |state| state.chunk.is_some() && state.broken.is_none());
+        if let Some(why) = &state.broken {
+            return Err(io::Error::other(why.clone()));
+        }
+        state.chunk = Some(std::mem::take(&mut self.buffer));
+        state.is_complete = is_last;
+        self.pipe.changed.notify_all();
+        Ok(())
+    }
+
+    /// Ends the data, and waits until the reader is done with them, or the pipe is broken.
+    pub(super) fn finish(mut self) {
+        if self.pass_chunk(true).is_ok() {
+            self.pipe.changed.wait_while(&mut self.pipe.state.lock(), |state| state.broken.is_none());
+        }
+    }
+}
+
+impl Write for PipeWriter {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        if self.buffer.len() >= CHUNK {
+            self.pass_chunk(false)?;
+        }
+        let before = self.buffer.len();
+        self.buffer.extend(buf.iter().take(CHUNK - before));
+        Ok(self.buffer.len() - before)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Drop for PipeWriter {
+    fn drop(&mut self) {
+        self.pipe.fail("the view has ended early");
+    }
+}
+
+impl Read for PipeReader {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let length = self.chunk.read(buf)?;
+            if length > 0 || buf.is_empty() {
+                return Ok(length);
+            }
+            let mut state = self.pipe.state.lock();
+            let is_pending =
+                |state: &mut PipeState| state.chunk.is_none() && !state.is_complete && state.broken.is_none();
+            self.pipe.changed.wait_while(&mut state, is_pending);
+            match (state.chunk.take(), &state.broken) {
+                (Some(chunk), _) => self.chunk = io::Cursor::new(chunk),
+                (None, Some(why)) if !state.is_complete => return Err(io::Error::other(why.clone())),
+                (None, _) => return Ok(0),
+            }
+            self.pipe.changed.notify_all();
+        }
+    }
+}
+
+impl Drop for PipeReader {
+    fn drop(&mut self) {
+        self.pipe.fail("the transfer has ended");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_finished_writer_ends_the_data() {
+        for is_finished in [true, false] {
+            let (mut writer, mut reader) = Arc::new(Pipe::default()).ends();
+            let data: Vec<u8> = (0..3 * CHUNK + 5).map(|at| (at % 251) as u8).collect();
+            let expected = data.clone();
+            let writing = std::thread::spawn(move || {
+                writer.write_all(&data).unwrap();
+                if is_finished {
+                    writer.finish();
+                }
+            });
+            let mut read = Vec::new();
+            assert_eq!(reader.read_to_end(&mut read).is_ok(), is_finished);
+            assert_eq!(read == expected, is_finished);
+            drop(reader);
+            writing.join().unwrap();
+        }
+    }
+}
