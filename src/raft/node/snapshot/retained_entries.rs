@@ -45,7 +45,7 @@ impl Node {
 
     /// The lowest index of a snapshot that can be offered to a member that needs one at `index`.
     pub(in crate::raft::node) fn lowest_offer(&self, index: u64) -> u64 {
-        if self.config.retains_entries || self.config.syncs_on_request {
+        if self.config.retains_entries || (self.config.syncs_on_request && self.applying.durable.is_some()) {
             return index.max(self.configurations.newest_index());
         }
         index
