@@ -88,6 +88,20 @@ pub enum Error {
         group: u64,
     },
 
+    /// The stream has evicted this producer from its table, or has never known it. This call has
+    /// appended nothing, but an earlier attempt with the same batch may have. Read the stream to
+    /// find out, and [register](crate::Stream::register_producer) again.
+    #[error(
+        "group {group}: producer {producer} is not known, or no longer. An earlier attempt may have appended the batch: \
+         read the stream, and register a new producer"
+    )]
+    UnknownProducer {
+        /// The group.
+        group: u64,
+        /// The producer's id.
+        producer: u64,
+    },
+
     /// This member was removed from the group.
     #[error("group {group}: this member was removed from the group; ask another one")]
     Removed {

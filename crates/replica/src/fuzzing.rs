@@ -1,10 +1,15 @@
 //! The bodies of the fuzz targets, which the unit tests also run on mutations of the golden files.
 //! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
 
+use crate::application::data::Data as _;
+use crate::application::state_machine::StateMachine as _;
 use crate::identity::{FileFormat as _, IdentityFile, IncarnationsFile};
 use crate::rebuild::InventoryFile;
+use crate::stream::command::{StreamAnswer, StreamCommand};
+use crate::stream::state::{StreamState, read_reached};
 use crate::wire::envelope::{Payload, SystemState, check_snapshot};
 use crate::wire::frame::Frame;
+use crate::wire::installed_members::StoredPosition;
 use crate::wire::introduction::{HandshakeVerdict, Hello, Introduction};
 use crate::wire::protobuf::decode_conf_change;
 use crate::wire::protocol::Protocol;
@@ -74,6 +79,10 @@ pub fn envelope(input: &[u8]) {
         let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
         assert_eq!(again.ok().map(|(state, _)| state), Some(state));
     }
+    if let Ok(stored) = StoredPosition::decode(input) {
+        assert_eq!(StoredPosition::decode(&stored.encode()), Ok(stored));
+    }
+    stream(input);
     if let Some(change) = decode_conf_change(input).and_then(|change| RegistryChange::decode(change.context))
     {
         assert_eq!(RegistryChange::decode(&change.encode()), Some(change));
@@ -89,6 +98,16 @@ pub fn envelope(input: &[u8]) {
     if let Ok(file) = IncarnationsFile::decode(&checksummed) {
         assert_eq!(IncarnationsFile::decode(&file.encode()), Ok(file));
     }
+}
+
+fn stream(input: &[u8]) {
+    if let Ok(command) = StreamCommand::parse(input) {
+        assert_eq!(StreamCommand::parse(&command.head()), Ok(StreamCommand { length: 0, ..command }));
+        assert!(command.messages(input).is_none_or(|messages| messages.len() as u64 == command.count()));
+    }
+    drop(StreamAnswer::decode(input));
+    let mut from = input;
+    drop(read_reached(&mut from).and_then(|_| StreamState::new().load(&mut from)));
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@
 //! * **[`Replica`]** is the host's member of one group. Commands, reads and membership changes work
 //!   on every member, whichever one leads.
 //! * **[`Partitions`]** starts and deletes the replicas of many groups as their members change.
+//! * **[`Stream`]** is a group without a state machine to write: a sequence of messages in the log.
 //!
 //! # Exactly-once application
 //!
@@ -110,6 +111,7 @@ mod network;
 mod partitions;
 mod reason;
 mod rebuild;
+mod stream;
 mod util;
 mod wire;
 
@@ -118,6 +120,7 @@ pub use api::location::Location;
 pub use api::membership::Replacement;
 pub use api::replica::{Proposal, Replica};
 pub use api::status::{MemberStatus, Status};
+pub use api::stream::Stream;
 pub use application::data::Data;
 #[cfg(feature = "json")]
 pub use application::data::Json;
@@ -133,6 +136,11 @@ pub use network::transport::{Tcp, Transport};
 pub use partitions::Partitions;
 pub use partitions::factory::Factory;
 pub use reason::{FailureReason, TroubleReason};
+pub use stream::command::BatchId;
+#[doc(hidden)]
+pub use stream::command::{StreamAnswer, StreamCommand};
+pub use stream::reader::StreamMessage;
+pub use stream::state::StreamState;
 #[cfg(feature = "test-hooks")]
 #[doc(hidden)]
 pub use util::hooks;

@@ -94,6 +94,7 @@ fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, 
         Err(
             e @ (RecoverError::QuorumRemains { .. }
             | RecoverError::NoVoters { .. }
+            | RecoverError::CatchingUp { .. }
             | RecoverError::NodeIsNoVoter { .. }),
         ) if args.all_groups => Ok(Outcome::Left(e.to_string())),
         Err(RecoverError::QuorumRemains { .. }) if is_done(args, replica) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::raft::{RaftLog, SnapshotPolicy};
+use seawall::raft::{GroupStorage, RaftLog};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -71,8 +71,13 @@ fn check_backup_name(name: &str) -> Result<(), Error> {
 
 /// Fails if a copy of the log would not restore one of its groups.
 fn check_restorable(log: &RaftLog) -> Result<(), Error> {
+    // A group that has just returned to snapshot files has yet to save one.
+    let lacks_state = |storage: &GroupStorage| {
+        let stored = storage.recovered();
+        stored.durably_applied.is_some() || (stored.snapshot.is_none() && stored.first_index > 1)
+    };
     let mut groups = log.groups().into_iter().filter_map(|group| log.group(group));
-    let Some(storage) = groups.find(|storage| storage.snapshot_policy() == SnapshotPolicy::OnDemand) else {
+    let Some(storage) = groups.find(lacks_state) else {
         return Ok(());
     };
     Err(Error::invalid(format!(

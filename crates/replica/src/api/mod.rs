@@ -16,3 +16,4 @@ pub(crate) mod replica;
 pub(crate) mod running_host;
 mod space_watch;
 pub(crate) mod status;
+pub(crate) mod stream;

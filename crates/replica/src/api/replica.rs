@@ -11,7 +11,7 @@ use crate::api::group_handle::{GroupHandle, after};
 use crate::api::membership;
 use crate::api::running_host::{RunningHost, Started};
 use crate::api::status::Status;
-use crate::application::data::Data as _;
+use crate::application::data::Data;
 use crate::application::state_machine::StateMachine;
 use crate::apply::applier::{AnyApplier as _, Applier};
 use crate::context::telemetry::ProposalOutcome;
@@ -22,6 +22,7 @@ use crate::mailbox::session::Outcome;
 use crate::mailbox::view::View;
 use crate::network::Source;
 use crate::reason::FailureReason;
+use crate::stream::feed::StreamFeed;
 use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
@@ -114,7 +115,20 @@ impl<M: StateMachine> Replica<M> {
                 |view: &View| view.lowest_version >= version || self.shared.mailbox.has_ended();
             drop(timeout_at(deadline, view.wait_for(is_supported)).await);
         }
-        let mut proposal = match self.submit(command) {
+        self.await_answer(self.submit(command), deadline).await
+    }
+
+    /// Like [`Replica::propose`], for a command that requires no application version.
+    pub(crate) async fn propose_encoded<A: Data>(&self, command: Vec<u8>) -> Result<A, Error> {
+        self.await_answer(self.submit_encoded(Ok(command), 0), after(self.timeout)).await
+    }
+
+    async fn await_answer<A: Data>(
+        &self,
+        submitted: Result<Proposal<M>, Error>,
+        deadline: Instant,
+    ) -> Result<A, Error> {
+        let mut proposal = match submitted {
             Err(e) if e.is_transient() => {
                 // A caller that retries in a loop must let the tasks run that drain the backlog.
                 tokio::task::yield_now().await;
@@ -149,10 +163,16 @@ impl<M: StateMachine> Replica<M> {
     /// if the group is overloaded, its disks are nearly full, or a member lacks the [required
     /// version](StateMachine::required_version); or the reason why the replica has ended.
     pub fn submit(&self, command: M::Command) -> Result<Proposal<M>, Error> {
-        let context = self.shared.runtime.context();
         let version = M::required_version(&command);
-        let checked = self.check_version(version).and_then(|()| self.encode(&command));
-        let checked = checked.and_then(|bytes| self.check_space().map(|()| bytes));
+        let encoded =
+            || command.encode().map_err(|e| self.refused(format!("the command cannot be encoded: {e}")));
+        self.submit_encoded(self.check_version(version).and_then(|()| encoded()), version)
+    }
+
+    fn submit_encoded(&self, encoded: Result<Vec<u8>, Error>, version: u32) -> Result<Proposal<M>, Error> {
+        let context = self.shared.runtime.context();
+        let checked = encoded
+            .and_then(|bytes| self.check_length(&bytes).and_then(|()| self.check_space()).map(|()| bytes));
         if checked.is_err() {
             context.metrics.count_proposal(ProposalOutcome::of(&checked));
         }
@@ -166,17 +186,19 @@ impl<M: StateMachine> Replica<M> {
         })
     }
 
-    fn encode(&self, command: &M::Command) -> Result<Vec<u8>, Error> {
-        let refused = |why| Error::Refused { group: self.shared.mailbox.group(), why };
-        let bytes = command.encode().map_err(|e| refused(format!("the command cannot be encoded: {e}")))?;
-        let length = bytes.len() as u64;
+    fn refused(&self, why: String) -> Error {
+        Error::Refused { group: self.shared.mailbox.group(), why }
+    }
+
+    fn check_length(&self, command: &[u8]) -> Result<(), Error> {
+        let length = command.len() as u64;
         let largest = self.shared.runtime.context().settings.largest_command;
         if length > largest {
-            return Err(refused(format!(
+            return Err(self.refused(format!(
                 "the command has {length} bytes, and may have {largest}: see `HostOptions::largest_command`"
             )));
         }
-        Ok(bytes)
+        Ok(())
     }
 
     fn check_space(&self) -> Result<(), Error> {
@@ -185,10 +207,12 @@ impl<M: StateMachine> Replica<M> {
         else {
             return Ok(());
         };
-        let why = format!(
-            "the disks of members {short:?} are nearly full. Add space, delete a group, or delete data with \
-             `Replica::freeing_space`"
-        );
+        let remedy = match applier.stream_feed() {
+            Some(_) => "trim the stream",
+            None => "delete data with `Replica::freeing_space`",
+        };
+        let why =
+            format!("the disks of members {short:?} are nearly full. Add space, delete a group, or {remedy}");
         Err(Error::Unavailable { group: mailbox.group(), why })
     }
 
@@ -414,6 +438,18 @@ impl<M: StateMachine> Replica<M> {
         self.handle().administer(request).await
     }
 
+    pub(super) fn host(&self) -> &RunningHost {
+        &self.shared.runtime
+    }
+
+    pub(super) fn mailbox(&self) -> &Mailbox {
+        &self.shared.mailbox
+    }
+
+    pub(super) fn stream_feed(&self) -> Option<Arc<StreamFeed>> {
+        self.shared.applier.stream_feed().cloned()
+    }
+
     pub(crate) fn handle(&self) -> GroupHandle {
         let Shared { runtime, mailbox, route, .. } = &*self.shared;
         let handle = GroupHandle::new(runtime.network(), mailbox, route).within(self.timeout);
@@ -453,7 +489,7 @@ impl<M: StateMachine> Proposal<M> {
         self.answer_by(after(self.replica.timeout)).await
     }
 
-    async fn answer_by(&mut self, deadline: Instant) -> Result<M::Answer, Error> {
+    async fn answer_by<A: Data>(&mut self, deadline: Instant) -> Result<A, Error> {
         let group = self.replica.shared.mailbox.group();
         if self.outcome.is_none() {
             let undecided = |_| Error::Undecided { group, why: self.replica.handle().diagnose() };
@@ -462,8 +498,7 @@ impl<M: StateMachine> Proposal<M> {
         }
         let Some(outcome) = &self.outcome else { return Err(Error::Stopped { group }) };
         let answer = outcome.as_deref().map_err(Error::clone)?;
-        M::Answer::decode(answer)
-            .map_err(|e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") })
+        A::decode(answer).map_err(|e| Error::NoAnswer { group, why: format!("it cannot be decoded: {e}") })
     }
 
     fn finish(&mut self, outcome: Outcome) {

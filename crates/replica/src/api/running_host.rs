@@ -141,12 +141,12 @@ impl RunningHost {
         let state = recover_state(context, &storage, machine).map_err(refused)?;
         let Position { index: applied, term } = state.applied();
         let has_digest = state.digest().map_err(|e| refused(e.into()))?.is_some();
-        let config = node_config(context).sync_on_request(state.is_on_demand()).state_machine(
-            applied,
-            term,
-            storage.conf_state(),
-        );
+        let is_stream = state.stream_bounds().is_some();
+        let config = node_config(context).retain_entries(is_stream).sync_on_request(state.is_durable());
+        let config = config.state_machine(applied, term, storage.conf_state());
         let stored = StoredEntries::estimate(&storage, applied);
+        // A stream's own retention limits its bytes.
+        let stored = if is_stream { StoredEntries { bytes: 0, ..stored } } else { stored };
         let growth = LogGrowth::recover(&storage, stored);
         let is_empty = storage.recovered().last_index == 0;
         let mut node = Node::new(config, storage)?;

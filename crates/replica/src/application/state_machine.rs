@@ -166,6 +166,12 @@ pub trait StateMachine: Send + Sync + 'static {
     fn durable(&mut self) -> Option<&mut dyn Durable> {
         None
     }
+
+    /// The `StreamState` that this state machine is, or contains.
+    #[doc(hidden)]
+    fn stream_state(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
 }
 
 /// A [`StateMachine`] in a database. It changes in transactions, and stores its position in the log

@@ -35,6 +35,8 @@ use crate::context::telemetry::event;
 use crate::mailbox::admission::AppliedBatch;
 use crate::mailbox::{Activity, Mailbox};
 use crate::reason::TroubleReason;
+use crate::stream::feed::StreamFeed;
+use crate::stream::sequencer::Sequencer;
 use crate::util::hooks::{self, RareBranch};
 use crate::wire::dedup::CommandHeader;
 
@@ -82,6 +84,12 @@ pub(crate) trait AnyApplier: Send + Sync {
     /// `None` unless the group has snapshots on demand.
     fn view_offer(&self) -> Option<&Arc<ViewOffer>>;
 
+    /// `None` unless the group is a stream.
+    fn stream_feed(&self) -> Option<&Arc<StreamFeed>>;
+
+    /// A stream's sequencer, if the state has reached `index` and is not being changed.
+    fn sequencer(&self, index: u64) -> Option<Sequencer>;
+
     /// Drops the state machine, and with it any open transaction that would block other groups.
     fn close(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }
@@ -90,6 +98,7 @@ pub(crate) struct Applier<M> {
     mailbox: Arc<Mailbox>,
     is_durable: bool,
     view_offer: Option<Arc<ViewOffer>>,
+    stream_feed: Option<Arc<StreamFeed>>,
     /// An asynchronous lock, because loading a snapshot may take long. `None` once closed.
     state: RwLock<Option<ReplicatedState<M>>>,
     queue: Mutex<WorkQueue>,
@@ -156,6 +165,7 @@ impl<M: StateMachine> Applier<M> {
             mailbox: Arc::clone(mailbox),
             is_durable: state.is_durable(),
             view_offer: state.is_on_demand().then(|| ViewOffer::new(mailbox)),
+            stream_feed: state.stream_bounds().map(|bounds| Arc::new(StreamFeed::new(bounds))),
             state: RwLock::new(Some(state)),
             queue: Mutex::new(WorkQueue { growth, ..WorkQueue::default() }),
             inline_backoff: AtomicU32::new(0),
@@ -181,9 +191,13 @@ impl<M: StateMachine> Applier<M> {
             return None;
         }
         let short = context.disk_space.blocking_voters(&self.mailbox.view().borrow().voters)?;
-        // Without a snapshot, the size of a database is not known.
-        let is_large = self.view_offer.is_some()
-            || self.queue.lock().growth.state_bytes() > context.settings.limits.small_group_bytes;
+        let state_bytes = match &self.stream_feed {
+            Some(feed) => feed.bounds().retained_bytes(),
+            // Without a snapshot, the size of a database is not known.
+            None if self.view_offer.is_some() => u64::MAX,
+            None => self.queue.lock().growth.state_bytes(),
+        };
+        let is_large = state_bytes > context.settings.limits.small_group_bytes;
         is_large.then_some(short)
     }
 
@@ -223,8 +237,9 @@ impl<M: StateMachine> Applier<M> {
 
     fn is_snapshot_due(&self, queue: &WorkQueue) -> bool {
         let context = self.context();
-        let is_log_long =
-            queue.growth.is_snapshot_due(context.settings.snapshot_every, context.log_allowance());
+        // The snapshot of a stream frees no entries.
+        let allowance = if self.stream_feed.is_some() { u64::MAX } else { context.log_allowance() };
+        let is_log_long = queue.growth.is_snapshot_due(context.settings.snapshot_every, allowance);
         let is_view_wanted = self.view_offer.as_ref().is_some_and(|offer| offer.is_wanted());
         !queue.is_saving && (queue.is_snapshot_requested || is_log_long || is_view_wanted)
     }
@@ -343,8 +358,21 @@ impl<M: StateMachine> Applier<M> {
                 format!("skipped the command at index {index}, as configured"),
             );
         }
+        self.publish_stream(state);
         self.mailbox.applied(state.applied().index, effects);
         Ok(AppliedBatch { elapsed, entries: count })
+    }
+
+    /// Shows a stream's new bounds to its readers. Trimmed entries go only below a snapshot.
+    fn publish_stream(&self, state: &ReplicatedState<M>) {
+        let Some((feed, bounds)) = self.stream_feed.as_ref().zip(state.stream_bounds()) else { return };
+        let before = feed.publish(bounds);
+        if !bounds.is_behind && (before.is_behind || bounds.start.offset > before.start.offset) {
+            let mut queue = self.queue.lock();
+            if bounds.start.index > queue.last_saved {
+                queue.growth.save_soon();
+            }
+        }
     }
 
     /// Replaces the state with another member's snapshot.
@@ -364,6 +392,7 @@ impl<M: StateMachine> Applier<M> {
             queue.growth = LogGrowth::after_snapshot(length);
             queue.snapshots_received += 1;
             drop(queue);
+            this.publish_stream(state);
             this.mailbox.snapshot_installed(index, state.system());
             Ok::<_, ApplyError>(())
         });
@@ -546,6 +575,14 @@ impl<M: StateMachine> AnyApplier for Applier<M> {
 
     fn view_offer(&self) -> Option<&Arc<ViewOffer>> {
         self.view_offer.as_ref()
+    }
+
+    fn stream_feed(&self) -> Option<&Arc<StreamFeed>> {
+        self.stream_feed.as_ref()
+    }
+
+    fn sequencer(&self, index: u64) -> Option<Sequencer> {
+        self.state.try_read().ok()?.as_ref()?.sequencer(index)
     }
 
     fn apply(self: Arc<Self>, work: Apply, activity: &Arc<Activity>) -> Option<u64> {

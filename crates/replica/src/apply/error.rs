@@ -48,6 +48,16 @@ pub(crate) enum ApplyError {
     DecoderPanic { index: u64, source: ApplicationError },
     #[error("the state machine panicked at the command at index {index}: {source}. {RUNBOOK}")]
     ApplyPanic { index: u64, source: ApplicationError },
+    #[error(
+        "the command at index {index} does not continue this stream. Check that all members run the group as a stream"
+    )]
+    UnexpectedStamp { index: u64 },
+    #[error(
+        "as the command of a stream, the entry at index {index} {source}. Was the group created as a stream?"
+    )]
+    NoStream { index: u64, source: EnvelopeError },
+    #[error("the entry at index {index} is not the one that this stream's snapshot was taken at")]
+    OtherStream { index: u64 },
     #[error("`StateMachine::digest` panicked: {0}")]
     DigestPanic(ApplicationError),
     #[error("the state machine's transaction has failed to begin: {0}")]
@@ -124,7 +134,11 @@ impl ApplyError {
             ApplyError::OldApplication { required, .. } => {
                 FailureReason::OldApplication { required: *required }
             }
-            ApplyError::Position(_) | ApplyError::Entry { .. } => FailureReason::UnknownFormat,
+            ApplyError::Position(_)
+            | ApplyError::Entry { .. }
+            | ApplyError::NoStream { .. }
+            | ApplyError::UnexpectedStamp { .. } => FailureReason::UnknownFormat,
+            ApplyError::OtherStream { .. } => FailureReason::OtherHistory,
             ApplyError::Install { source, .. } => source.reason(),
             ApplyError::Io(_) | ApplyError::Store(_) => FailureReason::Storage,
             ApplyError::Node(e) => FailureReason::of_node(e),

@@ -16,6 +16,8 @@ const EARLIEST_SNAPSHOT: u64 = 64 << 10;
 /// A snapshot that has failed is tried again after this time, or when another one is due.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
+const SAVE_AFTER_TRIM: Duration = Duration::from_secs(2);
+
 /// The log space of an entry besides its data.
 const ENTRY_LOG_SPACE: u64 = 64;
 
@@ -106,6 +108,12 @@ impl LogGrowth {
     pub(super) fn snapshot_failed(&mut self) {
         self.has_save_failed = true;
         self.retry_at = Some(Instant::now() + SAVE_AGAIN_AFTER);
+    }
+
+    /// Makes a snapshot due shortly, however little the log grows. A stream that is trimmed after
+    /// every batch must not save one each time.
+    pub(super) fn save_soon(&mut self) {
+        self.retry_at.get_or_insert_with(|| Instant::now() + SAVE_AFTER_TRIM);
     }
 
     /// The bytes of entries since the last snapshot was begun.

@@ -22,6 +22,10 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::mailbox::effects::{Digest, Effects};
 use crate::mailbox::session::{Outcome, cached_outcome};
+use crate::stream::command::StreamCommand;
+use crate::stream::feed::StreamBounds;
+use crate::stream::sequencer::Sequencer;
+use crate::stream::state::{StreamState, encode_reached, read_reached};
 use crate::util::mutant::mutant;
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
@@ -36,6 +40,8 @@ pub(crate) struct ReplicatedState<M> {
     system: SystemState,
     /// The last applied entry.
     applied: Position,
+    /// The position that a stream's snapshot has brought the state to, until `applied` reaches it.
+    ahead: Option<Position>,
     is_durable: bool,
     /// The members of the snapshot at `applied`, while the log may have yet to install it.
     installed_members: Option<ConfState>,
@@ -78,6 +84,7 @@ impl<M: StateMachine> ReplicatedState<M> {
             machine,
             system,
             applied,
+            ahead: None,
             is_durable: stored.is_some(),
             installed_members: parts.and_then(|parts| parts.members),
             is_consistent: true,
@@ -117,6 +124,31 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     pub(crate) fn is_durable(&self) -> bool {
         self.is_durable
+    }
+
+    fn stream(&self) -> Option<&StreamState> {
+        StreamState::of(&self.machine)
+    }
+
+    /// `None` unless the group is a stream.
+    pub(crate) fn stream_bounds(&self) -> Option<StreamBounds> {
+        Some(self.stream()?.bounds(self.applied.index, self.ahead.is_some()))
+    }
+
+    /// The sequencer for a leader whose log has no command above `index`, once that is applied.
+    pub(crate) fn sequencer(&self, index: u64) -> Option<Sequencer> {
+        let is_current = mutant!(self.applied.index >= index, EarlySequencer => true);
+        let stream = self.stream().filter(|_| is_current && self.is_consistent && self.ahead.is_none())?;
+        Some(Sequencer::new(stream.clone(), self.system.dedup.clone()))
+    }
+
+    /// The bytes that precede the state machine's in a snapshot.
+    fn snapshot_header(&self, required_version: u32) -> Vec<u8> {
+        let mut header = self.system.snapshot_header(required_version);
+        if self.stream().is_some() {
+            header.append(&mut encode_reached(self.ahead.unwrap_or(self.applied)));
+        }
+        header
     }
 
     /// Whether the database replaces snapshot files.
@@ -189,7 +221,7 @@ impl<M: StateMachine> ReplicatedState<M> {
     pub(crate) fn save(&self, to: &mut dyn Write) -> Result<(), ApplyError> {
         let machine = self.machine().ok_or(ApplyError::FailedEarlier)?;
         let save = || {
-            to.write_all(&self.system.snapshot_header(machine.snapshot_version()))?;
+            to.write_all(&self.snapshot_header(machine.snapshot_version()))?;
             machine.save(to)
         };
         Ok(catch_io(save)?)
@@ -200,7 +232,7 @@ impl<M: StateMachine> ReplicatedState<M> {
     pub(crate) fn view(&self) -> Result<Option<SnapshotView>, ApplyError> {
         let machine = self.machine().ok_or(ApplyError::FailedEarlier)?;
         let Some(view) = catch_io(|| machine.snapshot_view())? else { return Ok(None) };
-        let header = self.system.snapshot_header(catch(|| machine.snapshot_version())?);
+        let header = self.snapshot_header(catch(|| machine.snapshot_version())?);
         Ok(Some(SnapshotView::new(move |to| {
             to.write_all(&header)?;
             catch(|| view.save(to)).map_err(io::Error::other)?
@@ -223,7 +255,9 @@ impl<M: StateMachine> ReplicatedState<M> {
         let mut from = io::BufReader::new(from);
         let (system, required_version) = SystemState::read_snapshot_header(&mut from)?;
         self.check_version(Versioned::Snapshot, required_version)?;
+        let reached = self.stream().map(|_| read_reached(&mut from)).transpose()?;
         self.begin()?;
+        self.ahead = reached.filter(|reached| reached.index > at.index);
         self.system = system;
         self.applied = at;
         catch_io(|| self.machine.load(&mut from))?;
@@ -249,7 +283,9 @@ impl<M: StateMachine> ReplicatedState<M> {
             self.applied = Position { index: entry.index, term: entry.term };
             effects.entries += 1;
             effects.bytes += entry.data.len() as u64;
-            if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
+            if self.ahead.is_some() {
+                self.skip_entry()?;
+            } else if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
                 self.apply_entry(&entry, session, &mut effects)?;
             } else if entry.get_entry_type() == EntryType::EntryConfChangeV2
                 && let Some(change) = decode_conf_change(&entry.data)
@@ -263,6 +299,19 @@ impl<M: StateMachine> ReplicatedState<M> {
         }
         self.commit().map_err(|source| self.commit_failed(first, source))?;
         Ok(effects)
+    }
+
+    /// Passes an entry that the state has got from a snapshot.
+    fn skip_entry(&mut self) -> Result<(), ApplyError> {
+        match self.ahead.take_if(|ahead| ahead.index <= self.applied.index) {
+            Some(ahead) if ahead != self.applied => Err(ApplyError::OtherStream { index: ahead.index }),
+            _ => Ok(()),
+        }
+    }
+
+    /// The offsets of a stream's later entries depend on each command, so it cannot skip one.
+    fn is_skipped(&self, index: u64) -> bool {
+        self.context.settings.skipped.contains(&(self.group, index)) && self.stream().is_none()
     }
 
     fn commit_failed(&self, first: u64, source: ApplicationError) -> ApplyError {
@@ -291,7 +340,7 @@ impl<M: StateMachine> ReplicatedState<M> {
             }
         };
         let outcome = match self.system.dedup.classify(index, &header) {
-            Classification::New if self.context.settings.skipped.contains(&(self.group, index)) => {
+            Classification::New if self.is_skipped(index) => {
                 // Record the skipped command like an applied one, so that later copies are ignored
                 // too.
                 self.system.dedup.record(&header, None);
@@ -325,6 +374,13 @@ impl<M: StateMachine> ReplicatedState<M> {
         if required_version > self.system.metadata.required_version {
             self.check_version(Versioned::Command(index), required_version)?;
             self.system.metadata.required_version = required_version;
+        }
+        if let Some(stream) = self.stream() {
+            let command =
+                StreamCommand::parse(command).map_err(|source| ApplyError::NoStream { index, source })?;
+            if !stream.expects(&command) {
+                return Err(ApplyError::UnexpectedStamp { index });
+            }
         }
         let command = catch(|| M::Command::decode(command))
             .map_err(|source| ApplyError::DecoderPanic { index, source })?

@@ -34,6 +34,8 @@ pub(crate) struct Limits {
     pub(crate) small_group_bytes: u64,
     /// A new replica applies this many batches of commands on the blocking pool.
     pub(crate) probation_batches: u32,
+    /// The producers that a stream remembers.
+    pub(crate) stream_producers: u32,
 }
 
 impl Limits {
@@ -53,6 +55,7 @@ impl Limits {
         min_elections: 16,
         small_group_bytes: 1 << 20,
         probation_batches: 16,
+        stream_producers: 1024,
     };
 
     /// Limits that a short simulation reaches.
@@ -73,5 +76,6 @@ impl Limits {
         min_elections: 2,
         small_group_bytes: 2 << 10,
         probation_batches: 1,
+        stream_producers: 3,
     };
 }

@@ -9,10 +9,12 @@ pub(crate) mod led_group;
 mod placement;
 
 use std::collections::VecDeque;
+use std::time::SystemTime;
 
 use seawall::raft::{Node, NodeError};
 use tokio::time::Instant;
 
+use crate::apply::applier::AnyApplier;
 use crate::context::limits::Limits;
 use crate::context::telemetry::Metrics;
 use crate::health::liveness::ACTIVE_TICKS;
@@ -24,6 +26,8 @@ use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
 use crate::mailbox::route::Seat;
+use crate::stream::reader::millis_of;
+use crate::stream::sequencer::{Sequencer, Stamped};
 use crate::util::hooks::{self, RareBranch};
 use crate::wire::admin_request::{Request, Responder};
 
@@ -51,6 +55,10 @@ pub(crate) struct Leader {
     unapplied_bytes: u64,
     max_unapplied_bytes: u64,
     forwarded: ForwardedCommands,
+    /// The end of the log at the election.
+    inherited_index: u64,
+    /// In a stream, from the first command on.
+    sequencer: Option<Box<Sequencer>>,
     /// One uncommitted entry whose commit latency is being measured.
     sample: Option<(u64, Instant)>,
 }
@@ -76,6 +84,8 @@ impl Leader {
             unapplied_bytes: 0,
             max_unapplied_bytes: limits.appended_bytes,
             forwarded: ForwardedCommands::default(),
+            inherited_index: last_index,
+            sequencer: None,
             sample: None,
         }
     }
@@ -84,7 +94,8 @@ impl Leader {
     pub(crate) fn append(
         &mut self,
         node: &mut Node,
-        entry: Vec<u8>,
+        applier: &dyn AnyApplier,
+        mut entry: Vec<u8>,
         forwarded: Option<ForwardedCommand>,
     ) -> Result<(), Rejection> {
         if forwarded.is_some_and(|command| self.forwarded.contains(command)) {
@@ -95,12 +106,16 @@ impl Leader {
         if is_full || self.founding.is_some() {
             return Err(Rejection::Busy);
         }
+        let stamped = applier.stream_feed().map(|_| self.stamp(applier, &mut entry)).transpose()?;
         let bytes = entry.len() as u64;
         let index = match node.propose_untracked(entry) {
             Ok(index) => index,
             Err(e @ NodeError::EntryTooLarge { .. }) => return Err(Rejection::Final(e.to_string())),
             Err(_) => return Err(Rejection::Busy),
         };
+        if let Some((sequencer, stamped)) = self.sequencer.as_mut().zip(stamped) {
+            sequencer.appended(index, stamped);
+        }
         if let Some(command) = forwarded {
             self.forwarded.insert(command);
         }
@@ -108,6 +123,19 @@ impl Leader {
         self.unapplied_bytes += bytes;
         self.sample.get_or_insert_with(|| (index, Instant::now()));
         Ok(())
+    }
+
+    fn stamp(&mut self, applier: &dyn AnyApplier, entry: &mut Vec<u8>) -> Result<Stamped, Rejection> {
+        if self.sequencer.is_none() {
+            self.sequencer = applier.sequencer(self.inherited_index).map(Box::new);
+        }
+        let sequencer = self.sequencer.as_ref().ok_or(Rejection::Busy)?;
+        let refusal = || {
+            Rejection::Final(
+                "the group's leader runs it as a stream, and this is no command of one".to_owned(),
+            )
+        };
+        sequencer.stamp(entry, millis_of(SystemTime::now())).ok_or_else(refusal)
     }
 
     pub(crate) fn committed(&mut self, index: u64, metrics: &Metrics) {

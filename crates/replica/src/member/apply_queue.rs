@@ -73,6 +73,10 @@ impl ApplyQueue {
         &self.activity.0.context().settings.limits
     }
 
+    pub(super) fn applier(&self) -> &dyn AnyApplier {
+        &*self.applier
+    }
+
     pub(super) fn applied(&self) -> u64 {
         self.applied
     }

@@ -577,7 +577,8 @@ impl Member {
         let Some(header) = CommandHeader::of(&entry) else { return };
         let appended = match self.leadership.own_mut() {
             Some(leader) => {
-                leader.append(&mut self.node, entry, Some(ForwardedCommand { follower: from, header }))
+                let forwarded = Some(ForwardedCommand { follower: from, header });
+                leader.append(&mut self.node, self.queue.applier(), entry, forwarded)
             }
             None => Err(Rejection::Busy),
         };

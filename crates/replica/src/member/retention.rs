@@ -109,6 +109,11 @@ impl Retention {
             .filter(|target| *target > self.start.index)
     }
 
+    /// Like [`Retention::target`], for a stream that has dropped its entries up to `trimmed`.
+    pub(super) fn target_in_stream(&self, trimmed: u64) -> Option<u64> {
+        Some(trimmed.min(self.snapshot)).filter(|target| *target > self.start.index)
+    }
+
     pub(super) fn compacted(&mut self, index: u64) {
         let index = index.clamp(self.start.index, self.end.index);
         self.start = SizeMark { index, total: self.total_at(index) };

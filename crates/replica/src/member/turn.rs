@@ -85,7 +85,7 @@ impl Member {
             let pause = if self.leadership.is_own() { Pause::Local } else { Pause::Remote };
             for (number, entry) in commands {
                 let sent = match self.leadership.own_mut() {
-                    Some(leader) => leader.append(&mut self.node, entry, None),
+                    Some(leader) => leader.append(&mut self.node, self.queue.applier(), entry, None),
                     None => self.outbox.send(to, Body::Command(entry)).then_some(()).ok_or(Rejection::Busy),
                 };
                 match sent {
@@ -141,11 +141,11 @@ impl Member {
         // A member that joins later has no option to skip a command, so it must get a snapshot.
         let above = settings.last_skipped(self.node.group());
         let entries = if hooks::takes(RareBranch::NoRetention) { 0 } else { settings.retained_entries() };
-        let retained = Retained { entries, bytes, above };
-        let Some(target) = self.retention.target(retained).filter(|target| *target <= self.queue.applied())
-        else {
-            return;
+        let target = match self.queue.applier().stream_feed() {
+            Some(feed) => self.retention.target_in_stream(feed.bounds().start.index),
+            None => self.retention.target(Retained { entries, bytes, above }),
         };
+        let Some(target) = target.filter(|target| *target <= self.queue.applied()) else { return };
         if self.restart_at.is_none() && !self.is_rereading {
             let compacted = self.node.compact(target).map(|index| self.retention.compacted(index));
             self.check(compacted);
@@ -159,6 +159,10 @@ impl Member {
             self.show_to_hooks(&work);
         }
         match &work {
+            // A stream's own retention limits its bytes.
+            Apply::Entries(_) if self.queue.applier().stream_feed().is_some() => {
+                self.retention.committed(last_index, 0);
+            }
             Apply::Entries(entries) => self.retention.committed(last_index, log_space(entries)),
             Apply::Snapshot(_) => self.retention.snapshot_received(last_index),
         }

@@ -110,6 +110,14 @@ impl Dedup {
         }
     }
 
+    /// Whether [`Dedup::classify`] would return [`Classification::New`].
+    pub(crate) fn is_new(&self, header: &CommandHeader) -> bool {
+        match self.sessions.get(&header.session) {
+            Some(session) => header.number >= session.below && !session.applied.contains_key(&header.number),
+            None => header.opened >= self.floor,
+        }
+    }
+
     /// Records that a command was applied. `answer` is `None` if it could not be encoded.
     pub(crate) fn record(&mut self, header: &CommandHeader, answer: Option<Vec<u8>>) {
         if let Some(session) = self.sessions.get_mut(&header.session) {
