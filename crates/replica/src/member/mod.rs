@@ -543,8 +543,8 @@ impl Member {
         ) {
             self.liveness.record_message(message.from, self.now);
         }
-        if kind == MessageType::MsgAppendResponse && !message.reject {
-            self.outbox.record_acknowledgement(message.from);
+        if kind == MessageType::MsgAppendResponse {
+            self.outbox.record_response(&message);
         }
         if kind == MessageType::MsgAppend {
             self.tell_identity(IdentityEvent::Append { commit: message.commit });

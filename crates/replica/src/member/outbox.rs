@@ -8,6 +8,9 @@
 //!
 //! A follower that has acknowledged an append since the last heartbeat has heard from its leader,
 //! so the next heartbeat is left out.
+//!
+//! Raft repeats an unanswered probe at every heartbeat. On a slow link the copies would queue up
+//! for minutes, so only the first has its entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +36,15 @@ pub(crate) struct Outbox {
     awaited: BTreeMap<u64, u64>,
     /// The followers that have acknowledged an append since their last heartbeat was due.
     acknowledged: Vec<u64>,
+    /// At most one for each follower: its last append with entries, until it answers.
+    unanswered: Vec<SentAppend>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SentAppend {
+    to: u64,
+    term: u64,
+    previous_index: u64,
 }
 
 impl Outbox {
@@ -44,6 +56,7 @@ impl Outbox {
             notices: Vec::new(),
             awaited: BTreeMap::new(),
             acknowledged: Vec::new(),
+            unanswered: Vec::new(),
         }
     }
 
@@ -91,8 +104,11 @@ impl Outbox {
         self.acknowledged.contains(&follower)
     }
 
-    pub(crate) fn record_acknowledgement(&mut self, follower: u64) {
-        if !self.has_acknowledged(follower) {
+    /// Takes a follower's answer to an append.
+    pub(crate) fn record_response(&mut self, response: &Message) {
+        let follower = response.from;
+        self.unanswered.retain(|sent| sent.to != follower);
+        if !response.reject && !self.has_acknowledged(follower) {
             self.acknowledged.push(follower);
         }
     }
@@ -127,7 +143,16 @@ impl Outbox {
         true
     }
 
-    fn send_append(&mut self, append: Message, may_delay: bool) -> bool {
+    fn strip_if_repeated(&mut self, append: &mut Message) {
+        let sent = SentAppend { to: append.to, term: append.term, previous_index: append.index };
+        match self.unanswered.iter_mut().find(|earlier| earlier.to == sent.to) {
+            Some(earlier) if *earlier == sent => append.entries.clear(),
+            Some(earlier) => *earlier = sent,
+            None => self.unanswered.push(sent),
+        }
+    }
+
+    fn send_append(&mut self, mut append: Message, may_delay: bool) -> bool {
         let to = append.to;
         let awaited = self.awaited.get(&append.to).copied();
         self.notices.retain(|notice| notice.to != to);
@@ -137,6 +162,9 @@ impl Outbox {
         if may_delay && append.entries.is_empty() && awaited.is_none() {
             self.notices.push(append);
             return true;
+        }
+        if !append.entries.is_empty() {
+            self.strip_if_repeated(&mut append);
         }
         self.send(to, Body::Raft(Box::new(append)))
     }
