@@ -18,7 +18,7 @@ use crate::application::state_machine::StateMachine;
 use crate::error::Error;
 use crate::identity::GroupStart;
 use crate::mailbox::view::View;
-use crate::network::Source;
+use crate::network::{self, Source};
 use crate::reason::FailureReason;
 
 /// One process of a cluster: a log, connections to the other members, and any number of groups.
@@ -72,7 +72,7 @@ impl Host {
     ///
     /// Call this on the first start only, and [`Host::open`] afterwards. A member that starts again
     /// with an empty directory is kept from voting only by peers that remember its previous
-    /// directory.
+    /// directory. If one of them runs the group, this call joins it instead.
     ///
     /// # Errors
     /// [`Error::Invalid`] if this member is not in the list or a member's address is not known;
@@ -273,7 +273,7 @@ impl Host {
     async fn start_group<M: StateMachine>(
         &self,
         group: u64,
-        if_missing: IfMissing,
+        mut if_missing: IfMissing,
         machine: M,
     ) -> Result<Replica<M>, Error> {
         let runtime = Arc::clone(&self.runtime);
@@ -283,9 +283,17 @@ impl Host {
             (None, IfMissing::Create(voters)) => voters.clone(),
             (None, IfMissing::Join | IfMissing::Fail) => Vec::new(),
         };
-        if voters == [self.id()] && runtime.context().directories.is_new() {
-            // An only voter asks for no vote, so it must hear otherwise that its group has grown.
+        let is_only_voter = voters == [self.id()];
+        let would_found = matches!(if_missing, IfMissing::Create(_)) && log.group(group).is_none();
+        let directories = &runtime.context().directories;
+        if (is_only_voter || would_found) && directories.is_new() {
+            // Only a peer can tell that this directory has replaced another one.
             runtime.network().meet_peers().await;
+        }
+        // A majority of emptied founders would elect a leader before a survivor calls them.
+        let may_be_emptied = would_found && !is_only_voter && directories.is_known_as_another();
+        if may_be_emptied && voters.contains(&self.id()) && network::is_founded(runtime.network(), group).await {
+            if_missing = IfMissing::Join;
         }
         let lock = runtime.lock_group(group).await;
         let starting = async move {

@@ -30,7 +30,7 @@ pub(super) async fn locate(host: &RunningHost, group: u64) -> Result<Location, E
         // A replica without a leader may have missed its own removal.
         own => network::locate(host.network(), group).await.or(own),
     };
-    let Some(Whereabouts { leader, voters, learners }) = found else {
+    let Some(Whereabouts { leader, voters, learners, .. }) = found else {
         let why = "no host that answered runs the group. It may not exist, or its hosts may be down, or may not \
                    know this host's address yet";
         return Err(Error::Unavailable { group, why: why.to_owned() });

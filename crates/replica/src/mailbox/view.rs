@@ -36,7 +36,8 @@ impl View {
     }
 
     pub(crate) fn whereabouts(&self) -> Whereabouts {
-        Whereabouts { leader: self.leader, voters: self.voters.clone(), learners: self.learners.clone() }
+        let View { leader, voters, learners, .. } = self.clone();
+        Whereabouts { leader, voters, learners, is_protected: false }
     }
 
     pub(crate) fn has_members(&self, conf: &ConfState) -> bool {

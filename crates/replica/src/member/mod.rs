@@ -68,6 +68,7 @@ use crate::util::hooks::{self, Moment};
 use crate::wire::admin_request::{Operation, Reply, Request};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
+use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::metadata::Metadata;
 use crate::wire::protocol::Protocol;
@@ -494,7 +495,10 @@ impl Member {
             }
             EventKind::Unreachable { to } => self.report_unreachable(to),
             EventKind::Report { reply } => drop(reply.send(self.report())),
-            EventKind::Locate { responder } => responder(self.mailbox.view().borrow().whereabouts()),
+            EventKind::Locate { responder } => {
+                let is_protected = self.identity.has_met_registry();
+                responder(Whereabouts { is_protected, ..self.mailbox.view().borrow().whereabouts() });
+            }
             EventKind::PlaceLeader => self.place_leader(Occasion::DrainCall),
             EventKind::Stop => self.begin_stop(),
         }

@@ -51,33 +51,51 @@ fn send(network: &Network, to: u64, group: u64, lookup: GroupLookup) -> bool {
     network.send(to, Frame { group, stamp: Stamp::default(), body: Body::GroupLookup(lookup) })
 }
 
-/// Returns the leader's answer, or else that of a member, preferably one that knows a leader.
-pub(crate) async fn locate(network: &Network, group: u64) -> Option<Whereabouts> {
+/// Asks all hosts, and passes each answer to `is_enough` until that returns true, or the time is up.
+async fn ask_all(network: &Network, group: u64, mut is_enough: impl FnMut(HostAnswer) -> bool) {
     let mut hosts = network.peer_ids();
     let (sender, mut answers) = mpsc::channel(hosts.len().max(1));
     let pending = PendingLookup { lookups: network.lookups(), number: random_id() };
     pending.lookups.0.lock().insert(pending.number, sender);
     hosts.retain(|host| send(network, *host, group, GroupLookup::Question { number: pending.number }));
-
-    let mut best: Option<Whereabouts> = None;
     let collecting = async {
         while !hosts.is_empty()
-            && let Some(HostAnswer { host, whereabouts }) = answers.recv().await
+            && let Some(answer) = answers.recv().await
         {
-            hosts.retain(|waiting| *waiting != host);
-            let is_from_leader = whereabouts.leader == Some(host);
-            let is_member = whereabouts.voters.contains(&host) || whereabouts.learners.contains(&host);
-            if is_member && (is_from_leader || best.as_ref().is_none_or(|best| best.leader.is_none())) {
-                best = Some(whereabouts);
-                if is_from_leader {
-                    return;
-                }
+            hosts.retain(|waiting| *waiting != answer.host);
+            if is_enough(answer) {
+                return;
             }
         }
     };
     // The answers so far count, even if some hosts are silent.
     timeout(network.context().settings.ticks(LOOKUP_TICKS), collecting).await.ok();
+}
+
+/// Returns the leader's answer, or else that of a member, preferably one that knows a leader.
+pub(crate) async fn locate(network: &Network, group: u64) -> Option<Whereabouts> {
+    let mut best: Option<Whereabouts> = None;
+    let take = |HostAnswer { host, whereabouts }| {
+        let is_from_leader = whereabouts.leader == Some(host);
+        let is_member = whereabouts.voters.contains(&host) || whereabouts.learners.contains(&host);
+        if is_member && (is_from_leader || best.as_ref().is_none_or(|best| best.leader.is_none())) {
+            best = Some(whereabouts);
+        }
+        is_member && is_from_leader
+    };
+    ask_all(network, group, take).await;
     best
+}
+
+/// Whether a host answers that the group has been founded, and is protected.
+pub(crate) async fn is_founded(network: &Network, group: u64) -> bool {
+    let mut is_protected = false;
+    let take = |answer: HostAnswer| {
+        is_protected = answer.whereabouts.is_protected;
+        is_protected
+    };
+    ask_all(network, group, take).await;
+    is_protected
 }
 
 /// Handles a message of a listed host that has passed the handshake.

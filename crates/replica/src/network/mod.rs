@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use seawall::raft::RaftLog;
 
-pub(crate) use self::group_lookup::locate;
+pub(crate) use self::group_lookup::{is_founded, locate};
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::network::{Link, Network};
 pub(crate) use self::peer::{Interest, Source};

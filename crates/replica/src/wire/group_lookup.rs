@@ -9,6 +9,8 @@ pub(crate) struct Whereabouts {
     /// Empty if the host that answers has no replica, or one that knows no members yet.
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
+    /// Whether the group has had a registry, which needs a replica on each of its founders.
+    pub(crate) is_protected: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,7 @@ impl GroupLookup {
                 put_u64(to, members.len() as u64);
                 members.iter().for_each(|member| put_u64(to, *member));
             }
+            to.push(u8::from(whereabouts.is_protected));
         }
     }
 
@@ -41,6 +44,7 @@ impl GroupLookup {
             leader: Some(from.u64()?).filter(|leader| *leader != 0),
             voters: from.list(Cursor::u64)?,
             learners: from.list(Cursor::u64)?,
+            is_protected: from.bool()?,
         };
         Some(GroupLookup::Answer { number, whereabouts })
     }
