@@ -292,7 +292,10 @@ impl Host {
         }
         // A majority of emptied founders would elect a leader before a survivor calls them.
         let may_be_emptied = would_found && !is_only_voter && directories.is_known_as_another();
-        if may_be_emptied && voters.contains(&self.id()) && network::is_founded(runtime.network(), group).await {
+        if may_be_emptied
+            && voters.contains(&self.id())
+            && network::is_founded(runtime.network(), group).await
+        {
             if_missing = IfMissing::Join;
         }
         let lock = runtime.lock_group(group).await;

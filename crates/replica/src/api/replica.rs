@@ -23,6 +23,7 @@ use crate::mailbox::view::View;
 use crate::network::Source;
 use crate::reason::FailureReason;
 use crate::stream::feed::StreamFeed;
+use crate::util::hooks::{self, AdmissionRefusal, Moment};
 use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
@@ -207,6 +208,7 @@ impl<M: StateMachine> Replica<M> {
         else {
             return Ok(());
         };
+        hooks::reach(mailbox.group(), Moment::Refused(AdmissionRefusal::Space));
         let remedy = match applier.stream_feed() {
             Some(_) => "trim the stream",
             None => "delete data with `Replica::freeing_space`",

@@ -41,6 +41,7 @@ use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
 use crate::reason::FailureReason;
+use crate::util::hooks::{self, AdmissionRefusal, Moment};
 use crate::util::mutant::mutant;
 use crate::util::timestamp::Timestamp;
 use crate::wire::dedup::CommandHeader;
@@ -264,6 +265,11 @@ impl Mailbox {
         let settings = &self.context.settings;
         let members = self.view.borrow().members().count() as u64;
         let overloaded = |why: Overload| {
+            let refusal = match why {
+                Overload::Backlog(_) | Overload::LaggingPeer { .. } => AdmissionRefusal::Backlog { timeout },
+                Overload::PendingBytes | Overload::PendingCommands => AdmissionRefusal::Pending,
+            };
+            hooks::reach(self.group, Moment::Refused(refusal));
             self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
             Error::Unavailable { group: self.group, why: why.to_string() }
         };

@@ -25,6 +25,22 @@ pub enum Moment<'a> {
     SnapshotReceived,
     /// A snapshot of this member's own has become durable.
     SnapshotSaved,
+    /// A command is refused before it is sent.
+    Refused(AdmissionRefusal),
+}
+
+/// The reason at [`Moment::Refused`].
+#[derive(Clone, Copy, Debug)]
+pub enum AdmissionRefusal {
+    /// A state machine needs too long for its backlog, given the command's timeout.
+    Backlog {
+        /// That timeout.
+        timeout: std::time::Duration,
+    },
+    /// Too many commands, or bytes of them, are pending.
+    Pending,
+    /// Too many disks are nearly full.
+    Space,
 }
 
 /// A leader's state at [`Moment::Committed`].

@@ -407,7 +407,8 @@ mod tests {
     }
 
     fn frames_of_protocol_4() -> [Frame; 3] {
-        let whereabouts = Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4], is_protected: true };
+        let whereabouts =
+            Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4], is_protected: true };
         let lookup = |lookup| Frame { group: 1, stamp: Stamp::default(), body: Body::GroupLookup(lookup) };
         [
             lookup(GroupLookup::Question { number: 8 }),

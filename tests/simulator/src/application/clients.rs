@@ -3,13 +3,14 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use seawall_replica::hooks::AdmissionRefusal;
 use seawall_replica::{Error, Proposal};
 use tokio::time::{sleep, timeout};
 
 use super::journal::{Command, Journal};
-use super::{CommandKind, Handle};
+use super::{Boot, CommandKind, Handle};
 use crate::kernel;
-use crate::oracle::Position;
+use crate::oracle::{Incarnation, Position};
 use crate::random::Random;
 use crate::report::{self, Property, fail};
 
@@ -57,14 +58,7 @@ impl<'a> Call<'a> {
             Ok(answer) => history.acknowledge(self.command.id, Some(*answer)),
             Err(Error::NoAnswer { .. }) => history.acknowledge(self.command.id, None),
             Err(e) if e.had_no_effect() => {
-                let message = e.to_string();
-                history.refuse(self.command.id, self.command.padding, &message);
-                if message.contains("overloaded") {
-                    report::reached("a command is refused as overload");
-                    check_refusal(self.handle, history.backlog(), &message);
-                } else if message.contains("nearly full") && !MAY_LACK_SPACE.load(Ordering::Relaxed) {
-                    fail(Property::JustifiedRefusal, format!("no disk has been limited, but: {message}"));
-                }
+                history.refuse(self.command.id, self.command.padding, &e.to_string())
             }
             Err(Error::Forgotten { .. }) => report::reached("the outcome of a command is forgotten"),
             Err(_) => {}
@@ -78,17 +72,25 @@ impl Drop for Call<'_> {
     }
 }
 
-fn check_refusal(handle: &Handle, backlog: u64, message: &str) {
-    let scenario = handle.boot.scenario;
-    let each =
-        Duration::from_micros(SLOWEST_APPLY.load(Ordering::Relaxed)).saturating_add(scenario.sync_time);
-    let wait = each.saturating_mul(backlog as u32);
-    if message.contains("apply") && wait < handle.timeout / 10 {
-        let timeout = handle.timeout;
-        fail(
-            Property::JustifiedRefusal,
-            format!("a backlog of {wait:?}, with a timeout of {timeout:?}: {message}"),
-        );
+/// Checks that a command which is refused at once could not have been served.
+pub(super) fn check_refusal(boot: &Boot, group: &Incarnation, refusal: AdmissionRefusal) {
+    let Some(mut history) = group.live_history().filter(|history| !history.is_stray(boot.id)) else { return };
+    match refusal {
+        AdmissionRefusal::Pending => report::reached("a command is refused as overload"),
+        AdmissionRefusal::Space if MAY_LACK_SPACE.load(Ordering::Relaxed) => {}
+        AdmissionRefusal::Space => {
+            fail(Property::JustifiedRefusal, format!("{group} lacks space, but no disk has been limited"))
+        }
+        AdmissionRefusal::Backlog { timeout } => {
+            let slowest = Duration::from_micros(SLOWEST_APPLY.load(Ordering::Relaxed));
+            let wait =
+                slowest.saturating_add(boot.scenario.sync_time).saturating_mul(history.backlog() as u32);
+            if wait < timeout / 10 {
+                let what =
+                    format!("{group} is overloaded at a backlog of {wait:?}, with a timeout of {timeout:?}");
+                fail(Property::JustifiedRefusal, what);
+            }
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use seawall::raft::raft::eraftpb::MessageType;
 use seawall_replica::hooks::{Hooks, Moment, RareBranch};
 use tokio::sync::oneshot;
 
-use super::{Boot, causes};
+use super::{Boot, causes, clients};
 use crate::environment::network::Site;
 use crate::kernel::{self, Pid};
 use crate::oracle::Incarnation;
@@ -98,6 +98,7 @@ fn aim_of(moment: Moment<'_>) -> Option<Aim> {
         Moment::SnapshotBegins => Aim::SnapshotBegins,
         Moment::SnapshotReceived => Aim::SnapshotReceived,
         Moment::SnapshotSaved => Aim::SnapshotSaved,
+        Moment::Refused(_) => return None,
     })
 }
 
@@ -112,8 +113,13 @@ struct Simulator;
 
 impl Hooks for Simulator {
     fn reach(&self, group: u64, moment: Moment<'_>) {
-        let Some(aim) = aim_of(moment) else { return };
         let pid = kernel::current_process();
+        if let Moment::Refused(refusal) = moment {
+            let boot = with_state(|state| state.boots[&pid]);
+            let incarnation = Incarnation::numbered(boot.volume.lock().incarnations[&group]);
+            return clients::check_refusal(boot, incarnation, refusal);
+        }
+        let Some(aim) = aim_of(moment) else { return };
         let boot = with_state(|state| state.boots[&pid]);
         let follows_snapshot = with_state(|state| match aim {
             Aim::SnapshotBegins => state.installing.insert((pid, group)),

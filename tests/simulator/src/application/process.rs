@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use seawall::io::Disk;
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall_replica::{Host, HostOptions};
+use seawall_replica::{Error, Host, HostOptions};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -41,7 +41,7 @@ pub struct Process {
     service: Mutex<Option<Service>>,
     is_up: watch::Sender<bool>,
     tasks: Mutex<JoinSet<()>>,
-    startup_error: OnceLock<String>,
+    startup_error: OnceLock<Error>,
     drain_calls: AtomicU64,
 }
 
@@ -58,10 +58,10 @@ async fn start_host(
     disk: Arc<dyn Disk>,
     log: RaftOptions,
     addresses: Vec<(u64, String)>,
-) -> Result<Service, Box<dyn std::error::Error>> {
+) -> Result<Service, Error> {
     let host = options.start_on(disk, log, addresses).await?;
     report::called("Host::log");
-    Ok(Service { log: host.log().ok_or("the host has no log")?, host })
+    Ok(Service { log: host.log().expect("the host has just started"), host })
 }
 
 impl Process {
@@ -98,7 +98,7 @@ impl Process {
                 Ok(service) => *self.service.lock() = Some(service),
                 Err(e) => {
                     note(format_args!("{} cannot start: {e}", self.boot.site));
-                    self.startup_error.get_or_init(|| e.to_string());
+                    self.startup_error.get_or_init(|| e);
                     network::end_process(self.pid, Death::Kill);
                 }
             }
@@ -111,11 +111,11 @@ impl Process {
         })
     }
 
-    async fn start_service(&self) -> Result<Service, Box<dyn std::error::Error>> {
+    async fn start_service(&self) -> Result<Service, Error> {
         let Boot { scenario, site, id, addresses, release, skipped, volume, conditions, .. } = &self.boot;
         let disk = Device::mount(volume.lock().disk.clone(), conditions, scenario.sync_time);
         let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options(*id));
-        let (_, address) = addresses.iter().find(|(member, _)| member == id).ok_or("no address")?;
+        let (_, address) = addresses.iter().find(|(member, _)| member == id).expect("a host has an address");
         let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
         let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
         let options =
@@ -145,8 +145,8 @@ impl Process {
         network::death_of(self.pid).is_none()
     }
 
-    pub fn startup_error(&self) -> Option<&str> {
-        self.startup_error.get().map(String::as_str)
+    pub fn startup_error(&self) -> Option<&Error> {
+        self.startup_error.get()
     }
 
     pub fn is_stopping(&self) -> bool {

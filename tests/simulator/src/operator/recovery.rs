@@ -233,15 +233,16 @@ pub(super) async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>
 }
 
 fn restart_after_failed_start(world: &'static World, server: &'static Server) -> bool {
-    let error = server.state().process.and_then(Process::startup_error).unwrap_or("it has died");
-    let is_corrupt = error.contains("is not rebuilt") || error.contains("it is corrupt");
+    let error = server.state().process.and_then(Process::startup_error);
+    // The options are valid, so the host has refused to rebuild its log or its identity.
+    let is_corrupt = matches!(error, Some(Error::Invalid { .. }));
     if server.volume().has_bit_rot && is_corrupt && may_be_needed(world, server) {
         note(format_args!("{} gets a new disk", server.site));
         server.swap_volume(share(Volume::empty()));
     } else if !server.conditions.with(|now| now.had_disk_error || now.had_shortage) {
         let property =
             if server.volume().has_bit_rot { Property::CorruptionHeals } else { Property::ExplainedFailure };
-        fail(property, format!("{} cannot start: {error}", server.site));
+        fail(property, format!("{} cannot start: {error:?}", server.site));
     }
     world.start_server(server);
     true
