@@ -30,6 +30,10 @@ pub enum Property {
     FreshReads,
     /// A command is applied at most once, and its answer is that of this application.
     ExactlyOnce,
+    /// A stream's offsets are dense and equal on all members, and each member can read its messages.
+    StreamOffsets,
+    /// A stream drops only the messages that a trim has named.
+    StreamRetention,
     /// A call whose error says `had_no_effect` had none.
     NoEffect,
     /// A dropped proposal is not applied after a later one of the same replica.

@@ -23,6 +23,15 @@ impl Release {
     pub const NEWEST: Release = Release { old_protocol: None, application_version: 2 };
 }
 
+/// When hosts start with `HostOptions::snapshots_on_demand`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDemand {
+    Never,
+    Always,
+    /// Each start decides anew.
+    Switching,
+}
+
 #[derive(Clone, Debug)]
 pub struct Scenario {
     pub hosts: u64,
@@ -41,6 +50,9 @@ pub struct Scenario {
     pub state_bytes: u64,
     /// Groups whose id is a multiple of this have durable state machines.
     pub durable_every: u64,
+    pub on_demand: OnDemand,
+    /// The other groups whose id is a multiple of this are streams.
+    pub stream_every: u64,
     pub has_snapshot_views: bool,
     pub has_digests: bool,
     pub snapshot_every: Option<u64>,
@@ -117,6 +129,8 @@ impl Scenario {
                 ]),
                 application_version: random.one_of([1, 2, 2, 2]),
             },
+            on_demand: random.one_of([OnDemand::Never, OnDemand::Always, OnDemand::Switching]),
+            stream_every: random.one_of([1, 2, u64::MAX]),
             is_unprotected,
         }
     }
@@ -138,6 +152,15 @@ impl Scenario {
 
     pub fn is_durable(&self, group: u64) -> bool {
         group.is_multiple_of(self.durable_every)
+    }
+
+    pub fn is_stream(&self, group: u64) -> bool {
+        group.is_multiple_of(self.stream_every) && !self.is_durable(group)
+    }
+
+    /// Whether any host may start with snapshots on demand, which need the newest protocol on all.
+    pub fn has_on_demand(&self) -> bool {
+        self.on_demand != OnDemand::Never && self.first_release.old_protocol.is_none()
     }
 
     /// The options of a member's log, without its id.

@@ -21,6 +21,9 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a former only voter is emptied", "stray"),
     ("a former only voter is restored", "stray"),
     ("a host is stopped on a healthy verdict", "kill"),
+    ("a consumer is overtaken by a trim", "kill"),
+    ("a producer is evicted", "kill"),
+    ("an appended batch is sent again", "kill"),
     ("a log is rewritten under another key", "reencrypt"),
     ("a majority is restored", "restore-majority"),
     ("a replica fails: OldApplication", "roll-back-application"),
@@ -154,6 +157,12 @@ fn the_search_notices_each_missing_guard() {
         ("AnyMajority", "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", "rotate-certificates", &["CertificatesRenew"]),
         ("OldCertificates", "rotate-certificates", &["ElectsLeader", "CatchesUp", "Serves"]),
+        ("EarlySequencer", "kill,isolate,transfer-leader", &["ExplainedFailure"]),
+        (
+            "UnstrippedCopy",
+            "isolate,interrupt-proposer,transfer-leader",
+            &["ExplainedFailure", "StreamOffsets"],
+        ),
         ("NoAdmission", "slow-link", &["BoundedMemory"]),
         ("NoFailureDetection", "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {

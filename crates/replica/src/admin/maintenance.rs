@@ -70,7 +70,10 @@ fn check_backup_name(name: &str) -> Result<(), Error> {
 }
 
 /// Fails if a copy of the log would not restore one of its groups.
-fn check_restorable(log: &RaftLog) -> Result<(), Error> {
+///
+/// # Errors
+/// [`Error::Invalid`], which names the group.
+pub fn check_restorable(log: &RaftLog) -> Result<(), Error> {
     // A group that has just returned to snapshot files has yet to save one.
     let lacks_state = |storage: &GroupStorage| {
         let stored = storage.recovered();

@@ -180,6 +180,13 @@ impl StreamCommand {
         Some(StreamCommand { stamp, action, length: from.rest().len() as u64 })
     }
 
+    /// Whether the command may move the start of the stream.
+    #[cfg(feature = "test-hooks")]
+    #[must_use]
+    pub fn is_trim(&self) -> bool {
+        matches!(self.action, StreamAction::Trim(_))
+    }
+
     pub(crate) fn count(&self) -> u64 {
         match self.action {
             StreamAction::Append { count, .. } => count.into(),

@@ -35,6 +35,7 @@ pub struct Boot {
     /// By member id.
     pub addresses: Vec<(u64, String)>,
     pub release: Release,
+    pub has_snapshots_on_demand: bool,
     /// `None` in a cluster without TLS.
     pub tls: Option<Tls>,
     pub rotation_stage: RotationStage,

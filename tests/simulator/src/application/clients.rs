@@ -7,7 +7,8 @@ use seawall_replica::hooks::AdmissionRefusal;
 use seawall_replica::{Error, Proposal};
 use tokio::time::{sleep, timeout};
 
-use super::journal::{Command, Journal};
+use super::journal::Journal;
+use super::request::{Command, Request};
 use super::{Boot, CommandKind, Handle};
 use crate::kernel;
 use crate::oracle::{Incarnation, Position};
@@ -49,6 +50,10 @@ impl<'a> Call<'a> {
         let id = kernel::unaccounted(|| history.submit(handle.proposer, padding));
         let command = Command { incarnation: handle.incarnation.number, id, kind, padding };
         Call { handle, command, forks: history.forks() }
+    }
+
+    fn request(&self) -> Request {
+        if self.handle.is_stream() { Request::Batch(self.command) } else { Request::Plain(self.command) }
     }
 
     fn end(&self, outcome: &Result<Position, Error>) {
@@ -118,10 +123,10 @@ impl Submission<'_> {
     /// Waits for the answer, through up to `timeouts` timeouts.
     pub async fn answer(mut self, timeouts: u32) -> Result<Position, Error> {
         report::called("Proposal::answer");
-        let mut outcome = self.proposal.answer().await;
+        let mut outcome = self.proposal.answer().await.map(|reply| reply.position);
         for _ in 1..timeouts {
             if outcome.as_ref().is_err_and(Error::is_transient) {
-                outcome = self.proposal.answer().await;
+                outcome = self.proposal.answer().await.map(|reply| reply.position);
             }
         }
         self.call.end(&outcome);
@@ -132,7 +137,7 @@ impl Submission<'_> {
 pub fn submit(handle: &Handle, kind: CommandKind, padding: u64) -> Result<Submission<'_>, Error> {
     report::called("Replica::submit");
     let call = Call::begin(handle, kind, padding);
-    match handle.replica.submit(call.command) {
+    match handle.replica.submit(call.request()) {
         Ok(proposal) => Ok(Submission { proposal, call }),
         Err(e) => {
             call.end(&Err(e.clone()));
@@ -164,7 +169,7 @@ pub async fn insist(handle: &Handle, padding: u64) {
     loop {
         match proposal.answer().await {
             Err(e) if e.is_transient() => sleep(Duration::from_millis(100)).await,
-            outcome => break call.end(&outcome),
+            outcome => break call.end(&outcome.map(|reply| reply.position)),
         }
     }
     drop(proposal);
@@ -217,7 +222,7 @@ pub async fn propose(handle: &Handle, kind: CommandKind, padding: u64) -> Result
         report::called("Replica::freeing_space");
         replica = replica.freeing_space();
     }
-    let outcome = timely(handle, replica.propose(call.command)).await;
+    let outcome = timely(handle, replica.propose(call.request())).await.map(|reply| reply.position);
     call.end(&outcome);
     if let Ok(answer) = outcome
         && let Some(local) = local_state(handle).await

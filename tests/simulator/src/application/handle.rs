@@ -128,6 +128,10 @@ impl Handle {
         Handle { timeout, replica: self.replica.within(timeout), ..self.clone() }
     }
 
+    pub fn is_stream(&self) -> bool {
+        self.boot.scenario.is_stream(self.incarnation.group)
+    }
+
     pub async fn status(&self) -> Option<Status> {
         report::called("Replica::status");
         let status = self.replica.status().await.ok()?;

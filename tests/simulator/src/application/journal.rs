@@ -1,86 +1,26 @@
 //! The state machine: a hash of the order of its commands. It shows each of them to the oracle.
 
+use std::any::Any;
 use std::io::{self, Read, Write};
+use std::ops::Range;
 use std::time::Duration;
 
-use seawall_replica::{Data, Durable, SnapshotView, StateMachine};
+use seawall_replica::{Durable, SnapshotView, StateMachine, StreamAnswer, StreamState};
 
 use super::Boot;
+use super::request::{Command, CommandKind, Reply, Request, decode, encode};
 use crate::kernel;
-use crate::oracle::{CommandId, Incarnation, Position};
+use crate::oracle::{Incarnation, Position};
 use crate::random::mix;
 use crate::report::{self, Property, fail};
 
 /// Part of the message of every panic that the simulator causes on purpose.
 pub const INJECTED: &str = "injected fault";
 
-/// The first bytes of every command, by which bit rot finds it in a file.
-pub const COMMAND_MARKER: &[u8; 8] = b"COMMAND:";
-
 const SNAPSHOT_END: &[u8] = b"END";
 
 /// The time for which a snapshot may be on its way before its receiver starts.
 const IN_TRANSIT: Duration = Duration::from_secs(2);
-
-type DataError = Box<dyn std::error::Error + Send + Sync>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandKind {
-    Plain = 0,
-    /// Requires application version 2, because version 1 misreads it.
-    Versioned = 1,
-    /// Every member panics.
-    Poison = 2,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Command {
-    pub incarnation: usize,
-    pub id: CommandId,
-    pub kind: CommandKind,
-    pub padding: u64,
-}
-
-fn encode<const N: usize>(numbers: [u64; N]) -> Vec<u8> {
-    numbers.into_iter().flat_map(u64::to_le_bytes).collect()
-}
-
-fn decode<const N: usize>(from: &mut dyn Read) -> io::Result<[u64; N]> {
-    let mut numbers = [[0; 8]; N];
-    from.read_exact(numbers.as_flattened_mut())?;
-    Ok(numbers.map(u64::from_le_bytes))
-}
-
-impl Data for Command {
-    fn encode(&self) -> Result<Vec<u8>, DataError> {
-        let marker = u64::from_le_bytes(*COMMAND_MARKER);
-        let mut bytes = encode([marker, self.incarnation as u64, self.id.0, self.kind as u64]);
-        bytes.resize(bytes.len() + self.padding as usize, 0xa5);
-        Ok(bytes)
-    }
-
-    fn decode(mut bytes: &[u8]) -> Result<Self, DataError> {
-        let [_, incarnation, id, kind] = decode(&mut bytes)?;
-        let kind = [CommandKind::Plain, CommandKind::Versioned, CommandKind::Poison][kind as usize];
-        Ok(Command {
-            incarnation: incarnation as usize,
-            id: CommandId(id),
-            kind,
-            padding: bytes.len() as u64,
-        })
-    }
-}
-
-impl Data for Position {
-    fn encode(&self) -> Result<Vec<u8>, DataError> {
-        Ok(encode([self.commands, self.hash]))
-    }
-
-    fn decode(mut bytes: &[u8]) -> Result<Self, DataError> {
-        let [commands, hash] = decode(&mut bytes)?;
-        Ok(Position { commands, hash })
-    }
-}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
@@ -125,12 +65,6 @@ impl State {
     }
 }
 
-/// The command in an entry's data, if it has one.
-pub fn command_in(entry: &[u8]) -> Option<CommandId> {
-    let start = entry.windows(COMMAND_MARKER.len()).position(|window| window == COMMAND_MARKER)?;
-    Command::decode(&entry[start..]).ok().map(|command| command.id)
-}
-
 /// The state in a durable state machine's database.
 pub fn stored_position(mut database: &[u8]) -> Position {
     State::decode(&mut database).expect("a transaction begins with the state").position
@@ -141,13 +75,25 @@ pub struct Journal {
     incarnation: &'static Incarnation,
     started_at: Duration,
     state: State,
+    /// `None` unless the group is a stream.
+    stream: Option<StreamState>,
+}
+
+/// Writes a stream's state with its length, because it would read all that follows.
+fn save_stream(stream: Option<&StreamState>, to: &mut dyn Write) -> io::Result<()> {
+    let Some(stream) = stream else { return Ok(()) };
+    let mut bytes = Vec::new();
+    stream.save(&mut bytes)?;
+    to.write_all(&[encode([bytes.len() as u64]), bytes].concat())
 }
 
 impl Journal {
     pub fn new(boot: &'static Boot, incarnation: &'static Incarnation) -> Journal {
-        let database = boot.volume.lock().databases.get(&incarnation.group).cloned();
-        let state = database.map(|bytes| State::decode(&mut &bytes[..]).unwrap()).unwrap_or_default();
-        let journal = Journal { boot, incarnation, started_at: kernel::now(), state };
+        let stored =
+            boot.volume.lock().transaction(incarnation.group).map(|mut bytes| State::decode(&mut bytes));
+        let state = stored.transpose().unwrap().unwrap_or_default();
+        let stream = boot.scenario.is_stream(incarnation.group).then(StreamState::new);
+        let journal = Journal { boot, incarnation, started_at: kernel::now(), state, stream };
         journal.report_load();
         journal
     }
@@ -183,24 +129,17 @@ impl Journal {
             self.incarnation.placement().tainted.insert(self.boot.id);
         }
     }
-}
 
-impl StateMachine for Journal {
-    type Command = Command;
-    type Answer = Position;
-
-    fn apply(&mut self, _: Command) -> Position {
-        unreachable!("the library calls only `apply_at`")
-    }
-
-    fn apply_at(&mut self, index: u64, command: Command) -> Position {
+    fn apply_command(&mut self, index: u64, command: Command) {
         assert_ne!(command.kind, CommandKind::Poison, "{INJECTED}: a poisoned command");
         self.suffer_faults();
         let is_misread = command.kind == CommandKind::Versioned && self.boot.release.application_version < 2;
         let Position { commands, hash } = self.state.position;
         self.state.position =
             Position { commands: commands + 1, hash: mix(hash, command.id.0) ^ u64::from(is_misread) };
-        self.state.retained = (self.state.retained + command.padding).min(self.boot.scenario.state_bytes);
+        if self.stream.is_none() {
+            self.state.retained = (self.state.retained + command.padding).min(self.boot.scenario.state_bytes);
+        }
         if let Some(mut history) = self.incarnation.live_history() {
             if command.incarnation != self.incarnation.number {
                 let what = format!(
@@ -211,11 +150,50 @@ impl StateMachine for Journal {
             }
             kernel::unaccounted(|| history.apply(self.boot.id, command.id, index, self.state.position));
         }
-        self.state.position
     }
 
-    fn required_version(command: &Command) -> u32 {
-        if command.kind == CommandKind::Versioned { 2 } else { 0 }
+    /// `offsets` are those of the command's batch, or without one those of the stream.
+    fn check_offsets(&self, command: Option<Command>, offsets: &Range<u64>) {
+        let member = self.boot.id;
+        let Some(history) = self.incarnation.live_history().filter(|it| !it.is_stranded(member)) else {
+            return;
+        };
+        match command {
+            Some(command) => history.check_offsets(command.id, offsets),
+            None => self.incarnation.retention().check_start(&history, offsets.start),
+        }
+    }
+}
+
+impl StateMachine for Journal {
+    type Command = Request;
+    type Answer = Reply;
+
+    fn apply(&mut self, _: Request) -> Reply {
+        unreachable!("the library calls only `apply_at`")
+    }
+
+    fn apply_at(&mut self, index: u64, request: Request) -> Reply {
+        request.command().into_iter().for_each(|command| self.apply_command(index, command));
+        let mut of_stream = None;
+        if let Request::Stamped { head, command } = request {
+            of_stream = self.stream.as_mut().map(|stream| stream.apply_at(index, head));
+            // The answer to a batch that was sent again has that batch's offsets.
+            if let Some(StreamAnswer::Offsets(offsets)) = &of_stream
+                && (command.is_some() || head.is_trim())
+            {
+                self.check_offsets(command, offsets);
+            }
+        }
+        Reply { of_stream, position: self.state.position }
+    }
+
+    fn required_version(request: &Request) -> u32 {
+        if request.command().is_some_and(|command| command.kind == CommandKind::Versioned) { 2 } else { 0 }
+    }
+
+    fn stream_state(&self) -> Option<&dyn Any> {
+        self.stream.as_ref()?.stream_state()
     }
 
     fn digest(&self) -> Option<u64> {
@@ -223,15 +201,24 @@ impl StateMachine for Journal {
     }
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        save_stream(self.stream.as_ref(), to)?;
         self.state.save(to, self.boot)
     }
 
     fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
         let Journal { boot, state, .. } = *self;
-        Ok(boot.scenario.has_snapshot_views.then(|| SnapshotView::new(move |to| state.save(to, boot))))
+        let stream = self.stream.clone();
+        let save =
+            move |to: &mut dyn Write| save_stream(stream.as_ref(), to).and_then(|()| state.save(to, boot));
+        Ok((boot.scenario.has_snapshot_views || boot.has_snapshots_on_demand)
+            .then(|| SnapshotView::new(save)))
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        if let Some(stream) = &mut self.stream {
+            let [length] = decode(from)?;
+            stream.load(&mut from.take(length))?;
+        }
         self.state = State::load(from)?;
         self.report_load();
         let source = self.state.tainted_by;
@@ -253,8 +240,9 @@ impl StateMachine for Journal {
 impl Durable for Journal {
     fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
         let volume = self.boot.volume.lock();
-        let database = volume.databases.get(&self.incarnation.group);
-        Ok(database.map(|bytes| bytes[State::default().encode().len()..].to_vec()))
+        Ok(volume
+            .transaction(self.incarnation.group)
+            .map(|bytes| bytes[State::default().encode().len()..].to_vec()))
     }
 
     fn begin(&mut self) -> io::Result<()> {
@@ -265,7 +253,21 @@ impl Durable for Journal {
         std::thread::sleep(self.boot.scenario.sync_time);
         self.block_while_hanging();
         let transaction = kernel::unaccounted(|| [&self.state.encode(), position].concat());
-        self.boot.volume.lock().databases.insert(self.incarnation.group, transaction);
+        let mut volume = self.boot.volume.lock();
+        let database = volume.databases.entry(self.incarnation.group).or_default();
+        // In a run with snapshots on demand, a database syncs only when it is told to.
+        if !self.boot.scenario.has_on_demand() {
+            database.synced = kernel::unaccounted(|| transaction.clone());
+        }
+        database.committed = transaction;
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        std::thread::sleep(self.boot.scenario.sync_time);
+        if let Some(database) = self.boot.volume.lock().databases.get_mut(&self.incarnation.group) {
+            database.synced = kernel::unaccounted(|| database.committed.clone());
+        }
         Ok(())
     }
 }

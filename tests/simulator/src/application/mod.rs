@@ -9,8 +9,11 @@ mod journal;
 mod partitions;
 mod process;
 mod replicas;
+mod request;
+pub mod stream_clients;
 
 pub use self::boot::{Boot, OnMissingGroup, SkippedCommand};
 pub use self::handle::{Cause, Ending, Handle};
-pub use self::journal::{COMMAND_MARKER, CommandKind, INJECTED, command_in, stored_position};
+pub use self::journal::{INJECTED, stored_position};
 pub use self::process::Process;
+pub use self::request::{COMMAND_MARKER, Command, CommandKind, command_in};

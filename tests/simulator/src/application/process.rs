@@ -120,6 +120,7 @@ impl Process {
         let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
+        let options = options.snapshots_on_demand(self.boot.has_snapshots_on_demand);
         let options = self.boot.tls.iter().cloned().fold(options, HostOptions::tls);
         report::called("Host::start");
         let service = start_host(options, disk, log, self.boot.listed_addresses()).await?;

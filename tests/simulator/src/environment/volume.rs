@@ -15,14 +15,22 @@ impl VolumeId {
     }
 }
 
+/// The transactions of a durable state machine. Each is its whole state, or empty if there is none.
+#[derive(Clone, Debug, Default)]
+pub struct Database {
+    pub committed: Vec<u8>,
+    /// The one that a power failure leaves.
+    pub synced: Vec<u8>,
+}
+
 #[derive(Clone, Debug)]
 pub struct Volume {
     pub id: VolumeId,
     pub disk: SimDisk,
     /// By group, the number of the incarnation that the application has started here.
     pub incarnations: BTreeMap<u64, usize>,
-    /// By group, the last transaction of a durable state machine.
-    pub databases: BTreeMap<u64, Vec<u8>>,
+    /// By group.
+    pub databases: BTreeMap<u64, Database>,
     /// The groups in which this volume pretends to have kept its member's promises: it is a
     /// restored copy, or `create` is called on it again. A majority of such volumes would be a new
     /// cluster.
@@ -57,6 +65,16 @@ impl Volume {
     /// A snapshot of the block device.
     pub fn image(&self) -> Volume {
         Volume { id: VolumeId::next(), disk: self.disk.crash(CrashStyle::KeepAll), ..self.clone() }
+    }
+
+    pub fn lose_power(&mut self, seed: u64) {
+        self.disk = self.disk.crash(CrashStyle::Chaos(seed));
+        self.databases.values_mut().for_each(|database| database.committed = database.synced.clone());
+    }
+
+    /// The last transaction of a durable state machine.
+    pub fn transaction(&self, group: u64) -> Option<&[u8]> {
+        self.databases.get(&group).map(|database| &database.committed[..]).filter(|bytes| !bytes.is_empty())
     }
 
     /// Deletes the identity file. The records of deleted replicas are void without it.

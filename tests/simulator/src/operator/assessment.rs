@@ -67,6 +67,7 @@ pub async fn assess(
     healthy: &BTreeSet<u64>,
 ) -> Assessment {
     let commands = group.history().len();
+    let last_index = group.history().last_index();
     let seen = observe(world, group, healthy).await;
     let newest = group.membership().newest().clone();
     let members: Vec<u64> =
@@ -96,6 +97,8 @@ pub async fn assess(
         let is_current = |it: &Observation| {
             Membership::shows_health(&it.status)
                 && it.state.commands >= commands
+                // The state of a stream may be ahead of its log.
+                && it.status.node.applied >= last_index
                 && it.status.node.corrupt.is_empty()
         };
         let Some(current) = seen.get(id).filter(|it| is_current(it)) else { return false };

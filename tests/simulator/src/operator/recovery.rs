@@ -21,11 +21,11 @@ use super::runbooks;
 use super::server::{Server, share};
 use super::verdict::check_healthy_verdict;
 use super::world::{World, with_replica};
-use crate::application::{Cause, Handle, Process, clients, hooks};
+use crate::application::{Cause, Handle, Process, clients, hooks, stream_clients};
 use crate::environment::network::{self, Death, Link, NetworkFaults};
 use crate::environment::{Conditions, Volume};
 use crate::kernel;
-use crate::oracle::{Change, Incarnation};
+use crate::oracle::{Change, Incarnation, TrimRequest};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 use crate::scenario::Release;
@@ -277,6 +277,7 @@ async fn follow_advice_for(
     if process.replicas.runs(group) {
         return leave_abandoned_history(process, group).await
             || upgrade_if_asked(world, server, group).await
+            || trim_lost_messages(process, group).await.is_some()
             || relieve_diverged_last_copy(world, process, group).await.is_some();
     }
     let ending = process.replicas.ending(group.group);
@@ -320,6 +321,17 @@ async fn leave_abandoned_history(process: &'static Process, group: &'static Inca
         && (reports(process, group, TroubleReason::OtherCluster).await
             || reports(process, group, TroubleReason::OtherHistory).await);
     is_reported && process.call(process.delete_replica(group.group)).await == Some(true)
+}
+
+/// Gives up the messages of a stream if no member has an intact copy of one.
+async fn trim_lost_messages(process: &'static Process, group: &'static Incarnation) -> Option<()> {
+    (process.boot.scenario.is_stream(group.group) && process.boot.volume.lock().has_bit_rot).then_some(())?;
+    let trimming = with_replica(process, group, move |handle| async move {
+        handle.status().await?.node.corrupt.iter().find(|entry| entry.is_lost)?;
+        let end = group.history().end_offset();
+        stream_clients::trim(&handle.within(POLL), TrimRequest::Before(end)).await.ok().map(drop)
+    });
+    timeout(10 * POLL, trimming).await.ok()??
 }
 
 /// Acts for a leader that says that it withholds a snapshot, if no other voter can ever send one:
@@ -434,7 +446,9 @@ async fn check_pending_commands(handle: &Handle) {
     }
 }
 
-async fn retry<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<(), Error> {
+pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(
+    call: impl Fn() -> F,
+) -> Result<(), Error> {
     let deadline = kernel::now() + SOON / 2;
     loop {
         match call().await {

@@ -125,7 +125,9 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
             let (survey, replica) = survey(world, server.id, &volume, group)?;
             let members = &replica.members;
             let is_member = members.voters.contains(&server.id) || members.learners.contains(&server.id);
-            (is_member && !volume.has_bit_rot).then_some((server, survey, replica))
+            // A stream's replica that is still catching up cannot be recovered.
+            let is_whole = replica.state.last_index >= replica.state.conf_state_index;
+            (is_member && is_whole && !volume.has_bit_rot).then_some((server, survey, replica))
         });
     match survivors.max_by_key(|(_, _, replica)| replica.progress()) {
         Some((server, survey, replica)) => recover_on(world, server, group, &survey, &replica),
@@ -171,7 +173,7 @@ fn recover_on(world: &World, survivor: &Server, group: &Incarnation, survey: &Su
         Err(e) => fail(Property::ElectsLeader, format!("{group} cannot be recovered by force: {e}")),
     }
     let volume = survivor.volume();
-    let in_database = volume.databases.get(&group.group).map_or(0, |bytes| stored_position(bytes).commands);
+    let in_database = volume.transaction(group.group).map_or(0, |bytes| stored_position(bytes).commands);
     group.history().fork(kept, in_database, [].into());
     group.membership().force(survivor.id, volume.id);
     let mut placement = group.placement();

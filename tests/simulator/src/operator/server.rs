@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use seawall::io::sim::CrashStyle;
 
 use crate::application::{OnMissingGroup, Process};
 use crate::environment::certificates::RotationStage;
@@ -95,10 +94,10 @@ impl Server {
         network::end_process(process.pid, death);
         state.stopped_at = Some(kernel::now());
         let mut volume = state.volume.lock();
-        volume.disk = match network::death_of(process.pid) {
-            Some(Death::PowerFailure) => volume.disk.crash(CrashStyle::Chaos(kernel::schedule_hash())),
-            _ => volume.disk.kill(),
-        };
+        match network::death_of(process.pid) {
+            Some(Death::PowerFailure) => volume.lose_power(kernel::schedule_hash()),
+            _ => volume.disk = volume.disk.kill(),
+        }
     }
 
     /// Stops the machine and gives it another volume. Returns the old one.

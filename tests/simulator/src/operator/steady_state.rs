@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 
 use super::actions::{Action, shut_down};
 use super::assessment::observe;
-use super::recovery::{POLL, SOON, follow_advice};
+use super::recovery::{POLL, SOON, follow_advice, retry};
 use super::server::Server;
 use super::world::{World, with_replica};
-use crate::application::{Process, clients};
+use crate::application::{Process, clients, stream_clients};
 use crate::kernel;
-use crate::oracle::Incarnation;
+use crate::oracle::{Incarnation, TrimRequest};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
 use crate::scenario::SHORT_LOG_BYTES;
@@ -29,6 +29,9 @@ const SHUTDOWN: Duration = Duration::from_secs(10);
 const LOG_ALLOWANCE: u64 = 16 << 20;
 
 pub async fn check_steady_state(world: &'static World, random: &mut Random) {
+    for stream in world.live_groups().into_iter().filter(|group| world.scenario.is_stream(group.group)) {
+        check_stream(world, stream).await;
+    }
     if let Some(group) = world.pick_group(random) {
         check_compaction(world, group).await;
         check_location(world, group, world.pick_server(random)).await;
@@ -47,6 +50,27 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
     super::leader_placement::check_leader_placement(world).await;
     check_strays(world).await;
     check_space(world).await;
+}
+
+/// Each member has all retained messages, and drops their entries after a trim.
+async fn check_stream(world: &'static World, stream: &'static Incarnation) -> Option<()> {
+    let members = stream.membership().newest().clone();
+    for server in members.members().filter(|id| stream.is_placed_on(*id)).map(|id| world.server(id)) {
+        let reading = with_replica(server.process()?, stream, |handle| async move {
+            retry(|| stream_clients::read_all(&handle)).await
+        });
+        if let Some(Err(e)) = reading.await.filter(|_| !server.volume().has_bit_rot) {
+            fail(Property::StreamOffsets, format!("{} cannot read {stream}: {e}", server.site));
+        }
+    }
+    let last = stream.history().last_index();
+    let request = TrimRequest::Before(stream.history().end_offset());
+    let leader = world.server(world.leader_of(stream)?).process()?;
+    with_replica(leader, stream, move |handle| async move { stream_clients::trim(&handle, request).await })
+        .await?
+        .ok()?;
+    await_members(world, stream, Property::Compacts, |status| status.node.first > last).await;
+    Some(())
 }
 
 /// A host finds a group, whether it is a member or not.
@@ -132,7 +156,7 @@ async fn await_members(
 }
 
 async fn check_compaction(world: &'static World, group: &'static Incarnation) -> Option<()> {
-    let interval = world.scenario.snapshot_every?;
+    let interval = world.scenario.snapshot_every.filter(|_| !world.scenario.is_stream(group.group))?;
     let leader = world.server(world.leader_of(group)?).process()?;
     let proposing = with_replica(leader, group, move |handle| async move {
         let last = handle.status().await?.node.last;

@@ -10,10 +10,11 @@ use super::server::Server;
 use super::{Action, runbooks};
 use crate::application::{Boot, Handle, OnMissingGroup, Process, SkippedCommand};
 use crate::environment::network::{self, Death, Site};
+use crate::kernel;
 use crate::oracle::Incarnation;
 use crate::random::Random;
 use crate::report::note;
-use crate::scenario::Scenario;
+use crate::scenario::{OnDemand, Scenario};
 
 pub struct World {
     pub scenario: Scenario,
@@ -103,6 +104,10 @@ impl World {
         &self.servers[id as usize - 1]
     }
 
+    pub(super) fn favourite_server(&self) -> &Server {
+        self.server(self.favourite_host)
+    }
+
     /// All bit rot of a run hits at most two hosts, so that an intact copy often remains.
     pub(super) fn pick_rotting_server(&self, random: &mut Random) -> &Server {
         self.server(random.one_of([self.favourite_host, self.favourite_host, self.second_rotting_host]))
@@ -123,6 +128,8 @@ impl World {
             id: server.id,
             addresses,
             release: state.release,
+            has_snapshots_on_demand: self.scenario.has_on_demand()
+                && (self.scenario.on_demand == OnDemand::Always || kernel::schedule_hash().is_multiple_of(2)),
             tls: self.scenario.has_tls.then(|| state.rotation_stage.tls_of(server.id)),
             rotation_stage: state.rotation_stage,
             skipped: self.skipped.lock().clone(),

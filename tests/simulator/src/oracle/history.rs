@@ -6,6 +6,7 @@
 //! each answer is the command's position, and each read includes all that was applied before it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::environment::VolumeId;
@@ -23,12 +24,21 @@ pub struct Position {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommandId(pub u64);
 
+impl CommandId {
+    /// The size of the command's batch in a stream.
+    pub fn message_count(self) -> u64 {
+        1 + self.0 % 3
+    }
+}
+
 /// One lifetime of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Proposer(pub u64);
 
 struct Submitted {
     proposer: Proposer,
+    at: Duration,
+    padding: u64,
     position: Option<Position>,
     is_acknowledged: bool,
     has_no_effect: bool,
@@ -40,6 +50,8 @@ struct Applied {
     command: CommandId,
     hash: u64,
     log_index: u64,
+    /// In a stream, the offset after its messages.
+    end_offset: u64,
     at: Duration,
 }
 
@@ -148,6 +160,8 @@ impl History {
         self.admitted += 1;
         self.submitted.push(Submitted {
             proposer,
+            at: kernel::now(),
+            padding: bytes,
             position: None,
             is_acknowledged: false,
             has_no_effect: false,
@@ -209,7 +223,8 @@ impl History {
             fail(Property::DroppedProposalOrder, why);
         }
         *latest = command.max(*latest);
-        self.applied.push(Applied { command, hash: state.hash, log_index, at: kernel::now() });
+        let end_offset = self.end_offset() + command.message_count();
+        self.applied.push(Applied { command, hash: state.hash, log_index, end_offset, at: kernel::now() });
     }
 
     /// Records a command's answer; `None` if the answer says only that it was applied.
@@ -319,6 +334,44 @@ impl History {
             self.stranded_volumes.extend(left);
         } else if has_data && was_stranded {
             self.stranded.insert(member);
+        }
+    }
+}
+
+/// The history as a stream's messages.
+impl History {
+    pub fn end_offset(&self) -> u64 {
+        self.applied.last().map_or(0, |applied| applied.end_offset)
+    }
+
+    /// The command that holds an offset, and those after it.
+    fn applied_from(&self, offset: u64) -> &[Applied] {
+        &self.applied[self.applied.partition_point(|applied| applied.end_offset <= offset)..]
+    }
+
+    /// The command that holds an offset, and the message's number in its batch.
+    pub fn message_at(&self, offset: u64) -> Option<(CommandId, u64)> {
+        let Applied { command, end_offset, .. } = *self.applied_from(offset).first()?;
+        Some((command, offset + command.message_count() - end_offset))
+    }
+
+    pub fn submitted_at(&self, offset: u64) -> Option<Duration> {
+        self.message_at(offset).map(|(command, _)| self.submitted[command.0 as usize].at)
+    }
+
+    /// The size of the batches after the one that holds an offset, as a stream counts it.
+    pub fn bytes_after(&self, offset: u64) -> u64 {
+        let size = |id: CommandId| 36 + self.submitted[id.0 as usize].padding + 20 * (id.message_count() - 1);
+        self.applied_from(offset).iter().skip(1).map(|applied| size(applied.command)).sum()
+    }
+
+    pub fn check_offsets(&self, command: CommandId, offsets: &Range<u64>) {
+        let count = command.message_count();
+        if self.message_at(offsets.start) != Some((command, 0)) || offsets.end != offsets.start + count {
+            fail(
+                Property::StreamOffsets,
+                format!("{}: {command:?} has got the offsets {offsets:?}", self.name),
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Acknowledgements, History, Membership};
+use super::{Acknowledgements, History, Membership, Retention};
 
 static INCARNATIONS: Mutex<Vec<&'static Incarnation>> = Mutex::new(Vec::new());
 
@@ -19,6 +19,7 @@ pub struct Incarnation {
     membership: Mutex<Membership>,
     placement: Mutex<Placement>,
     acknowledgements: Mutex<Acknowledgements>,
+    retention: Mutex<Retention>,
 }
 
 /// The operator's intentions for a group.
@@ -52,6 +53,7 @@ impl Incarnation {
             membership: Mutex::new(Membership::new(founders.clone())),
             placement: Mutex::new(placement),
             acknowledgements: Mutex::default(),
+            retention: Mutex::default(),
             founders,
         }));
         all.push(incarnation);
@@ -85,6 +87,10 @@ impl Incarnation {
 
     pub fn acknowledgements(&self) -> MutexGuard<'_, Acknowledgements> {
         self.acknowledgements.lock()
+    }
+
+    pub fn retention(&self) -> MutexGuard<'_, Retention> {
+        self.retention.lock()
     }
 
     /// The highest index that a member is known to have applied.

@@ -5,8 +5,10 @@ mod acknowledgements;
 mod history;
 mod incarnation;
 mod membership;
+mod retention;
 
 pub use self::acknowledgements::{Acknowledgements, Support};
 pub use self::history::{CommandId, History, Position, Proposer};
 pub use self::incarnation::Incarnation;
 pub use self::membership::{Change, Configuration, Membership};
+pub use self::retention::{Retention, TrimRequest};

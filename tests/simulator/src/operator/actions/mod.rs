@@ -13,6 +13,7 @@ mod placement;
 mod processes;
 mod state_machines;
 mod strays;
+mod streams;
 mod volumes;
 
 use std::fmt;
@@ -44,6 +45,11 @@ pub enum Action {
     CallAtElections,
     /// On each member, steady writes and reads with short timeouts.
     Workload,
+    /// A producer of a stream, which sends each batch to any members until one answers.
+    Produce,
+    Consume,
+    /// Trims a stream by offset, size or age.
+    Trim,
     Flood,
 
     AddLearner,
@@ -121,6 +127,8 @@ pub enum Action {
     DivergeStateMachine,
     PoisonedCommand,
     BreakSaving,
+    /// Deletes the database of a durable state machine, and leaves its log.
+    LoseDatabase,
 
     Isolate,
     OneWayPartition,
@@ -204,6 +212,10 @@ impl Action {
             Action::InterruptTransfer => step.interrupt_transfer().await,
             Action::NeglectAddresses => step.neglect_addresses().await,
             Action::ChurnSessions => step.churn_sessions().await,
+            Action::Produce => step.produce().await,
+            Action::Consume => step.consume().await,
+            Action::Trim => step.trim().await,
+            Action::LoseDatabase => step.lose_database().await,
             Action::Flood => step.flood().await,
             Action::AddLearner => step.add_learner().await,
             Action::Promote => step.promote().await,

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::Step;
+use super::{Action, Step};
 use crate::application::clients::{self, expect_apply_time};
 use crate::application::{Cause, CommandKind};
+use crate::environment::network::Death;
 use crate::operator::server::Server;
 use crate::operator::world::with_replica;
 use crate::oracle::Incarnation;
@@ -59,6 +60,26 @@ impl Step {
         Some(())
     }
 
+    /// The state must remain on another voter, so no other fault of the run may destroy data.
+    pub(super) async fn lose_database(&mut self) -> Option<()> {
+        let world = self.world;
+        let destroys = |action: Action| {
+            let of_state = [Action::DivergeStateMachine, Action::PoisonedCommand].contains(&action);
+            of_state
+                || action.starts_empty_replicas()
+                || (Action::RotSealedData..=Action::RotLastBlock).contains(&action)
+        };
+        let is_protected =
+            |group: &&Incarnation| world.scenario.is_durable(group.group) && group.founders.len() >= 3;
+        let server = world.favourite_server();
+        let group = self.random.choose(world.groups_on(server).into_iter().filter(is_protected))?;
+        (!world.plans(destroys) && world.may_lose_data(server))
+            .then(|| self.begin(format_args!("{group} on {}", server.site)))?;
+        server.stop(Death::Kill);
+        server.volume().databases.remove(&group.group);
+        self.return_later(server).await
+    }
+
     pub(super) async fn diverge_state_machine(&mut self) -> Option<()> {
         self.world.scenario.has_digests.then_some(())?;
         let (server, group) = self.hit_state_machine()?;
@@ -69,7 +90,9 @@ impl Step {
     /// Proposes a command on which every member panics, and follows the guide to skip it.
     pub(super) async fn poisoned_command(&mut self) -> Option<()> {
         let world = self.world;
-        let group = world.pick_group(&mut self.random)?;
+        // A stream has no command that could fail.
+        let group =
+            world.pick_group(&mut self.random).filter(|group| !world.scenario.is_stream(group.group))?;
         let process = world.pick_member(group, &mut self.random)?;
         self.begin(group);
         group.placement().is_poisoned = true;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
+use seawall_replica::admin::check_restorable;
 use tokio::time::sleep;
 
 use super::{Action, Step};
@@ -88,7 +89,11 @@ impl Step {
         let target = Arc::new(disk.clone());
         let backing_up = async move {
             let log = process.service()?.log;
-            tokio::task::spawn_blocking(move || log.backup_on(target).ok()).await.ok()?
+            let backing_up = move || {
+                let was_restorable = check_restorable(&log).is_ok();
+                log.backup_on(target).ok().filter(|_| was_restorable && check_restorable(&log).is_ok())
+            };
+            tokio::task::spawn_blocking(backing_up).await.ok()?
         };
         process.call(backing_up).await??;
         let is_unchanged = original.incarnations == server.volume().incarnations;
