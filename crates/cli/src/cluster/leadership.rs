@@ -71,7 +71,8 @@ pub(super) async fn drain(
             }
             let leads = Cluster::ask(std::slice::from_ref(&client)).await?.led_by(host).count();
             if format == Format::Text && shown.replace(leads) != Some(leads) {
-                say!("host {host} still leads {leads} of {led} groups");
+                // A drained host still wins the elections that nobody else can.
+                say!("host {host} still leads {leads} of {} groups", led.max(leads));
                 output::flush();
             }
         };
