@@ -24,10 +24,10 @@ impl Founding {
     }
 
     pub(super) fn is_over(&self, group: &LedGroup<'_>) -> bool {
-        let cannot_register = |member: &u64| {
-            let is_old =
-                group.network.versions(*member).is_some_and(|its| !its.protocol.includes(Protocol::V3));
-            is_old || group.network.error(*member).is_some()
+        let cannot_register = |member: &u64| match group.network.versions(*member) {
+            // An error may date from before the founder's start.
+            Some(its) => !its.protocol.includes(Protocol::V3),
+            None => group.network.error(*member).is_some(),
         };
         let patience = if group.have_all_stored(1) { FOUNDING_TICKS } else { MEETING_TICKS };
         group.metadata.registry.is_some()
