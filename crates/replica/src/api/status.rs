@@ -211,8 +211,8 @@ fn why_no_leader(
     } else if 2 * (voters - unreachable) <= voters {
         format!("{unreachable} of {voters} voters cannot be reached from here")
     } else if node.awaits_snapshot {
-        "this member's snapshot is corrupt or its database is older than its log, and it cannot lead until a peer has \
-         sent a snapshot. Start a member that has an intact one, or use `seawall repair --from` with a backup"
+        "this member's snapshot is corrupt or its database is older than its log. It needs a snapshot, and cannot lead \
+         until a peer has sent one. Start a member that has an intact snapshot, or use `seawall repair --from` with a backup"
             .to_owned()
     } else if let Some(entry) = node.corrupt.first() {
         format!(

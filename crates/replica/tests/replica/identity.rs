@@ -358,3 +358,19 @@ async fn peers_do_not_learn_a_directory_id_that_a_restart_would_lose() {
     cluster.start(1, disk, How::Create(3)).await;
     once(cluster.replica(1).clone(), 2).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn emptied_founders_that_reach_a_survivor_found_no_second_group() {
+    let mut cluster = Cluster::of_three(1).await;
+    cluster.replica(1).transfer_leader(2).await.unwrap();
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    status_when(cluster.replica(1), |status| status.is_protected && status.is_quiescent).await;
+    for id in [2, 3] {
+        cluster.kill(id, CrashStyle::KeepAll);
+    }
+    for id in [2, 3] {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    let refused = cluster.replica(2).within(Duration::from_secs(30)).propose(Note(2, 0)).await;
+    assert!(matches!(refused, Err(Error::Unavailable { .. })), "{refused:?}");
+}

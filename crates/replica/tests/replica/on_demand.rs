@@ -1,0 +1,200 @@
+//! A database with snapshots on demand: no file is kept, and members still catch up.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use seawall::io::sim::SimDisk;
+use seawall_replica::admin::check_restorable;
+use seawall_replica::{Durable, Error, HostOptions, SnapshotView, StateMachine, TroubleReason};
+use tokio::time::sleep;
+
+use crate::cluster::{How, Journal, Note, status_when, status_with};
+use crate::typed_cluster::TypedCluster;
+
+/// Makes a snapshot longer than the chunks that a transfer buffers.
+const BALLAST: usize = 3 << 20;
+
+#[derive(Clone, Default)]
+struct Transaction {
+    journal: Journal,
+    position: Option<Vec<u8>>,
+}
+
+/// A database that syncs only when it is told to. Its clones share the synced transaction.
+#[derive(Clone, Default)]
+struct Database {
+    open: Transaction,
+    synced: Arc<Mutex<Transaction>>,
+    lacks_view: bool,
+    has_broken_view: bool,
+}
+
+impl Database {
+    fn after_power_failure(&self) -> Database {
+        Database { open: self.synced.lock().clone(), ..self.clone() }
+    }
+}
+
+impl StateMachine for Database {
+    type Command = Note;
+    type Answer = u64;
+
+    fn apply(&mut self, command: Note) -> u64 {
+        self.open.journal.apply(command)
+    }
+
+    fn save(&self, to: &mut dyn Write) -> io::Result<()> {
+        to.write_all(&vec![0; BALLAST])?;
+        if self.has_broken_view { Err(io::Error::other("a broken view")) } else { self.open.journal.save(to) }
+    }
+
+    fn snapshot_view(&self) -> io::Result<Option<SnapshotView>> {
+        let copy = self.clone();
+        Ok((!self.lacks_view).then(|| SnapshotView::new(move |to| copy.save(to))))
+    }
+
+    fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        from.read_exact(&mut vec![0; BALLAST])?;
+        self.open.journal.load(from)
+    }
+
+    fn durable(&mut self) -> Option<&mut dyn Durable> {
+        Some(self)
+    }
+}
+
+impl Durable for Database {
+    fn position(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.open.position.clone())
+    }
+
+    fn begin(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn commit(&mut self, position: &[u8]) -> io::Result<()> {
+        self.open.position = Some(position.to_vec());
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        *self.synced.lock() = self.open.clone();
+        Ok(())
+    }
+}
+
+type Databases = TypedCluster<Database>;
+
+fn options(is_on_demand: bool) -> HostOptions {
+    HostOptions::new().snapshot_every(10).snapshots_on_demand(is_on_demand).timeout(Duration::from_secs(60))
+}
+
+impl Databases {
+    /// A group that has applied 55 commands.
+    async fn of(databases: &[Database], is_on_demand: bool) -> Databases {
+        let mut cluster = Databases::new();
+        for (id, database) in (1..).zip(databases) {
+            let how = How::Create(databases.len() as u64);
+            cluster.start(id, SimDisk::new(), options(is_on_demand), how, database.clone()).await.unwrap();
+        }
+        cluster.settle().await;
+        cluster.propose(0..55).await;
+        cluster
+    }
+
+    async fn propose(&self, commands: std::ops::Range<u64>) {
+        for command in commands {
+            assert_eq!(self.replica(1).propose(Note(command, 0)).await.unwrap(), 1);
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+
+    async fn assert_has(&self, id: u64, commands: u64) {
+        let journal = self.replica(id).read(|database| database.open.journal.0.clone()).await.unwrap();
+        assert_eq!(journal, Vec::from_iter(0..commands), "member {id}");
+    }
+}
+
+fn three() -> [Database; 3] {
+    Default::default()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
+    let databases = three();
+    let mut cluster = Databases::of(&databases, true).await;
+    let disk = cluster.kill(2);
+    cluster.start(2, disk, options(true), How::Open, databases[1].after_power_failure()).await.unwrap();
+    cluster.start(4, SimDisk::new(), options(true), How::Join, Database::default()).await.unwrap();
+    cluster.replica(1).add_learner(4).await.unwrap();
+    cluster.propose(55..60).await;
+    for id in 1..=4 {
+        cluster.assert_has(id, 60).await;
+        assert!(cluster.stored(id).first_index > 30);
+    }
+    assert_eq!(cluster.replica(2).status().await.unwrap().snapshots_received, 0);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!([1, 2, 3, 4].map(|id| cluster.file_bytes(id, ".snap")), [0; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_switch_one_at_a_time_and_back() {
+    let databases = three();
+    let mut cluster = Databases::of(&databases, false).await;
+    let mut commands = 55;
+    for is_on_demand in [true, false] {
+        for (id, database) in (1..).zip(&databases) {
+            let disk = cluster.kill(id);
+            cluster
+                .start(id, disk, options(is_on_demand), How::Open, database.after_power_failure())
+                .await
+                .unwrap();
+            cluster.assert_has(id, commands).await;
+            sleep(Duration::from_secs(5)).await;
+            assert_eq!(cluster.file_bytes(id, ".snap") == 0, is_on_demand);
+            assert_eq!(check_restorable(&cluster.members[&id].host.log().unwrap()).is_err(), is_on_demand);
+            cluster.propose(commands..commands + 25).await;
+            commands += 25;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_database_is_fetched_from_a_peer_or_else_refused() {
+    let mut cluster = Databases::of(&three(), true).await;
+    let disk = cluster.kill(3);
+    cluster.start(3, disk, options(true), How::Open, Database::default()).await.unwrap();
+    cluster.assert_has(3, 55).await;
+
+    let mut alone = Databases::of(&[Database::default()], true).await;
+    let disk = alone.kill(1);
+    let refused = alone.start(1, disk, options(true), How::Open, Database::default()).await.unwrap_err();
+    println!("{refused}");
+    assert!(matches!(refused, Error::Storage(_)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_view_that_fails_installs_nothing() {
+    let mut cluster = Databases::of(&[Database { has_broken_view: true, ..Database::default() }], true).await;
+    cluster.start(2, SimDisk::new(), options(true), How::Join, Database::default()).await.unwrap();
+    cluster.replica(1).add_learner(2).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::SnapshotNotSaved).await;
+    cluster.propose(55..100).await;
+    status_when(cluster.replica(1), |status| status.node.first > 60).await;
+    assert_eq!(cluster.replica(2).status().await.unwrap().snapshots_received, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_cannot_work_is_refused() {
+    let database = Database { lacks_view: true, ..Database::default() };
+    let refused = Databases::new().start(1, SimDisk::new(), options(true), How::Create(1), database).await;
+    assert!(matches!(refused, Err(Error::Failed { .. })), "{refused:?}");
+
+    let mut cluster = Databases::of(&[Database::default()], true).await;
+    let old = options(false).max_protocol(3);
+    cluster.start(2, SimDisk::new(), old, How::Join, Database::default()).await.unwrap();
+    cluster.replica(1).add_learner(2).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::OldProtocol).await;
+}
