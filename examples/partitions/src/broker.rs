@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use seawall_replica::{Error, Host, Partitions, Replica};
+use seawall::streams::Keep;
+use seawall_replica::{Error, Host, Partitions, Replica, StreamState};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::Fallible;
-use crate::catalog::{self, Catalog, Change, Metadata, Topic};
-use crate::partition::{self, Command, Partition};
+use crate::catalog::{self, Catalog, Change, Metadata, Retention, Topic};
 
 /// The interval of retention, and of further attempts after an error.
 const ROUND: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ const ROUND: Duration = Duration::from_secs(1);
 pub(crate) struct Broker {
     pub(crate) host: Host,
     pub(crate) metadata: Replica<Metadata>,
-    pub(crate) partitions: Partitions<Partition>,
+    pub(crate) partitions: Partitions<StreamState>,
 }
 
 impl Broker {
@@ -29,18 +29,21 @@ impl Broker {
         };
         // Opens the partitions that the log has, joins those that add this host, and deletes those
         // that remove it.
-        let partitions = Partitions::start(host, 1.., |_| partition::empty()).await?;
+        let partitions = Partitions::start(host, 1.., |_| StreamState::new()).await?;
         Ok(Broker { host: host.clone(), metadata, partitions })
     }
 
-    /// Proposes a change until it is applied. A second copy of it must have no effect.
-    pub(crate) async fn insist(&self, change: impl Fn() -> Change) -> Result<(), Error> {
-        loop {
-            match self.metadata.propose(change()).await {
+    /// Insists, which is safe because a second copy of the change has no effect.
+    pub(crate) async fn create_first_topic(&self, partitions: u64) -> Result<(), Error> {
+        while partitions > 0 {
+            let (name, retention) = ("default".to_owned(), Retention::default());
+            let change = Change::CreateTopic { name, partitions, retention, hosts: vec![1, 2, 3] };
+            match self.metadata.propose(change).await {
                 Err(e) if e.is_transient() => sleep(ROUND).await,
                 done => return done,
             }
         }
+        Ok(())
     }
 
     /// Returns when the host has been retired, or its replica of the metadata has ended otherwise.
@@ -96,13 +99,12 @@ impl Broker {
 
     /// Trims the partitions that this host leads.
     async fn apply_retention(&self, topic: &Topic) -> Result<(), Error> {
-        let Some(keep) = topic.retain else { return Ok(()) };
+        let Retention { retain_bytes, retain_seconds } = topic.retention;
+        let keep = retain_bytes.into_iter().fold(Keep::all(), Keep::about);
+        let keep = retain_seconds.map(Duration::from_secs).into_iter().fold(keep, Keep::for_at_most);
         let replicas = topic.partitions.clone().filter_map(|partition| self.partitions.get(partition));
-        for replica in replicas.filter(Replica::is_leader) {
-            let count = replica.read_within(Duration::MAX, |it| it.state.retained().len() as u64).await?;
-            if count > keep {
-                replica.freeing_space().propose(Command::Trim { keep }).await?;
-            }
+        for replica in replicas.filter(|replica| replica.is_leader() && keep != Keep::all()) {
+            replica.stream().trim(keep).await?;
         }
         Ok(())
     }

@@ -11,11 +11,17 @@ pub(crate) const GROUP: u64 = 0;
 
 pub(crate) const COPIES: usize = 3;
 
+/// The limits of each partition. Without one, it keeps all messages.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Retention {
+    pub(crate) retain_bytes: Option<u64>,
+    pub(crate) retain_seconds: Option<u64>,
+}
+
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Topic {
     pub(crate) partitions: Range<u64>,
-    /// The number of messages that each partition keeps; all if there is none.
-    pub(crate) retain: Option<u64>,
+    pub(crate) retention: Retention,
     /// The hosts on which the partitions begin. The operator may move them later.
     first_hosts: Vec<u64>,
     /// The hosts that have created their replicas, and must never do so again.
@@ -40,7 +46,7 @@ pub(crate) enum Change {
     CreateTopic {
         name: String,
         partitions: u64,
-        retain: Option<u64>,
+        retention: Retention,
         hosts: Vec<u64>,
     },
     /// Names the topic by its first partition, because its name may have been reused.
@@ -86,12 +92,14 @@ impl Catalog {
     fn apply(&mut self, change: Change) {
         match change {
             Change::CreateTopic { name, .. } if self.topics.contains_key(&name) => {}
-            Change::CreateTopic { name, partitions, retain, hosts } => {
+            Change::CreateTopic { name, partitions, retention, hosts } => {
                 let first = self.last_partition + 1;
                 self.last_partition += partitions;
                 let partitions = first..first + partitions;
-                self.topics
-                    .insert(name, Topic { partitions, retain, first_hosts: hosts, created_on: Vec::new() });
+                self.topics.insert(
+                    name,
+                    Topic { partitions, retention, first_hosts: hosts, created_on: Vec::new() },
+                );
             }
             Change::Created { first_partition, host } => {
                 let topic = self.topics.values_mut().find(|topic| topic.partitions.start == first_partition);

@@ -2,10 +2,12 @@
 //!
 //! | request | does |
 //! |---|---|
-//! | `PUT /topics/news?partitions=4&retain=1000` | creates a topic, unless it exists |
+//! | `PUT /topics/news?partitions=4` | creates a topic, unless it exists. `retain_bytes` and `retain_seconds` limit each partition |
 //! | `GET /topics` | lists the topics, with the ids of their partitions |
 //! | `DELETE /topics/news` | deletes a topic on all hosts |
 //! | `POST /7` | appends the body to partition 7, and returns its offset |
+//! | `PUT /7` | returns the id of a new producer |
+//! | `POST /7?producer=ID&sequence=0` | appends the body, unless that producer has appended its message 0 |
 //! | `GET /7` | returns the messages that it retains |
 //! | `GET /7/3` | returns the message at offset 3, and waits until there is one |
 //! | `DELETE /7` | deletes only this host's replica |
@@ -13,23 +15,23 @@
 //! A host without a replica of the partition redirects the client to one that has it. A host that
 //! is no member of the metadata group, because it is new or retired, answers 503 instead.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
-use seawall_replica::{Error, Replica, View};
+use seawall_replica::{BatchId, Error, Stream, View};
 
 use crate::broker::Broker;
-use crate::catalog::{Change, Topic};
-use crate::partition::{Command, Partition};
+use crate::catalog::{Change, Retention, Topic};
 
 const MAX_PARTITIONS: u64 = 1000;
 
-enum Rejection {
+pub(crate) enum Rejection {
     Elsewhere { url: String },
     Failed { status: StatusCode, why: String },
 }
@@ -37,10 +39,10 @@ enum Rejection {
 /// After 503 the client can safely send the request again, to any host.
 impl From<Error> for Rejection {
     fn from(e: Error) -> Rejection {
-        let status = if e.had_no_effect() {
-            StatusCode::SERVICE_UNAVAILABLE
-        } else {
-            StatusCode::INTERNAL_SERVER_ERROR
+        let status = match e {
+            Error::Refused { .. } | Error::UnknownProducer { .. } => StatusCode::CONFLICT,
+            _ if e.had_no_effect() => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Rejection::Failed { status, why: e.to_string() }
     }
@@ -55,12 +57,12 @@ impl IntoResponse for Rejection {
     }
 }
 
-type Reply<T> = Result<T, Rejection>;
+pub(crate) type Reply<T> = Result<T, Rejection>;
 
 /// This host's replica of a partition, or else the way to one.
-async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Replica<Partition>> {
+async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Stream> {
     if let Some(replica) = broker.partitions.get(partition) {
-        return Ok(replica);
+        return Ok(replica.stream());
     }
     let is_member = |view: &View| view.voters.iter().chain(&view.learners).any(|id| *id == broker.host.id());
     if !is_member(&broker.metadata.watch().borrow()) {
@@ -80,28 +82,55 @@ async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Replica<Part
     })
 }
 
+#[derive(serde::Deserialize)]
+struct Origin {
+    producer: Option<u64>,
+    #[serde(default)]
+    sequence: u64,
+}
+
+async fn register_producer(State(broker): State<Broker>, Path(id): Path<u64>, uri: Uri) -> Reply<String> {
+    Ok(route(&broker, id, &uri).await?.register_producer().await?.to_string())
+}
+
 async fn append(
     State(broker): State<Broker>,
     Path(id): Path<u64>,
+    Query(Origin { producer, sequence }): Query<Origin>,
     uri: Uri,
     message: String,
 ) -> Reply<Json<u64>> {
-    Ok(Json(route(&broker, id, &uri).await?.propose(Command::Append(message)).await?))
+    let stream = route(&broker, id, &uri).await?;
+    let offsets = match producer {
+        Some(producer) => stream.append_once(BatchId { producer, sequence }, &[message]).await?,
+        None => stream.append(&[message]).await?,
+    };
+    Ok(Json(offsets.start))
 }
 
-async fn list(State(broker): State<Broker>, Path(id): Path<u64>, uri: Uri) -> Reply<Json<VecDeque<String>>> {
-    Ok(Json(route(&broker, id, &uri).await?.read(|it| it.state.retained().clone()).await?))
+async fn list(State(broker): State<Broker>, Path(id): Path<u64>, uri: Uri) -> Reply<Json<Vec<String>>> {
+    let stream = route(&broker, id, &uri).await?;
+    let mut offsets = stream.offsets().await?;
+    let mut texts = Vec::new();
+    while let messages @ [.., last] = &stream.read(offsets.start, 1 << 20).await?[..]
+        && !offsets.is_empty()
+    {
+        texts.extend(messages.iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()));
+        offsets.start = last.offset + 1;
+    }
+    Ok(Json(texts))
 }
 
 async fn consume(
     State(broker): State<Broker>,
     Path((id, offset)): Path<(u64, u64)>,
     uri: Uri,
-) -> Reply<String> {
-    let message = route(&broker, id, &uri).await?.wait_for(|it| it.state.get(offset)).await?;
-    let expired =
-        |first| Rejection::Failed { status: StatusCode::GONE, why: format!("the first offset is {first}") };
-    message.map_err(expired)
+) -> Reply<Bytes> {
+    let stream = route(&broker, id, &uri).await?;
+    stream.wait_for(offset).await?;
+    let message = stream.read(offset, 1).await?.into_iter().find(|message| message.offset == offset);
+    let why = format!("message {offset} has expired");
+    message.map(|message| message.payload).ok_or(Rejection::Failed { status: StatusCode::GONE, why })
 }
 
 async fn delete_replica(State(broker): State<Broker>, Path(id): Path<u64>) -> Reply<()> {
@@ -111,13 +140,13 @@ async fn delete_replica(State(broker): State<Broker>, Path(id): Path<u64>) -> Re
 #[derive(serde::Deserialize)]
 struct NewTopic {
     partitions: u64,
-    retain: Option<u64>,
 }
 
 async fn create_topic(
     State(broker): State<Broker>,
     Path(name): Path<String>,
-    Query(NewTopic { partitions, retain }): Query<NewTopic>,
+    Query(NewTopic { partitions }): Query<NewTopic>,
+    Query(retention): Query<Retention>,
 ) -> Reply<Json<Option<Topic>>> {
     if !(1..=MAX_PARTITIONS).contains(&partitions) {
         let why = format!("a topic has 1 to {MAX_PARTITIONS} partitions");
@@ -125,7 +154,7 @@ async fn create_topic(
     }
     let view = broker.metadata.watch().borrow().clone();
     let hosts = [view.voters, view.learners].concat();
-    broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retain, hosts }).await?;
+    broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retention, hosts }).await?;
     Ok(Json(broker.metadata.read(|it| it.state.topics().get(&name).cloned()).await?))
 }
 
@@ -141,7 +170,7 @@ pub(crate) fn routes(broker: Broker) -> Router {
     Router::new()
         .route("/topics", get(list_topics))
         .route("/topics/{name}", put(create_topic).delete(delete_topic))
-        .route("/{partition}", get(list).post(append).delete(delete_replica))
+        .route("/{partition}", get(list).put(register_producer).post(append).delete(delete_replica))
         .route("/{partition}/{offset}", get(consume))
         .with_state(broker)
 }

@@ -1,12 +1,12 @@
 //! A partitioned message broker. The guide's chapter on partitioned services shows how to run it.
 //!
 //! A metadata group holds the `catalog` of topics. Each host's `broker` follows it, and creates,
-//! trims and deletes the replicas of each `partition`. Clients use `http`.
+//! trims and deletes the partitions, each of which is a replicated stream. Clients use `http`.
 
 mod broker;
 mod catalog;
 mod http;
-mod partition;
+mod in_memory;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,7 +18,6 @@ use seawall::raft::RaftOptions;
 use seawall_replica::{HostOptions, Tls};
 
 use crate::broker::Broker;
-use crate::catalog::Change;
 
 type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -46,6 +45,9 @@ struct Args {
     /// Found the cluster on hosts 1, 2 and 3, with partitions 1 to N. Only for its first start
     #[arg(long, value_name = "N", default_value_t = 0)]
     create: u64,
+    /// Join a cluster that release 4c428eef has founded. Its own directories need no flag
+    #[arg(long)]
+    in_memory: bool,
 }
 
 /// Installs the recorder, which must exist before the log is opened.
@@ -80,14 +82,11 @@ async fn stop_signal() -> std::io::Result<()> {
 }
 
 /// Ends only with an error. A retired host keeps running until it is stopped.
-async fn maintain(broker: &Broker, args: &Args) -> Fallible<()> {
-    if let partitions @ 1.. = args.create {
-        let name = || "default".to_owned();
-        broker
-            .insist(|| Change::CreateTopic { name: name(), partitions, retain: None, hosts: vec![1, 2, 3] })
-            .await?;
+async fn maintain(broker: Option<Broker>, args: &Args) -> Fallible<()> {
+    if let Some(broker) = broker {
+        broker.create_first_topic(args.create).await?;
+        broker.follow_catalog(&args.http).await?;
     }
-    broker.follow_catalog(&args.http).await?;
     std::future::pending().await
 }
 
@@ -102,14 +101,20 @@ async fn main() -> Fallible<()> {
     let options = HostOptions::new().cluster_name("broker").intended_voters(catalog::COPIES);
     let options = args.backups.iter().fold(options.tls(tls).admin(&args.admin), HostOptions::backup_dir);
     let host = options.start_in(&args.dir, log, (1..).zip(&args.hosts)).await?;
-    let broker = Broker::start(&host, args.create > 0).await?;
+    let groups = host.log()?.groups();
+    let (broker, routes) = if args.in_memory || !(groups.is_empty() || groups.contains(&catalog::GROUP)) {
+        (None, in_memory::start(&host).await?)
+    } else {
+        let broker = Broker::start(&host, args.create > 0).await?;
+        (Some(broker.clone()), http::routes(broker))
+    };
 
     let scrape = axum::routing::get(move || std::future::ready(metrics.render()));
-    let routes = http::routes(broker.clone()).route("/metrics", scrape);
+    let routes = routes.route("/metrics", scrape);
     let listener = tokio::net::TcpListener::bind(&args.http).await?;
     let served = tokio::select! {
         served = axum::serve(listener, routes) => served.map_err(Into::into),
-        failed = maintain(&broker, &args) => failed,
+        failed = maintain(broker, &args) => failed,
         stopped = stop_signal() => stopped.map_err(Into::into),
     };
     host.shutdown().await;

@@ -54,14 +54,25 @@ pub struct Load {
     clients: Vec<JoinHandle<Vec<Acknowledged>>>,
 }
 
-/// Tries the hosts in turn until one acknowledges. Each attempt has a message of its own.
+/// Sends each message to the hosts in turn until one acknowledges it.
 fn produce(client: u64, hosts: &[String], partitions: u64, is_over: &AtomicBool) -> Vec<Acknowledged> {
     let mut acknowledged = Vec::new();
+    let mut producers = BTreeMap::new();
     let mut began = Instant::now();
-    for (attempt, host) in hosts.iter().cycle().enumerate().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-        let partition = 1 + (client * partitions / CLIENTS + acknowledged.len() as u64) % partitions;
-        let message = format!("{client}-{attempt}");
-        let response = http(host, &format!("POST /{partition}"), &message);
+    for host in hosts.iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let count = acknowledged.len() as u64;
+        let partition = 1 + (client * partitions / CLIENTS + count) % partitions;
+        let Some(producer) = producers.get(&partition) else {
+            match http(host, &format!("PUT /{partition}"), "") {
+                Some((200, producer)) => _ = producers.insert(partition, producer),
+                _ => sleep(Duration::from_millis(5)),
+            }
+            continue;
+        };
+        let message = format!("{client}-{count}");
+        let sequence = count / partitions;
+        let response =
+            http(host, &format!("POST /{partition}?producer={producer}&sequence={sequence}"), &message);
         let latency = began.elapsed();
         sleep(Duration::from_millis(5));
         if let Some((200, offset)) = response {

@@ -147,7 +147,7 @@ fn three_hosts_grow_to_five_and_shrink_to_three_while_topics_come_and_go() {
     cluster.run("status --wait 120", 0);
     assert!(cluster.by_host("replicas").values().all(|replicas| (18..=20).contains(replicas)));
 
-    let news = create_topic(&cluster, 5, "news?partitions=5&retain=3");
+    let news = create_topic(&cluster, 5, "news?partitions=5&retain_bytes=18");
     wait_for_partitions(&cluster, FEW_PARTITIONS + 5);
     let statuses = hosts.iter().map(|host| http_once(host, &format!("GET /{news}"), "").unwrap().0);
     assert_eq!(statuses.filter(|status| *status == 307).count(), 2);
@@ -235,4 +235,23 @@ fn disks_that_a_topic_has_filled_are_freed() {
         wait_until(&cluster, &format!("{way} has freed the space"), is_free);
     }
     load.check_nothing_is_lost();
+}
+
+#[test]
+fn a_cluster_without_a_metadata_group_keeps_its_partitions_in_memory() {
+    let mut cluster = Cluster::new();
+    for id in 1..=3 {
+        let log = seawall::raft::RaftOptions::new().node_id(id).open(cluster.dir(id)).unwrap();
+        log.create_group(1, (vec![1, 2, 3], vec![]).into()).unwrap();
+        drop(log);
+        cluster.start(id, 0);
+    }
+    cluster.run("status --wait 120", 0);
+    assert_eq!(http(&cluster.http()[0], "POST /1", "hello"), Some((200, "0".to_owned())));
+    cluster.stop(2);
+    cluster.start(2, 1);
+    cluster.run("status --wait 120", 0);
+    assert_eq!(cluster.status()["groups"], 1);
+    assert_eq!(http(&cluster.http()[1], "GET /1", ""), Some((200, r#"["hello"]"#.to_owned())));
+    assert_eq!(http(&cluster.http()[1], "GET /2", "").unwrap().0, 404);
 }
