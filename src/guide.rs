@@ -4,7 +4,7 @@
 //! | task | chapters |
 //! |---|---|
 //! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`keys`], [`codec`], [`encryption`], [`testing`] |
-//! | a replicated service | [`replica`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
+//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
 //! | your own Raft server | [`raw_node`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
@@ -104,6 +104,9 @@ macro_rules! links { () => { "
 [restoring Raft members]: archive_raft
 [timelines]: archive_restore#timelines
 [erasing expired data]: streams#erasing-expired-data
+[in a database]: replica#in-a-database
+[large state]: large_state
+[replicated stream]: replicated_streams
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
@@ -141,6 +144,14 @@ pub mod testing {}
 /// Writing a replicated service with `seawall-replica`.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replica.md"))]
 pub mod replica {}
+
+/// A replicated database without periodic snapshots, and what that means for backups.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/large_state.md"))]
+pub mod large_state {}
+
+/// Replicated sequences of messages: producers, consumers and retention.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replicated_streams.md"))]
+pub mod replicated_streams {}
 
 /// Operating a replicated service: starting, stopping and backing up a host.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]

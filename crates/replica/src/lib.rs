@@ -64,6 +64,7 @@
 /// [corruption]: seawall::guide::recovery#corruption
 /// [from its peers]: seawall::guide::healing
 /// [identity]: seawall::guide::cluster_identity
+/// [large state]: seawall::guide::large_state
 /// [members and leaders]: seawall::guide::cluster_members
 /// [recovery]: seawall::guide::recovery
 /// [replicated service]: crate::guide
@@ -79,9 +80,10 @@ pub mod cluster {}
 #[cfg(any(doc, doctest))]
 /// [a partitioned service]: seawall::guide::partitions
 /// [from its peers]: seawall::guide::healing
+/// [large state]: seawall::guide::large_state
 /// [options]: seawall::guide::options
+/// [replicated stream]: seawall::guide::replicated_streams
 /// [running a cluster]: crate::cluster
-/// [state machines]: seawall::guide::state_machine
 /// [the network]: seawall::guide::cluster_network
 /// [upgrading the application]: seawall::guide::cluster_upgrades#upgrading-the-application
 ///
@@ -154,6 +156,11 @@ struct Readme;
 #[cfg(all(doctest, feature = "admin", feature = "tls"))]
 #[doc = include_str!("../partitions.md")]
 struct PartitionsChapter;
+
+/// So is that of the chapter on replicated streams.
+#[cfg(doctest)]
+#[doc = include_str!("../replicated_streams.md")]
+struct StreamsChapter;
 
 /// So is that of the chapter on members and leaders.
 #[cfg(doctest)]
