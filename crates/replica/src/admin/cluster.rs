@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::client::AdminClient;
-use super::overview::{HostOverview, ReplicaOverview};
+use super::overview::{HostOverview, PeerOverview, ReplicaOverview};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
@@ -200,13 +200,13 @@ impl Cluster {
             .find_map(|peer| peer.error.as_deref())
     }
 
-    /// One of these hosts that does not hear from host `id`, although both have answered.
-    pub fn deaf_to(&self, id: u64, among: &[u64]) -> Option<u64> {
-        let misses = |other: &u64| {
+    /// One of these hosts whose connection to host `id` has a fault, although both have answered.
+    pub fn complainant(&self, id: u64, among: &[u64], has_fault: fn(&PeerOverview) -> bool) -> Option<u64> {
+        let complains = |other: &u64| {
             let mut peers = self.hosts.get(other).into_iter().flat_map(|host| &host.overview.peers);
-            peers.any(|peer| peer.id == id && peer.is_silent)
+            peers.any(|peer| peer.id == id && has_fault(peer))
         };
-        among.iter().copied().find(misses).filter(|_| self.hosts.contains_key(&id))
+        among.iter().copied().find(complains).filter(|_| self.hosts.contains_key(&id))
     }
 
     /// A host that can change a group: a member that runs it, preferably the leader, and `leaving`

@@ -107,9 +107,15 @@ pub fn why_lacking(cluster: &Cluster, group: &Group, host: u64) -> Option<String
         None if lag(group, host) > MAX_HEALTHY_LAG => "is far behind",
         None if group.view.behind.contains(&host) => "has not caught up with its leader",
         None if replica.is_some_and(|replica| replica.behind.contains(&host)) => "is slow to apply",
-        // Without the leader, the other voters must be able to elect one.
+        // Without the leader, the other voters must be able to elect one, and to replicate.
         None if group.view.voters.contains(&host) => {
-            &format!("is not heard by host {}", cluster.deaf_to(host, &group.view.voters)?)
+            let complainant = |has_fault| cluster.complainant(host, &group.view.voters, has_fault);
+            &match complainant(|peer| peer.is_silent) {
+                Some(other) => format!("is not heard by host {other}"),
+                None => {
+                    format!("has a congested connection from host {}", complainant(|peer| peer.is_congested)?)
+                }
+            }
         }
         None => return None,
     };

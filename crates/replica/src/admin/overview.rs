@@ -62,6 +62,9 @@ pub struct PeerOverview {
     /// It votes in a group of this host, and none of its heartbeats has arrived during the call.
     #[serde(default)]
     pub is_silent: bool,
+    /// It votes in a group of this host, and an entry would not have reached it during the call.
+    #[serde(default)]
+    pub is_congested: bool,
 }
 
 /// One replica.
@@ -130,8 +133,13 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         ..status.map_or_else(|e| of_ended_replica(group, &e), of_replica)
     });
     let peer = |id| {
-        let is_silent = laggards.is_silent(id);
-        Some(PeerOverview { id, address: network.address(id)?, error: network.error(id), is_silent })
+        Some(PeerOverview {
+            id,
+            address: network.address(id)?,
+            error: network.error(id),
+            is_silent: laggards.is_silent(id),
+            is_congested: laggards.is_congested(id),
+        })
     };
     #[cfg(feature = "tls")]
     let is_certificate_expiring =

@@ -2,7 +2,8 @@
 //!
 //! A lag in entries says nothing about time: ten entries may be a minute of a slow link. So a
 //! member counts as current if, within the probe, it stores and applies what was committed when the
-//! probe began. A host counts as reachable if one of its heartbeats arrives within it.
+//! probe began. A host counts as reachable if one of its heartbeats arrives within it, and
+//! as congested unless a frame passes its connection for entries within it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use crate::api::census;
 use crate::api::running_host::RunningHost;
 use crate::api::status::Status;
 use crate::error::Error;
+use crate::network::congested_hosts;
 use crate::util::mutant::mutant;
 use crate::wire::protocol::Protocol;
 
@@ -26,6 +28,7 @@ pub(super) struct Laggards {
     members: BTreeMap<u64, Lagging>,
     /// By host that has not been heard from, the number of its heartbeats so far.
     hosts: BTreeMap<u64, u64>,
+    congested: Vec<u64>,
 }
 
 struct Lagging {
@@ -60,11 +63,15 @@ impl Laggards {
         let settings = &host.context().settings;
         let deadline = Instant::now() + settings.ticks(PROBE_TICKS).max(MIN_PROBE_TIME).min(timeout);
         let mut laggards = Laggards::at_start(host, statuses);
-        while laggards.may_catch_up(host) && Instant::now() < deadline {
-            sleep(settings.tick / 2).await;
-            laggards.update(host, timeout).await;
-        }
-        laggards
+        let voters = laggards.hosts.keys().copied().collect();
+        let watching = async {
+            while laggards.may_catch_up(host) && Instant::now() < deadline {
+                sleep(settings.tick / 2).await;
+                laggards.update(host, timeout).await;
+            }
+        };
+        let ((), congested) = tokio::join!(watching, congested_hosts(host.network(), voters, deadline));
+        Laggards { congested, ..laggards }
     }
 
     fn at_start(host: &RunningHost, statuses: &BTreeMap<u64, Result<Status, Error>>) -> Laggards {
@@ -96,7 +103,10 @@ impl Laggards {
         let statuses = census::statuses(handles, timeout).await;
         self.members.retain(|group, lagging| {
             if let Some(Ok(status)) = statuses.get(group) {
-                lagging.members = &lagging.members & &members_below(status, lagging.commit);
+                let below = members_below(status, lagging.commit);
+                // A member that has stopped leading learns nothing more about the others.
+                let is_known = |id: &u64| *id == status.id || status.leader == Some(status.id);
+                lagging.members.retain(|id| below.contains(id) || !is_known(id));
             }
             !lagging.members.is_empty()
         });
@@ -104,6 +114,10 @@ impl Laggards {
 
     pub(super) fn behind(&self, group: u64) -> Vec<u64> {
         self.members.get(&group).into_iter().flat_map(|lagging| &lagging.members).copied().collect()
+    }
+
+    pub(super) fn is_congested(&self, host: u64) -> bool {
+        self.congested.contains(&host)
     }
 
     pub(super) fn is_silent(&self, host: u64) -> bool {

@@ -30,6 +30,7 @@ pub(super) struct Lookups(Mutex<HashMap<u64, mpsc::Sender<HostAnswer>>>);
 struct PendingLookup<'a> {
     lookups: &'a Lookups,
     number: u64,
+    answers: mpsc::Receiver<HostAnswer>,
 }
 
 impl Drop for PendingLookup<'_> {
@@ -39,6 +40,13 @@ impl Drop for PendingLookup<'_> {
 }
 
 impl Lookups {
+    fn begin(&self, hosts: usize) -> PendingLookup<'_> {
+        let (sender, answers) = mpsc::channel(hosts.max(1));
+        let number = random_id();
+        self.0.lock().insert(number, sender);
+        PendingLookup { lookups: self, number, answers }
+    }
+
     pub(super) fn record_answer(&self, number: u64, host: u64, whereabouts: Whereabouts) {
         if let Some(answers) = self.0.lock().get(&number) {
             // The channel has room for one answer of each host.
@@ -47,20 +55,18 @@ impl Lookups {
     }
 }
 
-fn send(network: &Network, to: u64, group: u64, lookup: GroupLookup) -> bool {
-    network.send(to, Frame { group, stamp: Stamp::default(), body: Body::GroupLookup(lookup) })
+fn frame(group: u64, lookup: GroupLookup) -> Frame {
+    Frame { group, stamp: Stamp::default(), body: Body::GroupLookup(lookup) }
 }
 
 /// Asks all hosts, and passes each answer to `is_enough` until that returns true, or the time is up.
 async fn ask_all(network: &Network, group: u64, mut is_enough: impl FnMut(HostAnswer) -> bool) {
     let mut hosts = network.peer_ids();
-    let (sender, mut answers) = mpsc::channel(hosts.len().max(1));
-    let pending = PendingLookup { lookups: network.lookups(), number: random_id() };
-    pending.lookups.0.lock().insert(pending.number, sender);
-    hosts.retain(|host| send(network, *host, group, GroupLookup::Question { number: pending.number }));
+    let mut pending = network.lookups().begin(hosts.len());
+    hosts.retain(|host| network.send(*host, frame(group, GroupLookup::Question { number: pending.number })));
     let collecting = async {
         while !hosts.is_empty()
-            && let Some(answer) = answers.recv().await
+            && let Some(answer) = pending.answers.recv().await
         {
             hosts.retain(|waiting| *waiting != answer.host);
             if is_enough(answer) {
@@ -98,6 +104,28 @@ pub(crate) async fn is_founded(network: &Network, group: u64) -> bool {
     is_protected
 }
 
+/// The hosts that an entry would not reach by the deadline, because earlier ones fill the connection.
+/// A question stands in for that entry. A host that is down, or of an older protocol, is not named.
+#[cfg(feature = "admin")]
+pub(crate) async fn congested_hosts(
+    network: &Network,
+    mut hosts: Vec<u64>,
+    deadline: tokio::time::Instant,
+) -> Vec<u64> {
+    hosts.retain(|host| network.error(*host).is_none());
+    let mut pending = network.lookups().begin(hosts.len());
+    for peer in hosts.iter().filter_map(|host| network.peer(*host)) {
+        // No answer comes if the queue is full. Any group serves.
+        peer.send_behind_entries(frame(u64::MAX, GroupLookup::Question { number: pending.number }));
+    }
+    while !hosts.is_empty()
+        && let Ok(Some(answer)) = tokio::time::timeout_at(deadline, pending.answers.recv()).await
+    {
+        hosts.retain(|waiting| *waiting != answer.host);
+    }
+    hosts
+}
+
 /// Handles a message of a listed host that has passed the handshake.
 pub(super) fn receive(network: &Arc<Network>, sender: u64, group: u64, lookup: GroupLookup) {
     let number = match lookup {
@@ -110,7 +138,7 @@ pub(super) fn receive(network: &Arc<Network>, sender: u64, group: u64, lookup: G
     let network = Arc::clone(network);
     let responder = Box::new(move |whereabouts| {
         // The asker does not wait long for an answer that is lost.
-        send(&network, sender, group, GroupLookup::Answer { number, whereabouts });
+        network.send(sender, frame(group, GroupLookup::Answer { number, whereabouts }));
     });
     match route {
         Some(route) => route.try_send(EventKind::Locate { responder }),

@@ -32,6 +32,8 @@ use std::sync::Arc;
 
 use seawall::raft::RaftLog;
 
+#[cfg(feature = "admin")]
+pub(crate) use self::group_lookup::congested_hosts;
 pub(crate) use self::group_lookup::{is_founded, locate};
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::network::{Link, Network};

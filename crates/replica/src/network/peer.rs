@@ -340,7 +340,6 @@ impl Peer {
     /// Queues a frame without waiting. Returns false if the queue is full.
     pub(super) fn send(&self, frame: Frame) -> bool {
         let group = frame.group;
-        let bytes = frame.weight();
         let (lane, key) = match &frame.body {
             Body::Raft(m) if m.get_msg_type() == MessageType::MsgAppend => (
                 Lane::Bulk,
@@ -354,6 +353,17 @@ impl Peer {
             Body::Repair(message) if message.payload_bytes() > 0 => (Lane::Bulk, None),
             _ => (Lane::Control, None),
         };
+        self.enqueue(frame, lane, key)
+    }
+
+    /// Like [`Peer::send`], behind the entries and commands that are on their way.
+    #[cfg(feature = "admin")]
+    pub(super) fn send_behind_entries(&self, frame: Frame) -> bool {
+        self.enqueue(frame, Lane::Bulk, None)
+    }
+
+    fn enqueue(&self, frame: Frame, lane: Lane, key: Option<Key>) -> bool {
+        let bytes = frame.weight();
         let queue = self.queue(lane);
         let key = key.filter(|_| bytes >= LARGE);
         // On a slow link, retransmissions would queue up behind the copy that is still being
