@@ -29,8 +29,14 @@ pub(super) struct Bookmark {
 
 pub(crate) struct StreamFeed {
     bounds: Mutex<StreamBounds>,
-    /// Newest first.
-    bookmarks: Mutex<VecDeque<Bookmark>>,
+    /// Oldest first.
+    bookmarks: Mutex<VecDeque<KeptBookmark>>,
+}
+
+struct KeptBookmark {
+    bookmark: Bookmark,
+    /// A read has started here. Only another consumer at the same offset could still need it.
+    is_used: bool,
 }
 
 impl StreamBounds {
@@ -54,12 +60,36 @@ impl StreamFeed {
     }
 
     pub(super) fn bookmarked_index(&self, offset: u64) -> Option<u64> {
-        self.bookmarks.lock().iter().find(|bookmark| bookmark.offset == offset).map(|bookmark| bookmark.index)
+        let mut bookmarks = self.bookmarks.lock();
+        let kept = bookmarks.iter_mut().find(|kept| kept.bookmark.offset == offset)?;
+        kept.is_used = true;
+        Some(kept.bookmark.index)
     }
 
     pub(super) fn add_bookmark(&self, bookmark: Bookmark) {
         let mut bookmarks = self.bookmarks.lock();
-        bookmarks.truncate(MAX_BOOKMARKS - 1);
-        bookmarks.push_front(bookmark);
+        bookmarks.retain(|kept| kept.bookmark.offset != bookmark.offset);
+        if bookmarks.len() == MAX_BOOKMARKS {
+            let evicted = bookmarks.iter().position(|kept| kept.is_used).unwrap_or(0);
+            bookmarks.remove(evicted);
+        }
+        bookmarks.push_back(KeptBookmark { bookmark, is_used: false });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fast_consumer_does_not_evict_the_bookmark_of_a_slow_one() {
+        let feed = StreamFeed::new(StreamBounds::default());
+        feed.add_bookmark(Bookmark { offset: 1, index: 7 });
+        for offset in 100..200 {
+            feed.bookmarked_index(offset);
+            feed.add_bookmark(Bookmark { offset: offset + 1, index: offset });
+        }
+        assert_eq!(feed.bookmarked_index(1), Some(7));
+        assert_eq!(feed.bookmarks.lock().len(), MAX_BOOKMARKS);
     }
 }
