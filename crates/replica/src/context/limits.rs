@@ -78,4 +78,9 @@ impl Limits {
         probation_batches: 1,
         stream_producers: 3,
     };
+
+    /// The snapshots that are sent to one host at a time.
+    pub(crate) fn transfers_per_receiver(&self) -> usize {
+        self.snapshot_transfers.div_ceil(2)
+    }
 }

@@ -106,7 +106,7 @@ impl Context {
             id,
             disk_space: DiskSpace::new(&settings),
             apply_isolation: ApplyIsolation::new(&settings),
-            view_permits: ViewPermits::new(settings.limits.snapshot_seats),
+            view_permits: ViewPermits::new(settings.limits.transfers_per_receiver()),
             settings,
             tasks: Tasks::new(),
             directories,

@@ -46,7 +46,11 @@ impl Member {
             preferred if preferred.is_none() && !balancer.has_quota() => None,
             preferred => {
                 let fit = self.fit_successors();
-                let take_quota = || context.settings.balances_leaders.then(|| balancer.take_quota(&fit))?;
+                // A new leader would begin the transfer anew.
+                let is_sending =
+                    self.node.status().peers.iter().any(|peer| peer.state == PeerState::Snapshot);
+                let may_balance = context.settings.balances_leaders && !is_sending;
+                let take_quota = || may_balance.then(|| balancer.take_quota(&fit))?;
                 self.if_ready(preferred, &fit).or_else(take_quota)
             }
         };

@@ -113,6 +113,8 @@ pub(crate) enum TransferError {
     Disconnected(String),
     #[error("the member did not accept it. {0}")]
     NotAccepted(String),
+    #[error("this member no longer leads the group")]
+    NotLeading,
     #[error("group {0} does not run here")]
     NotRunning(u64),
     #[error("the replica has stopped, or is not the one that the snapshot is meant for")]

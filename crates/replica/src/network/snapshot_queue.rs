@@ -41,7 +41,7 @@ impl SnapshotQueue {
     fn of(&self, receiver: u64) -> ReceiverQueue {
         let new = || ReceiverQueue {
             seats: Arc::new(Semaphore::new(self.limits.snapshot_seats)),
-            transfers: Arc::new(Semaphore::new(self.limits.snapshot_transfers.div_ceil(2))),
+            transfers: Arc::new(Semaphore::new(self.limits.transfers_per_receiver())),
         };
         self.receivers.lock().entry(receiver).or_insert_with(new).clone()
     }

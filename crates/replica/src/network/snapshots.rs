@@ -73,6 +73,9 @@ async fn read_chunk(
     network: &Network,
     mut snapshot: OutgoingSnapshot,
 ) -> Result<(OutgoingSnapshot, Vec<u8>), TransferError> {
+    if snapshot.is_obsolete() {
+        return Err(TransferError::NotLeading);
+    }
     let reading = network.context().tasks.block(move || {
         let mut chunk = Vec::new();
         (&mut snapshot).take(CHUNK as u64).read_to_end(&mut chunk)?;
@@ -95,13 +98,14 @@ async fn send(
     let length = snapshot.len();
     let has_end_frame = length == SnapshotData::UNKNOWN_LENGTH;
     let body = Body::Snapshot { length, message: Box::new(snapshot.message().clone()) };
+    // A view may take longer for its first bytes than the receiver would wait.
+    let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
     let Outgoing { stream: mut connection, versions, .. } =
         connect(network, &peer, Purpose::Snapshot).await?;
     let required = if has_end_frame { Protocol::V4 } else { stamp.protocol() };
     if !versions.protocol.includes(required) {
         return Err(UnloadableSnapshot::Protocol { required, spoken: versions.protocol }.into());
     }
-    let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
     // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
     check_snapshot(&chunk, versions.protocol, versions.application)?;
     let mut bytes = Vec::new();

@@ -29,6 +29,8 @@ struct Database {
     synced: Arc<Mutex<Transaction>>,
     lacks_view: bool,
     has_broken_view: bool,
+    /// `load` waits while a test holds this lock.
+    load_gate: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Database {
@@ -56,6 +58,7 @@ impl StateMachine for Database {
     }
 
     fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        drop(self.load_gate.blocking_lock());
         from.read_exact(&mut vec![0; BALLAST])?;
         self.open.journal.load(from)
     }
@@ -137,6 +140,26 @@ async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
     assert_eq!(cluster.replica(2).status().await.unwrap().snapshots_received, 0);
     sleep(Duration::from_secs(5)).await;
     assert_eq!([1, 2, 3, 4].map(|id| cluster.file_bytes(id, ".snap")), [0; 4]);
+}
+
+/// In real time, because a blocked thread would stop the paused clock.
+#[tokio::test]
+async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
+    let hasty = || options(true).tick(Duration::from_millis(1));
+    let mut cluster = Databases::new();
+    cluster.start(1, SimDisk::new(), hasty(), How::Create(1), Database::default()).await.unwrap();
+    cluster.propose(0..55).await;
+    let slow = Database::default();
+    let gate = Arc::clone(&slow.load_gate).lock_owned().await;
+    cluster.start(2, SimDisk::new(), hasty(), How::Join, slow).await.unwrap();
+    cluster.replica(1).add_learner(2).await.unwrap();
+    status_when(cluster.replica(2), |_| cluster.file_bytes(2, ".snap") > BALLAST).await;
+    for round in 0..5 {
+        cluster.propose(55 + 30 * round..85 + 30 * round).await;
+    }
+    drop(gate);
+    cluster.assert_has(2, 205).await;
+    assert_eq!(cluster.replica(2).status().await.unwrap().snapshots_received, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,6 +50,8 @@ struct Progress {
     aborted: AtomicBool,
     /// The snapshot's data could not be read.
     is_unreadable: AtomicBool,
+    /// The sender no longer leads.
+    is_obsolete: AtomicBool,
 }
 
 impl fmt::Debug for OutgoingSnapshot {
@@ -98,6 +100,13 @@ impl OutgoingSnapshot {
     #[doc(hidden)]
     pub fn postpone(mut self) {
         self.progress = Arc::default();
+    }
+
+    /// Whether the sender has stopped leading, so that the member would discard the snapshot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_obsolete(&self) -> bool {
+        self.progress.is_obsolete.load(Ordering::Relaxed)
     }
 
     /// The message with all data in it, for a small snapshot; the receiver gives it to
@@ -173,6 +182,9 @@ struct Transfer {
     progressed_at: u64,
     /// The value of `Outgoing::bytes` when the snapshot was sent.
     bytes_before: u64,
+    /// Whether the data is the view of a database. Its receiver acknowledges nothing until it has
+    /// loaded all of it, however long that takes.
+    is_view: bool,
 }
 
 impl Outgoing {
@@ -193,6 +205,7 @@ impl Outgoing {
                 seen_bytes: 0,
                 progressed_at: self.ticks,
                 bytes_before: self.bytes,
+                is_view: snapshot.len() == SnapshotData::UNKNOWN_LENGTH,
             },
         );
         snapshot
@@ -241,7 +254,9 @@ impl Outgoing {
         self.ticks += 1;
         self.awaited = None;
         if !self.transfers.is_empty() {
-            self.transfers.clear();
+            for (_, sent) in self.transfers.drain() {
+                sent.progress.is_obsolete.store(true, Ordering::Relaxed);
+            }
         }
     }
 
@@ -270,6 +285,9 @@ impl Outgoing {
                 return false; // no longer a member
             };
             if member.state != ProgressState::Snapshot {
+                if sent.is_view && member.recent_active && member.matched < sent.index {
+                    sent.progressed_at = now;
+                }
                 return sent.is_catching_up(member.matched, wanted, now)
                     && now - sent.progressed_at <= limits.hold_ticks;
             }
