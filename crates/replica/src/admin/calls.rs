@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{AdminCall, CallRequest, GroupDetail};
 use super::{maintenance, overview};
+use crate::api::group_handle::GroupHandle;
 use crate::api::group_handle::after;
 use crate::api::host::Host;
 use crate::api::membership;
@@ -16,6 +17,7 @@ use crate::api::running_host::RunningHost;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::network::Source;
+use crate::reason::TroubleReason;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
 
@@ -90,7 +92,12 @@ async fn catch_up(host: Arc<RunningHost>, group: u64, limit: Duration) -> Result
     loop {
         let running = weak.upgrade().ok_or(Error::Stopped { group })?.running(group);
         match running {
-            Ok(handle) => return handle.within(deadline - Instant::now()).current_view().await.map(drop),
+            Ok(handle) => {
+                return match handle.clone().within(deadline - Instant::now()).current_view().await {
+                    Err(e @ Error::Unavailable { .. }) => Err(why_still_empty(&handle).await.unwrap_or(e)),
+                    current => current.map(drop),
+                };
+            }
             Err(e @ Error::Failed { .. }) => return Err(e),
             Err(_) if Instant::now() < deadline => sleep(tick).await,
             Err(_) => {
@@ -100,6 +107,18 @@ async fn catch_up(host: Arc<RunningHost>, group: u64, limit: Duration) -> Result
             }
         }
     }
+}
+
+/// A read that times out blames the leader, although the replica may only lack its snapshot.
+async fn why_still_empty(handle: &GroupHandle) -> Option<Error> {
+    let status = handle.status(|| 0).await.ok().filter(|status| status.members.is_empty())?;
+    let leader = status.leader?;
+    let failed = status.trouble_reasons.iter().position(|reason| *reason == TroubleReason::SnapshotTransfer);
+    let why = match failed.and_then(|at| status.troubles.get(at)) {
+        Some(trouble) => format!("it is still empty, and its host reports: {trouble}"),
+        None => format!("it is still waiting for the data of member {leader}, which leads"),
+    };
+    Some(Error::Unavailable { group: status.group, why })
 }
 
 /// Makes a call without a connection, for the simulator.

@@ -148,7 +148,7 @@ fn remedy_for_space(cluster: &Cluster, host: u64) -> String {
     };
     let deletion = match is_partition {
         true => "delete a partition with `seawall cluster delete`",
-        false => "have your program delete data",
+        false => "have your program delete or trim data",
     };
     format!("Its largest group is {id} ({mebibytes} MiB). Add space, or {deletion}")
 }

@@ -255,7 +255,8 @@ fn defect(status: &Status) -> Option<&'static str> {
         (node.corrupt.iter().any(|entry| entry.is_lost), "has a corrupt entry that no member can replace"),
         (node.failed, "waits for disk space, or for another resource"),
         (node.forgotten.is_some(), "has lost its data, and does not vote yet"),
-        (node.awaits_snapshot || !node.corrupt.is_empty(), "is being repaired"),
+        (node.awaits_snapshot, "is being repaired, if a peer has an intact snapshot or database"),
+        (!node.corrupt.is_empty(), "is being repaired"),
         (status.members.is_empty(), "is empty"),
     ]
     .into_iter()

@@ -194,7 +194,9 @@ impl RunningHost {
         match why {
             StartupError::Store(e) => e.into(),
             StartupError::State(ref e) => self.start_failed(group, e.reason(), Error::failed(group, &why)),
-            StartupError::NotDurable => Error::invalid(format!("group {group} {why}")),
+            StartupError::NotDurable | StartupError::LostDatabase { .. } => {
+                Error::invalid(format!("group {group} {why}"))
+            }
         }
     }
 

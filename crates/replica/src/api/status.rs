@@ -212,7 +212,8 @@ fn why_no_leader(
         format!("{unreachable} of {voters} voters cannot be reached from here")
     } else if node.awaits_snapshot {
         "this member's snapshot is corrupt or its database is older than its log. It needs a snapshot, and cannot lead \
-         until a peer has sent one. Start a member that has an intact snapshot, or use `seawall repair --from` with a backup"
+         until a peer has sent one. Start a member that has an intact snapshot or database. Otherwise restore the \
+         database from its backup, or a snapshot with `seawall repair --from`"
             .to_owned()
     } else if let Some(entry) = node.corrupt.first() {
         format!(

@@ -201,7 +201,14 @@ impl Stream {
     /// [`Error::Unavailable`] while the first batch is corrupt here; [`Error::Storage`]; or the reason
     /// why the replica has ended.
     pub async fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<StreamMessage>, Error> {
-        self.search(move |reader| reader.read(offset, max_bytes)).await
+        let messages = self.search(move |reader| reader.read(offset, max_bytes)).await?;
+        // Corruption that stops this member from applying must not look like the stream's end.
+        let mailbox = self.replica.mailbox();
+        match mailbox.corruption().filter(|it| messages.is_empty() && it.is_above(self.feed.bounds().applied))
+        {
+            Some(corruption) => Err(Error::Unavailable { group: self.group(), why: corruption.to_string() }),
+            None => Ok(messages),
+        }
     }
 
     /// Waits until this member can read the message at `offset`. Like [`Stream::read`], it takes a

@@ -563,7 +563,10 @@ impl<M: StateMachine> Applier<M> {
 
     fn report_unsaved(&self, index: u64, why: &ApplyError) {
         self.context().metrics.snapshots_failed.increment(1);
-        let problem = format!("no snapshot was saved at {index}: {why}");
+        let problem = match self.view_offer {
+            Some(_) => format!("the view of the database at {index} was not sent: {why}"),
+            None => format!("no snapshot was saved at {index}: {why}"),
+        };
         self.mailbox.troubles().record(TroubleReason::SnapshotNotSaved, problem);
     }
 }

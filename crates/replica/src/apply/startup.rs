@@ -20,6 +20,11 @@ pub(crate) enum StartupError {
     State(#[from] ApplyError),
     #[error("uses on-demand snapshots, which only a replica with a durable state machine supports")]
     NotDurable,
+    #[error(
+        "has a database at index {applied}, but its log starts after index {log_start}, and it has neither a \
+         snapshot nor another member. Is it the right database? Otherwise restore a newer copy of it"
+    )]
+    LostDatabase { applied: u64, log_start: u64 },
 }
 
 /// Recovers the state, and gives the group the host's snapshot policy. Blocks.
@@ -44,6 +49,14 @@ pub(crate) fn recover_state<M: StateMachine>(
         state.await_snapshot();
     }
     state.restore(later_snapshot(context, storage, state.applied().index)?)?;
+    let applied = state.applied().index;
+    let log_start = storage.recovered().first_index.saturating_sub(1);
+    if applied < log_start
+        && storage.snapshot_policy() == SnapshotPolicy::OnDemand
+        && !has_peers(context, storage)
+    {
+        return Err(StartupError::LostDatabase { applied, log_start });
+    }
     if state.is_on_demand() {
         state.view()?.map(drop).ok_or(ApplyError::NoView)?;
         state.sync()?;
@@ -54,6 +67,11 @@ pub(crate) fn recover_state<M: StateMachine>(
     Ok(state)
 }
 
+fn has_peers(context: &Context, storage: &GroupStorage) -> bool {
+    let conf = storage.conf_state();
+    conf.voters.iter().chain(&conf.learners).any(|id| *id != context.id)
+}
+
 /// The group's snapshot file, if it is above `applied` and can be used.
 fn later_snapshot(
     context: &Context,
@@ -62,9 +80,7 @@ fn later_snapshot(
 ) -> Result<Option<SnapshotSource>, StoreError> {
     // A failed load would leave the state machine half changed, so a snapshot that a peer could
     // replace is verified in full before it is loaded.
-    let conf = storage.conf_state();
-    let has_peers = conf.voters.iter().chain(&conf.learners).any(|id| *id != context.id);
-    let can_fetch = has_peers && context.settings.max_protocol.includes(Protocol::V2);
+    let can_fetch = has_peers(context, storage) && context.settings.max_protocol.includes(Protocol::V2);
     match storage.recovered().snapshot {
         Some((index, _)) if index <= applied => Ok(None),
         _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),

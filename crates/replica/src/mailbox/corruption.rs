@@ -18,6 +18,14 @@ pub(crate) enum Corruption {
 }
 
 impl Corruption {
+    /// Whether it keeps a member that has applied this index from going on.
+    pub(crate) fn is_above(self, applied: u64) -> bool {
+        match self {
+            Corruption::LostEntry(index) | Corruption::Entry(index) => index > applied,
+            Corruption::Snapshot => true,
+        }
+    }
+
     pub(crate) fn of(node: &NodeStatus) -> Option<Corruption> {
         let lost = node.corrupt.iter().find(|entry| entry.is_lost);
         let unapplied = node.corrupt.iter().find(|entry| entry.index > node.applied);

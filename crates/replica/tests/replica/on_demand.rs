@@ -160,6 +160,7 @@ async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
     drop(gate);
     cluster.assert_has(2, 205).await;
     assert_eq!(cluster.replica(2).status().await.unwrap().snapshots_received, 1);
+    assert_eq!(cluster.replica(1).status().await.unwrap().troubles, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,8 +195,7 @@ async fn a_lost_database_is_fetched_from_a_peer_or_else_refused() {
     let mut alone = Databases::of(&[Database::default()], true).await;
     let disk = alone.kill(1);
     let refused = alone.start(1, disk, options(true), How::Open, Database::default()).await.unwrap_err();
-    println!("{refused}");
-    assert!(matches!(refused, Error::Storage(_)));
+    assert!(refused.to_string().contains("Is it the right database?"), "{refused}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -197,6 +197,26 @@ async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_corrupt_message_above_the_snapshot_does_not_look_like_the_end() {
+    let mut cluster = Streams::of_three().await;
+    append(&cluster.stream(1), 0..60).await;
+    sleep(Duration::from_secs(5)).await;
+    let [first, _, third] = [1, 2, 3].map(|id| cluster.kill(id));
+    corrupt(&third, ".seg", FIRST + 20);
+    cluster.run(3, third, How::Open).await;
+    sleep(Duration::from_secs(5)).await;
+    let stream = cluster.stream(3);
+    assert_eq!(stream.read(0, u64::MAX).await.unwrap().len(), 20);
+    for offset in [20, 40] {
+        assert!(matches!(stream.read(offset, 1).await, Err(Error::Unavailable { .. })));
+    }
+    cluster.run(1, first, How::Open).await;
+    status_when(cluster.replica(3), |status| status.node.repaired == 1).await;
+    assert_has(&stream, 0..60).await;
+    assert!(stream.read(60, 1).await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_snapshot_costs_no_message() {
     let mut cluster = Streams::of_three().await;
     append(&cluster.stream(1), 0..250).await;
