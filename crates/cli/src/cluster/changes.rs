@@ -236,7 +236,10 @@ impl Progress {
         let bytes = format!(", {} of {}", HumanBytes(self.copied), HumanBytes(self.total));
         let share_left = (self.total - self.copied) as f64 / self.copied as f64;
         match Duration::try_from_secs_f64(self.began.elapsed().as_secs_f64() * share_left) {
-            Ok(left) if left.as_secs() > 0 => format!("{bytes}, about {} left", HumanDuration(left)),
+            // Small groups take time without bytes, so an early estimate would be far too long.
+            Ok(left) if left.as_secs() > 0 && self.copied >= NOTABLE_BYTES => {
+                format!("{bytes}, about {} left", HumanDuration(left))
+            }
             _ => bytes,
         }
     }

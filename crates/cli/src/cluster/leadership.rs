@@ -34,11 +34,15 @@ fn dependent_groups(cluster: &Cluster, host: u64) -> Vec<u64> {
 }
 
 /// Repeats the call until the time is up, because the other voters may just be starting.
-async fn hand_over(client: AdminClient, deadline: Instant) -> Result<(), AdminError> {
+async fn hand_over(client: AdminClient, host: u64, deadline: Instant) -> Result<(), AdminError> {
+    let mut leads_any = true;
     loop {
         match client.call(AdminCall::Drain, deadline - Instant::now()).await {
-            Err(AdminError::Refused(_)) if Instant::now() + LAST_ATTEMPT < deadline => {
-                sleep(POLL_INTERVAL).await
+            Err(AdminError::Refused(_)) if leads_any && Instant::now() + LAST_ATTEMPT < deadline => {
+                sleep(POLL_INTERVAL).await;
+                // If it leads none and still fails, its disk is the cause.
+                let cluster = Cluster::ask(std::slice::from_ref(&client)).await;
+                leads_any = cluster.map_or(true, |cluster| cluster.led_by(host).next().is_some());
             }
             result => return result,
         }
@@ -63,7 +67,7 @@ pub(super) async fn drain(
             )));
         }
     } else {
-        let mut draining = tokio::spawn(hand_over(client.clone(), Instant::now() + options.timeout()));
+        let mut draining = tokio::spawn(hand_over(client.clone(), host, Instant::now() + options.timeout()));
         let mut shown = None;
         let drained = loop {
             if let Ok(drained) = timeout(2 * POLL_INTERVAL, &mut draining).await {

@@ -9,8 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::message::{AdminCall, CallRequest, GroupDetail};
 use super::{maintenance, overview};
-use crate::api::group_handle::GroupHandle;
-use crate::api::group_handle::after;
+use crate::api::drain;
+use crate::api::group_handle::{GroupHandle, after};
+#[cfg(feature = "test-hooks")]
 use crate::api::host::Host;
 use crate::api::membership;
 use crate::api::running_host::RunningHost;
@@ -56,9 +57,11 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
         AdminCall::Drain => {
             let unfinished =
                 |_| Error::invalid("the host is drained, but has not handed all its groups over yet");
-            json(timeout(limit, Host::of(host).drain()).await.map_err(unfinished)??)
+            let stored = store_drained(&host, true).await;
+            timeout(limit, drain::await_handovers(&host)).await.map_err(unfinished)??;
+            json(stored?)
         }
-        AdminCall::Resume => json(Host::of(host).resume().await?),
+        AdminCall::Resume => json(store_drained(&host, false).await?),
         AdminCall::TransferLeader { group, to } => {
             json(replica(host, group)?.administer(Request::new(Operation::TransferLeader, to)).await?)
         }
@@ -81,6 +84,16 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
             json(timeout(limit, deleting).await.map_err(unfinished)??)
         }
     }
+}
+
+/// The error of `Host::drain` names a group and a timeout, neither of which concerns an operator.
+async fn store_drained(host: &RunningHost, is_drained: bool) -> Result<(), Error> {
+    drain::set_drained(host, is_drained).await.map_err(|e| match e {
+        Error::Undecided { why, .. } => {
+            Error::invalid(format!("it has taken effect, but a restart of the host will undo it: {why}"))
+        }
+        e => e,
+    })
 }
 
 /// The replica may not have been started yet, because `Partitions` joins at its leader's request.

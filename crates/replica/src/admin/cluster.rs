@@ -200,13 +200,13 @@ impl Cluster {
             .find_map(|peer| peer.error.as_deref())
     }
 
-    /// One of these hosts whose connection to host `id` has a fault, although both have answered.
+    /// One of these hosts whose connection to host `id` has a fault.
     pub fn complainant(&self, id: u64, among: &[u64], has_fault: fn(&PeerOverview) -> bool) -> Option<u64> {
         let complains = |other: &u64| {
             let mut peers = self.hosts.get(other).into_iter().flat_map(|host| &host.overview.peers);
             peers.any(|peer| peer.id == id && has_fault(peer))
         };
-        among.iter().copied().find(complains).filter(|_| self.hosts.contains_key(&id))
+        among.iter().copied().find(complains)
     }
 
     /// A host that can change a group: a member that runs it, preferably the leader, and `leaving`

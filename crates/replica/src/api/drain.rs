@@ -13,7 +13,7 @@ use crate::error::Error;
 const HANDOVERS_PER_TICK: usize = 128;
 
 /// Takes effect at once, even if it cannot be stored now. The write is then repeated later.
-pub(super) async fn set_drained(host: &RunningHost, is_drained: bool) -> Result<(), Error> {
+pub(crate) async fn set_drained(host: &RunningHost, is_drained: bool) -> Result<(), Error> {
     host.log(0)?;
     let context = host.context();
     event!(info, "maintenance", member = context.id, is_drained = is_drained);
@@ -26,7 +26,7 @@ fn must_hand_over(handle: &GroupHandle) -> bool {
     handle.view().is_ok_and(|view| view.leader == Some(handle.context().id) && view.voters.len() > 1)
 }
 
-pub(super) async fn await_handovers(host: &RunningHost) -> Result<(), Error> {
+pub(crate) async fn await_handovers(host: &RunningHost) -> Result<(), Error> {
     let context = host.context();
     let mut led: VecDeque<_> = host.replicas().into_values().flatten().filter(must_hand_over).collect();
     let mut deadline = after(context.settings.timeout);

@@ -4,7 +4,7 @@
 pub(crate) mod census;
 #[cfg(feature = "tls")]
 pub(crate) mod certificate_watch;
-mod drain;
+pub(crate) mod drain;
 pub(crate) mod group_handle;
 mod group_locks;
 pub(crate) mod host;

@@ -238,8 +238,8 @@ fn why_elections_fail(own: u64, members: &[MemberStatus], silent: &[u64]) -> Str
     } else if 2 * answering.len() <= voters.len() {
         format!(
             "the hosts of the voters {unanswered:?} can be reached but do not answer for this group, and the \
-             others are no majority. Check that they run it, on their own directories. If their data is gone \
-             for good, see \"Recovering from a lost quorum\" in the guide (`seawall recover`)"
+             others are no majority. Check that they run it, on their own directories. If they have \
+             deleted it, delete it here too. If their data is gone for good, see \"Recovering from a lost quorum\" in the guide (`seawall recover`)"
         )
     } else {
         "no election has succeeded, although a majority answers: see the other members' statuses".to_owned()
