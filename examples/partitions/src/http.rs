@@ -69,16 +69,16 @@ async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Stream> {
         let why = "this host is not part of the cluster: ask another".to_owned();
         return Err(Rejection::Failed { status: StatusCode::SERVICE_UNAVAILABLE, why });
     }
-    let not_found = |why: String| Rejection::Failed { status: StatusCode::NOT_FOUND, why };
-    let location = broker.host.locate(partition).await.map_err(|e| not_found(e.to_string()))?;
-    let mut hosts =
-        location.leader.into_iter().chain(location.voters).filter(|host| *host != broker.host.id());
-    let reading = broker.metadata.read_within(Duration::MAX, |metadata| {
-        hosts.find_map(|host| metadata.state.http_address(host).cloned())
-    });
+    let why = format!("no host serves partition {partition}");
+    let not_found = Rejection::Failed { status: StatusCode::NOT_FOUND, why };
+    let Ok(location) = broker.host.locate(partition).await else { return Err(not_found) };
+    // A replica without a leader may be stale, and name hosts that would redirect again.
+    let leader = location.leader.filter(|leader| *leader != broker.host.id());
+    let reading = broker.metadata.read_within(Duration::MAX, |it| it.state.http_address(leader?).cloned());
+    let why = format!("partition {partition} has no leader");
     Err(match reading.await? {
         Some(address) => Rejection::Elsewhere { url: format!("http://{address}{uri}") },
-        None => not_found(format!("partition {partition} is not here")),
+        None => Rejection::Failed { status: StatusCode::SERVICE_UNAVAILABLE, why },
     })
 }
 

@@ -4,9 +4,11 @@
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Json, Router, routing::get};
+use seawall::groups::KeyScope;
 use seawall_replica::{Error, Host, InMemory, Partitions, Replica};
 
 use crate::http::{Rejection, Reply};
+use crate::{Fallible, catalog};
 
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Messages(Vec<String>);
@@ -40,6 +42,19 @@ async fn consume(lists: Lists, Path((id, offset)): Path<(u64, usize)>) -> Reply<
 
 async fn delete(lists: Lists, Path(id): Path<u64>) -> Reply<()> {
     Ok(lists.delete(id).await?)
+}
+
+/// Whether that release has written the log. Marks any other log, which may lose its metadata group.
+pub(crate) fn owns_directory(host: &Host) -> Fallible<bool> {
+    let log = host.log().ok_or("the host has stopped")?;
+    let is_marked = log.get(KeyScope::Log, b"streams")?.is_some();
+    let is_old = !is_marked && log.group(catalog::GROUP).is_none() && !log.groups().is_empty();
+    if !is_marked && !is_old {
+        let mut batch = log.batch();
+        batch.put(KeyScope::Log, b"streams", b"")?;
+        log.commit(batch)?;
+    }
+    Ok(is_old)
 }
 
 pub(crate) async fn start(host: &Host) -> Result<Router, Error> {

@@ -101,8 +101,7 @@ async fn main() -> Fallible<()> {
     let options = HostOptions::new().cluster_name("broker").intended_voters(catalog::COPIES);
     let options = args.backups.iter().fold(options.tls(tls).admin(&args.admin), HostOptions::backup_dir);
     let host = options.start_in(&args.dir, log, (1..).zip(&args.hosts)).await?;
-    let groups = host.log().map(|log| log.groups()).unwrap_or_default();
-    let (broker, routes) = if args.in_memory || !(groups.is_empty() || groups.contains(&catalog::GROUP)) {
+    let (broker, routes) = if args.in_memory || in_memory::owns_directory(&host)? {
         (None, in_memory::start(&host).await?)
     } else {
         let broker = Broker::start(&host, args.create > 0).await?;

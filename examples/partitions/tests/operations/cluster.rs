@@ -63,6 +63,7 @@ struct Addresses {
 pub struct Cluster {
     addresses: BTreeMap<u64, Addresses>,
     processes: BTreeMap<u64, Child>,
+    frozen: Vec<Child>,
     mounted: Vec<PathBuf>,
     started: Instant,
     dir: TempDir,
@@ -72,6 +73,9 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for id in Vec::from_iter(self.processes.keys().copied()) {
             self.kill(id);
+        }
+        for process in &mut self.frozen {
+            drop(process.kill().and_then(|()| process.wait()));
         }
         for mounted in &self.mounted {
             drop(Command::new("umount").arg(mounted).status());
@@ -93,6 +97,7 @@ impl Cluster {
         Cluster {
             addresses: (1..=HOSTS).map(addresses).collect(),
             processes: BTreeMap::new(),
+            frozen: Vec::new(),
             mounted: Vec::new(),
             started: Instant::now(),
             dir,
@@ -145,6 +150,13 @@ impl Cluster {
         let mut process = self.processes.remove(&id).unwrap();
         assert!(Command::new("kill").arg(process.id().to_string()).status().unwrap().success());
         assert!(process.wait().unwrap().success());
+    }
+
+    /// Suspends a host, whose endpoint the commands then leave out.
+    pub fn freeze(&mut self, id: u64) {
+        let process = self.processes.remove(&id).unwrap();
+        assert!(Command::new("kill").args(["-STOP", &process.id().to_string()]).status().unwrap().success());
+        self.frozen.push(process);
     }
 
     pub fn kill(&mut self, id: u64) {

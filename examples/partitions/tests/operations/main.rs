@@ -255,3 +255,28 @@ fn a_cluster_without_a_metadata_group_keeps_its_partitions_in_memory() {
     assert_eq!(http(&cluster.http()[1], "GET /1", ""), Some((200, r#"["hello"]"#.to_owned())));
     assert_eq!(http(&cluster.http()[1], "GET /2", "").unwrap().0, 404);
 }
+
+#[test]
+fn a_host_that_has_left_the_metadata_group_restarts_with_its_partitions() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 2);
+    assert_eq!(http(&cluster.http()[0], "POST /1", "hello").unwrap().0, 200);
+    start_new(&mut cluster, 4);
+    cluster.run("move 0 --from 1 --to 4", 0);
+    cluster.run("status --wait 120", 0);
+    cluster.stop(1);
+    cluster.start(1, 0);
+    wait_until(&cluster, "host 1 serves again", || {
+        http(&cluster.http()[0], "GET /1/0", "") == Some((200, "hello".to_owned()))
+    });
+}
+
+#[test]
+fn a_host_that_has_just_frozen_is_noticed_without_its_endpoint() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 2);
+    sleep(Duration::from_secs(3));
+    cluster.freeze(3);
+    assert!(cluster.run("status", 3).contains("the replica on host 3"));
+    cluster.run("drain 1 --dry-run", 3);
+}
