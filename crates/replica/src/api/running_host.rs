@@ -142,7 +142,8 @@ impl RunningHost {
         let Position { index: applied, term } = state.applied();
         let has_digest = state.digest().map_err(|e| refused(e.into()))?.is_some();
         let is_stream = state.stream_bounds().is_some();
-        let config = node_config(context).retain_entries(is_stream).sync_on_request(state.is_durable());
+        let config = if is_stream { stream_config(context) } else { node_config(context) };
+        let config = config.sync_on_request(state.is_durable());
         let config = config.state_machine(applied, term, storage.conf_state());
         let stored = StoredEntries::estimate(&storage, applied);
         // A stream's own retention limits its bytes.
@@ -332,6 +333,12 @@ fn node_config(context: &Context) -> NodeConfig {
         .max_apply_size(context.settings.limits.apply_batch_bytes)
         .max_unapplied_size(context.settings.limits.unapplied_bytes)
         .max_entry_size(context.settings.largest_command + ENTRY_ENVELOPE_BYTES)
+}
+
+/// A new member of a stream may lack gigabytes of entries. Raft reads a whole window of them in one
+/// turn of the driver, while commands wait, so the window is small.
+fn stream_config(context: &Context) -> NodeConfig {
+    node_config(context).retain_entries(true).max_message_size(256 << 10).max_inflight_messages(16)
 }
 
 /// Frees the segments and snapshot files that no group needs, for as long as the host runs.
