@@ -103,10 +103,10 @@ impl HostOptions {
     /// Whether [durable](crate::Durable) state machines do without snapshot files. The default is
     /// false. Other state machines are not affected.
     ///
-    /// When a snapshot would be due, the host calls [`Durable::sync`](crate::Durable::sync) instead,
-    /// and compacts the log. It sends a [view](StateMachine::snapshot_view) of the database to a
-    /// member that needs a snapshot. A state machine that lacks one of these two methods fails to
-    /// start.
+    /// When a snapshot would be due, the host calls [`Durable::sync`](crate::Durable::sync)
+    /// instead, and compacts the log. It sends a [view](StateMachine::snapshot_view) of the
+    /// database to a member that needs a snapshot. A state machine that lacks one of these two
+    /// methods fails to start.
     ///
     /// The hosts of a group can turn the option on or off one at a time, once all of them speak
     /// protocol 4. **The log alone then no longer restores the group**: see [large

@@ -35,7 +35,7 @@ impl Broker {
 
     /// Insists, which is safe because a second copy of the change has no effect.
     pub(crate) async fn create_first_topic(&self, partitions: u64) -> Result<(), Error> {
-        while partitions > 0 {
+        loop {
             let (name, retention) = ("default".to_owned(), Retention::default());
             let change = Change::CreateTopic { name, partitions, retention, hosts: vec![1, 2, 3] };
             match self.metadata.propose(change).await {
@@ -43,7 +43,6 @@ impl Broker {
                 done => return done,
             }
         }
-        Ok(())
     }
 
     /// Returns when the host has been retired, or its replica of the metadata has ended otherwise.

@@ -1,5 +1,5 @@
-//! The broker of release 4c428eef, which still runs the clusters that it has founded. A partition is
-//! a list in memory. There are no topics, and a host without the partition answers 404.
+//! The broker of release 4c428eef, which still runs the clusters that it has founded. A partition
+//! is a list in memory. There are no topics, and a host without the partition answers 404.
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -44,7 +44,7 @@ async fn delete(lists: Lists, Path(id): Path<u64>) -> Reply<()> {
     Ok(lists.delete(id).await?)
 }
 
-/// Whether that release has written the log. Marks any other log, which may lose its metadata group.
+/// Whether that release has written the log. Marks any other, which may lose its metadata group.
 pub(crate) fn owns_directory(host: &Host) -> Fallible<bool> {
     let log = host.log().ok_or("the host has stopped")?;
     let is_marked = log.get(KeyScope::Log, b"streams")?.is_some();

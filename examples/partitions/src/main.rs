@@ -84,7 +84,9 @@ async fn stop_signal() -> std::io::Result<()> {
 /// Ends only with an error. A retired host keeps running until it is stopped.
 async fn maintain(broker: Option<Broker>, args: &Args) -> Fallible<()> {
     if let Some(broker) = broker {
-        broker.create_first_topic(args.create).await?;
+        if args.create > 0 {
+            broker.create_first_topic(args.create).await?;
+        }
         broker.follow_catalog(&args.http).await?;
     }
     std::future::pending().await

@@ -270,8 +270,8 @@ impl NodeConfig {
 
     /// For a database that is durable only when it is told to sync. With snapshots on demand,
     /// [`Output::wanted_snapshot`](super::Output::wanted_snapshot) then names an index to report as
-    /// durably applied. A node that [repairs](NodeConfig::repair_from_peers) also accepts a database
-    /// that is older than the log's start, and fetches a peer's snapshot.
+    /// durably applied. A node that [repairs](NodeConfig::repair_from_peers) also accepts a
+    /// database that is older than the log's start, and fetches a peer's snapshot.
     #[doc(hidden)]
     pub fn sync_on_request(mut self, on: bool) -> Self {
         self.syncs_on_request = on;

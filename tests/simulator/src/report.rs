@@ -30,7 +30,7 @@ pub enum Property {
     FreshReads,
     /// A command is applied at most once, and its answer is that of this application.
     ExactlyOnce,
-    /// A stream's offsets are dense and equal on all members, and each member can read its messages.
+    /// A stream's offsets are dense and equal on all members, and each can read its messages.
     StreamOffsets,
     /// A stream drops only the messages that a trim has named.
     StreamRetention,

@@ -108,9 +108,9 @@ pub(super) fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize
         plan.hint =
             Some("no host sets `HostOptions::intended_voters`: give the number with --voters".to_owned());
     }
-    let is_chosen = |id: &u64| only.is_empty() || only.contains(id);
-    let has_more = |id: &u64| voters.is_some_and(|voters| cluster.groups[id].view.voters.len() > voters);
-    let larger: Vec<u64> = cluster.groups.keys().copied().filter(is_chosen).filter(has_more).collect();
+    let chosen = cluster.groups.iter().filter(|(id, _)| only.is_empty() || only.contains(id));
+    let larger = chosen.filter(|(_, group)| voters.is_some_and(|voters| group.view.voters.len() > voters));
+    let larger: Vec<u64> = larger.map(|(id, _)| *id).collect();
     if !larger.is_empty() {
         plan.hint = Some(format!(
             "more voters remain in {}, because this command removes none. Your program can, with \

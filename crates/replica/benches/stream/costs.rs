@@ -63,7 +63,7 @@ impl Load {
         Ok(peak)
     }
 
-    /// Prints the rate and the latencies, and the bytes written if three members did all the writing.
+    /// Prints the rate and the latencies, and the bytes written if only three members wrote.
     async fn finish(mut self, phase: &str, has_three_members: bool) -> Result<(), Failure> {
         self.is_over.store(true, Ordering::Relaxed);
         let seconds = self.began.elapsed().as_secs_f64();

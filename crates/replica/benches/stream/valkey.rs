@@ -135,8 +135,10 @@ impl Connection for ValkeyConnection {
         for message in BATCH {
             self.send(&[b"XADD", b"stream", b"*", b"m", message]).await?;
         }
+        // A replica answers the first request before its sync, and reports that a second later.
+        self.send(&[b"WAIT", b"1", b"0"]).await?;
         self.send(&[b"WAITAOF", b"1", b"1", b"0"]).await?;
-        self.receive(BATCH.len() as i64 + 1, |_| {}).await
+        self.receive(BATCH.len() as i64 + 2, |_| {}).await
     }
 
     async fn consume(&mut self) -> Result<u64, Failure> {

@@ -118,8 +118,9 @@ impl Stream {
     /// [`HostOptions::largest_command`](crate::HostOptions::largest_command).
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an empty batch; otherwise as [`Replica::propose`]. Appending the batch
-    /// again after [`Error::Undecided`] may duplicate it; [`Stream::append_once`] avoids that.
+    /// [`Error::Invalid`] for an empty batch; otherwise as [`Replica::propose`]. Appending the
+    /// batch again after [`Error::Undecided`] may duplicate it; [`Stream::append_once`] avoids
+    /// that.
     pub async fn append(&self, messages: &[impl AsRef<[u8]> + Sync]) -> Result<Range<u64>, Error> {
         self.append_batch(None, messages).await
     }
@@ -191,15 +192,16 @@ impl Stream {
     }
 
     /// Reads committed messages from this member's log, starting at `offset`, or at the stream's
-    /// first message if `offset` was trimmed. Returns as many batches as fit into about `max_bytes`,
-    /// but at least one message if this member has any. The result ends before a corrupt batch.
+    /// first message if `offset` was trimmed. Returns as many batches as fit into about
+    /// `max_bytes`, but at least one message if this member has any. The result ends before a
+    /// corrupt batch.
     ///
     /// The call contacts no other member, so it may miss the newest messages: see
     /// [`Stream::wait_for`].
     ///
     /// # Errors
-    /// [`Error::Unavailable`] while the first batch is corrupt here; [`Error::Storage`]; or the reason
-    /// why the replica has ended.
+    /// [`Error::Unavailable`] while the first batch is corrupt here; [`Error::Storage`]; or the
+    /// reason why the replica has ended.
     pub async fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<StreamMessage>, Error> {
         let messages = self.search(move |reader| reader.read(offset, max_bytes)).await?;
         // Corruption that stops this member from applying must not look like the stream's end.

@@ -256,9 +256,10 @@ pub trait Durable {
     /// Makes all committed transactions survive a power failure, because the log is about to be
     /// compacted behind them. A database that syncs each commit just returns `Ok(())`.
     ///
-    /// Only a host with [`HostOptions::snapshots_on_demand`](crate::HostOptions::snapshots_on_demand)
-    /// calls this, and never within a transaction. The default fails, so that no log is compacted
-    /// behind a database that has made no such promise.
+    /// Only a host with
+    /// [`HostOptions::snapshots_on_demand`](crate::HostOptions::snapshots_on_demand) calls this,
+    /// and never within a transaction. The default fails, so that no log is compacted behind a
+    /// database that has made no such promise.
     ///
     /// # Errors
     /// Those of the database.

@@ -39,7 +39,7 @@ impl Pipe {
         (writer, PipeReader { pipe: Arc::clone(self), chunk: io::Cursor::default() })
     }
 
-    /// Fails both ends, except that a complete snapshot can still be read. The first reason is kept.
+    /// Fails both ends, but a complete snapshot can still be read. The first reason is kept.
     pub(super) fn fail(&self, why: impl ToString) {
         self.state.lock().broken.get_or_insert_with(|| why.to_string());
         self.changed.notify_all();
@@ -127,7 +127,7 @@ mod tests {
     fn only_a_finished_writer_ends_the_data() {
         for is_finished in [true, false] {
             let (mut writer, mut reader) = Arc::new(Pipe::default()).ends();
-            let data: Vec<u8> = (0..3 * CHUNK + 5).map(|at| (at % 251) as u8).collect();
+            let data: Vec<u8> = (0..3 * CHUNK + 5).map(|at| u8::try_from(at % 251).unwrap()).collect();
             let expected = data.clone();
             let writing = std::thread::spawn(move || {
                 writer.write_all(&data).unwrap();

@@ -7,8 +7,8 @@
 use super::led_group::LedGroup;
 use crate::wire::protocol::Protocol;
 
-/// The ticks for which commands wait for a founder that has not stored the first entry. One that starts
-/// just after the election needs three.
+/// The ticks for which commands wait for a founder that has not stored the first entry. One that
+/// starts just after the election needs three.
 const MEETING_TICKS: u64 = 4;
 
 /// The ticks for which they wait for the registry, which takes four round trips.

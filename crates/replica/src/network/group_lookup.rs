@@ -59,7 +59,7 @@ fn frame(group: u64, lookup: GroupLookup) -> Frame {
     Frame { group, stamp: Stamp::default(), body: Body::GroupLookup(lookup) }
 }
 
-/// Asks all hosts, and passes each answer to `is_enough` until that returns true, or the time is up.
+/// Asks all hosts, and passes each answer to `is_enough` until that is true, or the time is up.
 async fn ask_all(network: &Network, group: u64, mut is_enough: impl FnMut(HostAnswer) -> bool) {
     let mut hosts = network.peer_ids();
     let mut pending = network.lookups().begin(hosts.len());
@@ -104,8 +104,9 @@ pub(crate) async fn is_founded(network: &Network, group: u64) -> bool {
     is_protected
 }
 
-/// The hosts that an entry would not reach by the deadline, because earlier ones fill the connection.
-/// A question stands in for that entry. A host that is down, or of an older protocol, is not named.
+/// The hosts that an entry would not reach by the deadline, because earlier ones fill the
+/// connection. A question stands in for that entry. A host that is down, or of an older protocol,
+/// is not named.
 #[cfg(feature = "admin")]
 pub(crate) async fn congested_hosts(
     network: &Network,

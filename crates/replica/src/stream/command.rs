@@ -1,4 +1,4 @@
-//! The commands of a stream and their answers, and their encodings. `docs/FORMAT.md` specifies them.
+//! The commands of a stream, their answers and their encodings, which `docs/FORMAT.md` specifies.
 
 use std::ops::Range;
 
@@ -71,7 +71,7 @@ pub struct StreamCommand {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamAnswer {
-    /// The offsets of the batch, which may have been appended earlier; otherwise those of the stream.
+    /// The offsets of the batch, which may have been appended earlier, or else of the stream.
     Offsets(Range<u64>),
     /// The batch was appended earlier, and the table no longer has its offsets.
     AppendedEarlier,

@@ -13,8 +13,6 @@ use crate::random::Random;
 use crate::report::{self, Property, fail};
 
 fn stream_of(handle: &Handle) -> Stream {
-    // That call takes only a bare `StreamState`, and does the same.
-    report::called("Replica::stream");
     Stream::of(&handle.replica)
 }
 
