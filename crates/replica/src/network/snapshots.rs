@@ -99,13 +99,20 @@ async fn send(
     let has_end_frame = length == SnapshotData::UNKNOWN_LENGTH;
     let body = Body::Snapshot { length, message: Box::new(snapshot.message().clone()) };
     // A view may take longer for its first bytes than the receiver would wait.
-    let (mut snapshot, mut chunk) = read_chunk(network, snapshot).await?;
+    let (snapshot, early_chunk) = match has_end_frame {
+        true => read_chunk(network, snapshot).await.map(|(snapshot, chunk)| (snapshot, Some(chunk)))?,
+        false => (snapshot, None),
+    };
     let Outgoing { stream: mut connection, versions, .. } =
         connect(network, &peer, Purpose::Snapshot).await?;
     let required = if has_end_frame { Protocol::V4 } else { stamp.protocol() };
     if !versions.protocol.includes(required) {
         return Err(UnloadableSnapshot::Protocol { required, spoken: versions.protocol }.into());
     }
+    let (mut snapshot, mut chunk) = match early_chunk {
+        Some(chunk) => (snapshot, chunk),
+        None => read_chunk(network, snapshot).await?,
+    };
     // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
     check_snapshot(&chunk, versions.protocol, versions.application)?;
     let mut bytes = Vec::new();

@@ -6,7 +6,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Error, HostOptions};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GROUP, How, Journal, once, status_says};
+use crate::cluster::{Cluster, GROUP, How, Journal, address, once, status_says};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -25,7 +25,10 @@ async fn two_restarted_empty_members() -> Cluster {
     cluster.servers.retain(|id, _| *id == 1);
     let mut disks = Vec::new();
     for id in [2, 3] {
+        // A founder that reaches member 1 at once joins instead.
+        cluster.mesh.cut(&address(id));
         cluster.start(id, SimDisk::new(), How::Create(3)).await;
+        cluster.mesh.heal();
         status_says(cluster.replica(id), "until a leader has registered it").await;
         sleep(Duration::from_secs(1)).await;
         disks.push((id, cluster.kill(id, CrashStyle::KeepAll)));
