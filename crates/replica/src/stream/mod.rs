@@ -14,7 +14,7 @@
 //!
 //! 1. *Entries describe themselves.* The leader's [`sequencer`] stamps each command with its
 //!    offset, the bytes before it and a time, and strips the messages that would not be appended.
-//!    So the [`reader`] finds a message by a binary search in the log, and needs no index of its own.
+//!    So the [`reader`] finds a message by a binary search in the log, without an index.
 //! 2. *A stamp is what applying will find.* The sequencer starts when its leader has applied all
 //!    earlier entries, and runs the same code ahead of the commit. A later leader keeps or drops a
 //!    suffix of the log, which leaves the rest true. Each member checks each stamp when it applies.

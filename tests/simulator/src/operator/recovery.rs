@@ -267,8 +267,9 @@ async fn follow_advice_for(
     if !group.is_placed_on(server.id) {
         let may_have_it = server.volume().incarnations.contains_key(&group.group);
         let is_left = may_have_it && process.call(process.delete_unplaced(group.group)).await == Some(false);
-        // The error of a poisoned log says to open it again.
-        let must_restart = is_left && server.conditions.with(|now| now.had_disk_error);
+        // The error of a poisoned log says to open it again. The failed deletion may look done.
+        let is_poisoned = process.service().is_some_and(|it| it.log.wal().health().poisoned.is_some());
+        let must_restart = (is_left || is_poisoned) && server.conditions.with(|now| now.had_disk_error);
         if must_restart {
             world.restart(server);
         }
