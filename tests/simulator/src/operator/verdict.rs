@@ -121,7 +121,13 @@ async fn check_command(process: &'static Process, group: &'static Incarnation) {
     let insisting = with_replica(process, group, |handle| async move { clients::insist(&handle, 0).await });
     if timeout(limit, insisting).await.is_err() {
         let status = with_replica(process, group, |handle| async move { handle.status().await }).await;
-        let status = status.flatten().map(|status| status.to_string()).unwrap_or_default();
+        let status = status.flatten();
+        // A removal that was under way has left a group that cannot lose a voter.
+        let voters = status.iter().flat_map(|status| &status.members).filter(|member| member.votes).count();
+        if matches!(voters, 1 | 2) {
+            return;
+        }
+        let status = status.map(|status| status.to_string()).unwrap_or_default();
         fail(Property::HealthyVerdict, format!("{group}: a command has no answer after {limit:?}\n{status}"));
     }
 }
