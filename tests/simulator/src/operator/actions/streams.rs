@@ -49,6 +49,12 @@ impl Step {
             let command = Command { incarnation: stream.number, id, kind: CommandKind::Plain, padding };
             self.send_until_answered(stream, BatchId { producer, sequence }, command, forks).await?;
             sleep(pause).await;
+            // The table has three producers then.
+            if self.world.scenario.has_tiny_limits && self.random.one_in(5) {
+                for _ in 0..3 {
+                    self.call_member(stream, registering).await;
+                }
+            }
         }
         Some(())
     }
