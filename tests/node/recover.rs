@@ -525,7 +525,8 @@ fn every_refusal_is_actionable() {
              `WriteBatch::set_conf_state`",
         ),
     ];
-    check(include_str!("../../src/raft/lost_quorum/error.rs"), "RecoverError", &all, &[]);
+    let unreached = [("CatchingUp", "needs a replicated stream: `seawall-replica` tests it in `streams.rs`")];
+    check(include_str!("../../src/raft/lost_quorum/error.rs"), "RecoverError", &all, &unreached);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What Linux knows about this process and its disk. Other systems give `None`.
+//! Linux's counters for this process and its disk. Other systems give `None`.
 
 const SECTOR_BYTES: u64 = 512;
 

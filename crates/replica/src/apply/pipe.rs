@@ -19,7 +19,7 @@ struct PipeState {
     chunk: Option<Vec<u8>>,
     /// Set after the last chunk.
     is_complete: bool,
-    /// Why nothing more passes: one end has been dropped, or the transfer has been given up.
+    /// Why nothing more passes: one end has been dropped, or the transfer has been abandoned.
     broken: Option<String>,
 }
 

@@ -100,7 +100,7 @@ impl ViewOffer {
 
 impl Capture {
     /// Offers the view of the state at `index`, and returns when it has been dropped. The transfer
-    /// is given up as soon as `check` fails. The error is only that of the view itself.
+    /// is abandoned as soon as `check` fails. The error is only that of the view itself.
     pub(super) async fn offer(
         self,
         index: u64,

@@ -216,7 +216,10 @@ fn space_bound(world: &World, server: &Server) -> u64 {
     let live = world.groups_on(server).into_iter().map(|group| {
         let history = group.history();
         let overhead = 8192 + 200 * history.len();
+        // No trim reaches a stream's removed replica, which stays until the application deletes it.
+        let keeps_all = scenario.is_stream(group.group) && !group.membership().newest().has(server.id);
         let allowance = match scenario.has_short_log {
+            _ if keeps_all => u64::MAX,
             // The sizes of entries are estimated within one batch.
             true => {
                 2 * (SHORT_LOG_BYTES + scenario.state_bytes + overhead + scenario.largest_command) + (1 << 20)
