@@ -81,8 +81,9 @@ async fn wait_for_repair(id: u64, replica: &Replica<Ledger>, dir: &Path) -> Fall
     let is_repaired = async || Fallible::Ok(replica.status().await?.node.repaired > 0);
     while !is_repaired().await? {
         // A purge moves entries, and then frees their old copies without reading them again.
-        if seawall::raft::verify(dir)?.verdict() != Verdict::Damaged && !is_repaired().await? {
-            corrupt(dir, id)?;
+        let is_intact = seawall::raft::verify(dir)?.verdict() != Verdict::Damaged && !is_repaired().await?;
+        // No file has the order while it is being moved or repaired.
+        if is_intact && corrupt(dir, id).is_ok() {
             println!(
                 "member {id}: that copy of order {id} was no longer needed; flipped a byte of the present one"
             );
