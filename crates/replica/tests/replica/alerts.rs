@@ -21,6 +21,9 @@ use crate::tls::Authority;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/metrics/alerts.yml");
 
+/// The scrapes of an hour, including both ends.
+const SCRAPES: usize = 61;
+
 fn recorder() -> PrometheusRecorder {
     let builder =
         PrometheusBuilder::new().set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &[0.1, 1.0]);
@@ -35,13 +38,21 @@ fn samples(recorder: &PrometheusRecorder) -> BTreeMap<String, String> {
 
 /// Asserts that exactly these alerts fire when the metrics have stayed as they are for an hour.
 fn assert_firing(recorder: &PrometheusRecorder, alerts: &[&str]) {
-    let series = |(series, value)| json!({ "series": series, "values": format!("{value}+0x60") });
+    assert_firing_after(&vec![samples(recorder); SCRAPES], alerts);
+}
+
+/// Asserts that exactly these alerts fire after these scrapes, which are a minute apart.
+fn assert_firing_after(scrapes: &[BTreeMap<String, String>], alerts: &[&str]) {
+    let series = |series: &String| {
+        let values = scrapes.iter().map(|scrape| scrape.get(series).map_or("_", String::as_str));
+        json!({ "series": series, "values": values.collect::<Vec<_>>().join(" ") })
+    };
     let firing = |name| json!({ "labels": format!("{{alertname=\"Seawall{name}\"}}"), "value": 1 });
     let test = json!({
         "rule_files": [RULES],
         "tests": [{
             "interval": "1m",
-            "input_series": samples(recorder).into_iter().map(series).collect::<Vec<_>>(),
+            "input_series": scrapes[SCRAPES - 1].keys().map(series).collect::<Vec<_>>(),
             "promql_expr_test": [{
                 "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
                 "eval_time": "1h",
@@ -130,7 +141,15 @@ async fn a_full_disk_alerts() {
         cluster.replica(leader).propose(Note(command, 50_000)).await.unwrap();
     }
     sleep(Duration::from_secs(15)).await;
-    assert_firing(&recorder, &["Full"]);
+    // The paused replica is silent between its attempts to write, so that a single scrape may or
+    // may not count its group as degraded.
+    let mut scrapes = Vec::new();
+    for _ in 0..SCRAPES {
+        scrapes.push(samples(&recorder));
+        sleep(Duration::from_secs(1)).await;
+    }
+    // Each attempt to preallocate a segment counts as a background error.
+    assert_firing_after(&scrapes, &["BackgroundErrors", "Full"]);
 }
 
 /// In real time, in which the log measures the age of a write.
