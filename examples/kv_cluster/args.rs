@@ -77,7 +77,7 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
     let fault = options.get("--fault").map(|name| Fault::parse(name)).transpose()?;
     if !options.contains_key("--id") {
         if fault.is_some() {
-            return Err("--fault applies only to a node (--id): this crash test would not detect the bug, but `torture` does".into());
+            return Err("--fault applies only to a node (--id): use `durable_kv --fault` or `torture` to see it detected".into());
         }
         return Ok(Command::Trial(Trial {
             input: options.remove("--input").map_or_else(|| PathBuf::from("."), PathBuf::from),

@@ -10,7 +10,7 @@ use seawall_example_kv::Fallible;
 use seawall_example_kv::client::Client;
 
 use crate::args::ClientArgs;
-use crate::node::groups;
+use crate::node::GROUPS;
 
 /// `kv_cluster client ...`
 pub(crate) fn run(args: &ClientArgs) -> Fallible<()> {
@@ -39,7 +39,7 @@ pub(crate) fn run(args: &ClientArgs) -> Fallible<()> {
         }
         ["learner" | "voter" | "remove" | "lead", _] => {
             let order = args.words.join(" ");
-            groups().try_for_each(|group| client.order(group, &order, Duration::from_secs(30)))?;
+            GROUPS.into_iter().try_for_each(|group| client.order(group, &order, Duration::from_secs(30)))?;
         }
         _ => return Err(crate::args::USAGE.into()),
     }

@@ -5,16 +5,15 @@
 //! the files of a directory into them (this repository, or `--input DIR`). It kills the leader
 //! during the load, keeps one node down until it needs a snapshot to catch up, and kills all nodes
 //! at once. Finally, it compares every node's state with the files, byte for byte. The exit status
-//! is 0 only if no acknowledged write is lost or wrong.
+//! is 0 only if no acknowledged write is lost or wrong, and no read was stale.
 //!
 //! ```text
 //!   orchestrator ──starts, kills──> node 1   node 2   node 3        each: one log, five groups (meta, data 2..=5)
 //!        └── clients ──put, get, status, dump (TCP)──┘   └── members (TCP) ──┘
 //! ```
 //!
-//! `node` has the log and its groups, and `machine` the state machine. The other modules implement
-//! the crash test, and the client protocol is in `examples/kv`. To build your own service, start
-//! from `examples/jobs`.
+//! `node` has the log and its groups, and `machine` the state machine. The crash test and the
+//! client protocol are in `examples/kv`. To build your own service, start from `examples/jobs`.
 //!
 //! The same binary runs a single node: `kv_cluster --id 1 --listen ADDR --peers
 //! 1=ADDR,2=ADDR,3=ADDR --data DIR`, and acts as a client of it: `kv_cluster client ADDR,...
@@ -38,7 +37,7 @@ fn main() -> ExitCode {
             println!("{}\n{}", args::USAGE, host_args::USAGE);
             Ok(true)
         }
-        Command::Trial(trial) => crash_test::run(&trial),
+        Command::Trial(trial) => crash_test::run(trial),
         Command::Node { node, host, snapshot_every } => {
             node::run(&node, &host, snapshot_every).map(|()| true)
         }

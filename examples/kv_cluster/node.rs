@@ -12,10 +12,10 @@ use seawall_example_kv::{Fallible, cluster};
 use crate::machine::Map;
 
 /// The group that stores the cluster's metadata.
-pub(crate) const META: u64 = 1;
+const META: u64 = 1;
 /// The groups among which keys are distributed by hash.
-pub(crate) const DATA: [u64; 4] = [2, 3, 4, 5];
-const GROUPS: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
+const DATA: [u64; 4] = [2, 3, 4, 5];
+pub(crate) const GROUPS: [u64; 5] = [META, DATA[0], DATA[1], DATA[2], DATA[3]];
 /// Prefix of the keys in the meta group.
 pub(crate) const META_PREFIX: &str = "meta/";
 
@@ -26,11 +26,6 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// Large enough for the largest input file and its path, with some margin.
 const LARGEST_COMMAND: u64 = 10 << 20;
 const SEGMENT: u64 = 32 << 20;
-
-/// All groups.
-pub(crate) fn groups() -> impl Iterator<Item = u64> {
-    GROUPS.into_iter()
-}
 
 /// A group's display name.
 pub(crate) fn name_of(group: u64) -> String {

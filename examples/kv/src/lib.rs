@@ -13,7 +13,7 @@ mod load;
 #[cfg(feature = "replica")]
 pub mod replica;
 pub mod report;
-pub mod scenario;
+mod scenario;
 pub mod trial;
 pub mod wire;
 
@@ -47,7 +47,7 @@ pub fn run(
             println!("{}", format!("{}\n{more_usage}", args::usage(name)).trim_end());
             Ok(true)
         }
-        Command::Trial(trial) => trial::run(&trial),
+        Command::Trial(trial) => trial::run(&trial, &trial::Plan::default()),
         Command::Node(node) => run_node(node).map(|()| true),
     }
 }

@@ -1,8 +1,9 @@
-//! The clients of the crash test: writers that store counters, and readers that detect stale reads.
+//! The clients of the crash test: writers that store counters and files, and readers that detect
+//! stale reads.
 //!
-//! Each key has one writer, which puts the values 1, 2, 3, ... of that key. A read that begins
-//! after the put of `n` was acknowledged, or after another read has returned `n`, must return `n`
-//! or more, and nothing that was not put yet.
+//! Each counter has one writer, which puts the values 1, 2, 3, ... under its key. A read that
+//! begins after the put of `n` was acknowledged, or after another read has returned `n`, must
+//! return `n` or more, and nothing that was not put yet.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,8 +32,9 @@ struct Key {
 }
 
 /// Everything that the clients share.
-pub(crate) struct Load {
+pub(crate) struct Load<'a> {
     keys: Vec<Key>,
+    files: &'a BTreeMap<String, Vec<u8>>,
     addresses: BTreeMap<u64, SocketAddr>,
     stop: AtomicBool,
     pub(crate) puts: AtomicU64,
@@ -42,11 +44,16 @@ pub(crate) struct Load {
     wrong: Mutex<Vec<String>>,
 }
 
-impl Load {
-    pub(crate) fn new(addresses: &BTreeMap<u64, SocketAddr>) -> Self {
-        let key = |n| Key { name: format!("key {n:04}"), sent: AtomicU64::new(0), known: AtomicU64::new(0) };
+impl<'a> Load<'a> {
+    pub(crate) fn new(
+        addresses: &BTreeMap<u64, SocketAddr>,
+        key_of_counter: fn(usize) -> String,
+        files: &'a BTreeMap<String, Vec<u8>>,
+    ) -> Self {
+        let key = |n| Key { name: key_of_counter(n), sent: AtomicU64::new(0), known: AtomicU64::new(0) };
         Load {
             keys: (0..KEYS).map(key).collect(),
+            files,
             addresses: addresses.clone(),
             stop: AtomicBool::new(false),
             puts: AtomicU64::new(0),
@@ -55,12 +62,13 @@ impl Load {
         }
     }
 
-    /// Runs the clients for as long as the closure runs. On return, every put has either been
-    /// acknowledged or recorded as a violation.
+    /// Runs the clients until the closure has returned and all files are stored. On return, every
+    /// put has either been acknowledged or recorded as a violation.
     pub(crate) fn during<T>(&self, scenario: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             for n in 0..WRITERS {
                 scope.spawn(move || self.write(n));
+                scope.spawn(move || self.store_files(n));
             }
             for n in 0..READERS {
                 scope.spawn(move || self.read(n));
@@ -75,7 +83,8 @@ impl Load {
     pub(crate) fn expected(&self) -> BTreeMap<String, Vec<u8>> {
         let last = |key: &Key| key.known.load(Ordering::SeqCst);
         let written = self.keys.iter().filter(|key| last(key) > 0);
-        written.map(|key| (key.name.clone(), value(&key.name, last(key)))).collect()
+        let counters = written.map(|key| (key.name.clone(), value(&key.name, last(key))));
+        counters.chain(self.files.clone()).collect()
     }
 
     /// The violations found so far.
@@ -111,6 +120,17 @@ impl Load {
             if n % READ_AFTER == 0 {
                 self.check(&mut client, key, *other);
             }
+        }
+    }
+
+    fn store_files(&self, writer: usize) {
+        let mut client = Client::new(&self.addresses);
+        let mine = self.files.iter().skip(writer).step_by(WRITERS);
+        for ((name, content), at) in mine.zip(self.addresses.keys().cycle()) {
+            if let Err(e) = client.put(*at, name, content, PUT_WITHIN) {
+                return self.record_violation(format!("put of a file: {e}"));
+            }
+            self.puts.fetch_add(1, Ordering::Relaxed);
         }
     }
 

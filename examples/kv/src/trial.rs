@@ -14,23 +14,55 @@ use crate::members_key;
 use crate::report::{NodeReport, table};
 use crate::scenario::{Differences, Scenario};
 
-/// The Raft groups that every node runs. Keys are distributed among them by hash.
+/// The Raft groups of the default [`Plan`]. Keys are distributed among them by hash.
 pub const GROUPS: [u64; 4] = [1, 2, 3, 4];
-/// All nodes; the last one joins later.
-const NODES: [u64; 4] = [1, 2, 3, 4];
 const FIRST: [u64; 3] = [1, 2, 3];
 const JOINING: u64 = 4;
 const LEAVING: u64 = 1;
+/// A cold start may take this many terms, plus one per second. More indicates an election bug.
+const MAX_TERMS: u64 = 5;
 /// The timeout of an admin command.
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
-/// The minimum number of puts and of checked reads for a meaningful run.
-const MIN_OPERATIONS: u64 = 800;
-/// The timeout for reaching [`MIN_OPERATIONS`] and for compaction. It is generous because a slow
-/// disk may acknowledge only twenty puts per second.
+/// The timeout for reaching [`Plan::min_operations`] and for compaction. It is generous because a
+/// slow disk may acknowledge only twenty puts per second.
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
 
+/// What differs between the crash tests of the examples.
+pub struct Plan {
+    /// The Raft groups that every node runs.
+    pub groups: &'static [u64],
+    pub name_of_group: fn(u64) -> String,
+    /// The key of the `n`th counter. Every group must get some of these keys.
+    pub key_of_counter: fn(usize) -> String,
+    /// Values that are stored once, while the counters are written.
+    pub files: BTreeMap<String, Vec<u8>>,
+    /// More command-line arguments for every node.
+    pub node_args: Vec<String>,
+    /// How often the node that leads the most groups is killed.
+    pub leader_kills: usize,
+    /// The minimum number of puts and of checked reads for a meaningful run.
+    pub min_operations: u64,
+    /// Whether a fourth node joins, and the first one leaves.
+    pub replaces_a_member: bool,
+}
+
+impl Default for Plan {
+    fn default() -> Self {
+        Plan {
+            groups: &GROUPS,
+            name_of_group: |group| format!("data {group}"),
+            key_of_counter: |n| format!("key {n:04}"),
+            files: BTreeMap::new(),
+            node_args: Vec::new(),
+            leader_kills: 2,
+            min_operations: 800,
+            replaces_a_member: true,
+        }
+    }
+}
+
 /// Runs the crash test. Returns whether nothing was lost, wrong or stale.
-pub fn run(trial: &Trial) -> Fallible<bool> {
+pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
     let scratch;
     let data = match &trial.data {
         Some(dir) => dir.clone(),
@@ -39,26 +71,27 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
             scratch.path().to_owned()
         }
     };
-    let cluster = Cluster::new(data, &NODES)?;
-    let load = Load::new(&cluster.addresses);
-    let fault = trial.fault;
-    let scenario = &mut Scenario::new(cluster, &GROUPS, move |id| node_args(id, fault));
+    let nodes = Vec::from_iter(FIRST.into_iter().chain(plan.replaces_a_member.then_some(JOINING)));
+    let cluster = Cluster::new(data, &nodes)?;
+    let load = Load::new(&cluster.addresses, plan.key_of_counter, &plan.files);
+    let args = nodes.iter().map(|&id| (id, node_args(id, trial.fault, plan))).collect();
+    let scenario = &mut Scenario::new(cluster, plan.groups, args);
     cold_start(scenario)?;
     let done = load.during(|| {
         if trial.fault.is_none() {
-            kill_leaders(scenario)?;
+            kill_leaders(scenario, plan.leader_kills)?;
             catch_up_by_snapshot(scenario)?;
         }
-        wait_for_load(scenario, &load)?;
+        wait_for_load(scenario, &load, plan.min_operations)?;
         // An injected bug shows either by the end of this step or in the final comparison.
         kill_all(scenario)?;
-        if trial.fault.is_none() {
+        if trial.fault.is_none() && plan.replaces_a_member {
             replace_a_member(scenario)?;
-            kill_leaders(scenario)?;
+            kill_leaders(scenario, plan.leader_kills)?;
         }
         Fallible::Ok(())
     });
-    match done.and_then(|()| verdict(scenario, &load)) {
+    match done.and_then(|()| verdict(scenario, &load, plan)) {
         // Raft itself may detect the lost data first and stop the node.
         Err(e) if e.is::<Ended>() => {
             println!("\nFAILED: {e}");
@@ -69,8 +102,8 @@ pub fn run(trial: &Trial) -> Fallible<bool> {
 }
 
 /// The arguments of a node: the bug to inject, if any, and the members of a new cluster.
-fn node_args(id: u64, fault: Option<Fault>) -> Vec<String> {
-    let mut args = Vec::new();
+fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
+    let mut args = plan.node_args.clone();
     if let Some(fault) = fault {
         args.extend(["--fault".to_owned(), fault.name().to_owned()]);
     }
@@ -84,7 +117,11 @@ fn cold_start(scenario: &mut Scenario) -> Fallible<()> {
     for id in FIRST {
         scenario.start(id)?;
     }
-    scenario.wait_for_leaders()?;
+    let reports = scenario.wait_for_leaders()?;
+    let terms = reports.iter().flat_map(|report| report.groups.values()).map(|group| group.term);
+    if let Some(term) = terms.max().filter(|&term| term > MAX_TERMS + scenario.elapsed().as_secs()) {
+        return Err(format!("a group needed {term} terms to elect its first leader").into());
+    }
     scenario.say("cold start: every group has a leader; the load begins");
     Ok(())
 }
@@ -94,7 +131,7 @@ fn wait_until_caught_up(scenario: &mut Scenario, id: u64) -> Fallible<NodeReport
     let reports = scenario.wait_for_leaders()?;
     let commit =
         |group: &u64| reports.iter().filter_map(|r| r.groups.get(group)).map(|g| g.commit).max().unwrap_or(0);
-    let targets: BTreeMap<u64, u64> = GROUPS.iter().map(|group| (*group, commit(group))).collect();
+    let targets: BTreeMap<u64, u64> = scenario.groups().iter().map(|group| (*group, commit(group))).collect();
     scenario.cluster.wait(&mut scenario.client, &format!("node {id} catches up"), |client| {
         let report = client.status(id).ok()?;
         let has =
@@ -103,8 +140,8 @@ fn wait_until_caught_up(scenario: &mut Scenario, id: u64) -> Fallible<NodeReport
     })
 }
 
-fn kill_leaders(scenario: &mut Scenario) -> Fallible<()> {
-    for _ in 0..2 {
+fn kill_leaders(scenario: &mut Scenario, times: usize) -> Fallible<()> {
+    for _ in 0..times {
         thread::sleep(Duration::from_millis(500));
         let victim = scenario.busiest()?;
         scenario.cluster.kill(victim)?;
@@ -121,11 +158,11 @@ fn kill_leaders(scenario: &mut Scenario) -> Fallible<()> {
     Ok(())
 }
 
-fn wait_for_load(scenario: &mut Scenario, load: &Load) -> Fallible<()> {
+fn wait_for_load(scenario: &mut Scenario, load: &Load<'_>, min_operations: u64) -> Fallible<()> {
     scenario.cluster.wait_within(LOAD_WITHIN, &mut scenario.client, "enough puts and reads", |_| {
         let puts = load.puts.load(Ordering::Relaxed);
         let reads = load.reads.load(Ordering::Relaxed);
-        (puts.min(reads) >= MIN_OPERATIONS).then_some(())
+        (puts.min(reads) >= min_operations).then_some(())
     })
 }
 
@@ -145,7 +182,7 @@ fn catch_up_by_snapshot(scenario: &mut Scenario) -> Fallible<()> {
     scenario.start(away)?;
     let received: u64 = wait_until_caught_up(scenario, away)?.groups.values().map(|g| g.received).sum();
     scenario.say(&format!("node {away} is back, through {received} snapshots"));
-    if received < GROUPS.len() as u64 {
+    if received < scenario.groups().len() as u64 {
         return Err(format!("node {away} should have needed a snapshot of each group").into());
     }
     Ok(())
@@ -169,7 +206,7 @@ fn kill_all(scenario: &mut Scenario) -> Fallible<()> {
 /// Adds a member, promotes it, hands leadership over to it, and removes another one.
 fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
     scenario.start(JOINING)?;
-    for group in GROUPS {
+    for &group in scenario.groups() {
         scenario.client.order(group, &format!("learner {JOINING}"), ORDER_WITHIN)?;
         // Try to kill the joining node after its first snapshot was sent, but before it has
         // finished installing that snapshot.
@@ -180,7 +217,7 @@ fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
     wait_until_caught_up(scenario, JOINING)?;
     scenario.say(&format!(
         "node {JOINING} is a learner, and has caught up, in spite of {} times SIGKILL",
-        GROUPS.len()
+        scenario.groups().len()
     ));
     order_all(scenario, &format!("voter {JOINING}"))?;
     scenario.say(&format!("node {JOINING} is a voter"));
@@ -193,16 +230,16 @@ fn replace_a_member(scenario: &mut Scenario) -> Fallible<()> {
 }
 
 fn order_all(scenario: &mut Scenario, words: &str) -> Fallible<()> {
-    GROUPS.into_iter().try_for_each(|group| scenario.client.order(group, words, ORDER_WITHIN))
+    scenario.groups().iter().try_for_each(|&group| scenario.client.order(group, words, ORDER_WITHIN))
 }
 
-fn verdict(scenario: &mut Scenario, load: &Load) -> Fallible<bool> {
+fn verdict(scenario: &mut Scenario, load: &Load<'_>, plan: &Plan) -> Fallible<bool> {
     let reports = scenario.wait_until_equal()?;
-    println!("\n{}", table(&reports, |group| format!("data {group}")));
+    println!("\n{}", table(&reports, plan.name_of_group));
     let mut expected = load.expected();
     let members: Vec<u64> = scenario.running();
     let members = format!("voters {members:?}, learners []").into_bytes();
-    expected.extend(GROUPS.map(|group| (members_key(group), members.clone())));
+    expected.extend(plan.groups.iter().map(|&group| (members_key(group), members.clone())));
     let mut differences = Differences::default();
     for id in scenario.running() {
         differences.add(id, &scenario.client.dump(id)?, &expected);
