@@ -23,8 +23,6 @@ pub mod open_mutated;
 #[cfg(feature = "raft")]
 pub mod raft_arbitrary;
 #[cfg(feature = "raft")]
-pub mod raft_model;
-#[cfg(feature = "raft")]
 pub mod raft_ops;
 pub mod read_back;
 pub mod real_log;

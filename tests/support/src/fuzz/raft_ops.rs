@@ -1,9 +1,11 @@
 //! Fuzzes sequences of Raft operations with kills, power failures and crashes during recovery, and
-//! compares the results with `raft_model`.
+//! compares the results with the reference model.
 //!
 //! ```text
 //!   acknowledged ── submitted ── submitted ── ...     a restart finds one of these states, and none in between
 //! ```
+
+use std::sync::Arc;
 
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
@@ -11,7 +13,11 @@ use seawall::raft::{Error, RaftLog, RaftOptions, Result};
 
 use super::cursor::Cursor;
 use super::directory::{options, shared};
-use super::raft_model::{Groups, Model, Taken, conf, metadata, observe, save, stage};
+use crate::raft::conf;
+use crate::raft::model::{self, Model, Models, Step};
+
+/// `Ok` if an operation was accepted or rejected by a rule; `Err` if the underlying log failed.
+type Taken = std::result::Result<(), seawall::Error>;
 
 /// Runs this fuzz target on one input.
 pub fn run(input: &[u8]) {
@@ -38,7 +44,7 @@ struct Node {
     disk: SimDisk,
     log: RaftLog,
     /// The states that a restart may find: the last acknowledged one, and those submitted since.
-    states: Vec<Groups>,
+    states: Vec<Models>,
     /// Whether a power failure is planned. It may already have happened, so the log cannot be read.
     failing: bool,
 }
@@ -47,16 +53,16 @@ impl Node {
     fn new() -> Self {
         let disk = SimDisk::new();
         let log = open(&disk).unwrap_or_else(|e| panic!("an empty directory is refused: {e}"));
-        Node { disk, log, states: vec![Groups::new()], failing: false }
+        Node { disk, log, states: vec![Models::new()], failing: false }
     }
 
-    fn now(&self) -> Groups {
+    fn now(&self) -> Models {
         self.states.last().cloned().unwrap_or_default()
     }
 
     /// Records the state after an operation and whether it was acknowledged. Restarts the node
     /// after a failure.
-    fn settle(&mut self, state: Groups, taken: Taken, acknowledged: bool) {
+    fn settle(&mut self, state: Models, taken: Taken, acknowledged: bool) {
         self.states.push(state);
         match taken {
             Ok(()) if acknowledged => drop(self.states.drain(..self.states.len() - 1)),
@@ -102,7 +108,7 @@ impl Node {
         for _ in 0..=input.below(4) {
             let id = u64::from(input.below(3)) + 1;
             let Some(m) = state.get_mut(&id) else { continue };
-            if let Err(e) = stage(input, &mut batch, id, m) {
+            if let Err(e) = below(model::take(&mut batch, id, Arc::make_mut(m), &step_of_batch(input))) {
                 let now = self.now();
                 return self.settle(now, Err(e), false);
             }
@@ -118,35 +124,27 @@ impl Node {
 
     fn create(&mut self, input: &mut Cursor<'_>) {
         let id = u64::from(input.below(3)) + 1;
-        let mut state = self.now();
-        if state.contains_key(&id) {
-            assert!(matches!(self.log.create_group(id, conf(1)), Err(Error::GroupExists { .. })));
-            let behind = self.log.create_group_behind(id, &metadata((1, 1), 1));
-            assert!(matches!(behind, Err(Error::GroupExists { .. })));
-            return;
-        }
         let choice = input.u8();
-        let voters = u64::from(choice % 4) + 1;
-        // The threshold is above every value that the older committed fuzz seeds have at this byte,
-        // so those seeds still create an ordinary group.
-        if choice >= 200 {
-            return self.create_behind(input, id, voters);
-        }
-        let created = below(self.log.create_group(id, conf(voters)));
-        state.insert(id, Model::new(voters));
-        self.settle(state, created, true);
+        let voters = Vec::from_iter(1..=u64::from(choice % 4) + 1);
+        let mut state = self.now();
+        let created = if choice >= 200 {
+            let at = (u64::from(input.below(64)), u64::from(input.below(4)));
+            model::create_behind(&self.log, id, &mut state, at, &voters)
+        } else if state.contains_key(&id) {
+            assert!(matches!(self.log.create_group(id, conf(&voters)), Err(Error::GroupExists { .. })));
+            return;
+        } else {
+            state.insert(id, Arc::new(Model::new(&voters)));
+            self.log.create_group(id, conf(&voters)).map(drop)
+        };
+        self.settle_call(state, created);
     }
 
-    fn create_behind(&mut self, input: &mut Cursor<'_>, id: u64, voters: u64) {
-        let at = (u64::from(input.below(64)), u64::from(input.below(4)));
-        let created = self.log.create_group_behind(id, &metadata(at, voters));
-        if at.0 == 0 {
-            assert!(matches!(created, Err(Error::SnapshotOutOfDate { .. })));
-            return;
-        }
-        let mut state = self.now();
-        state.insert(id, Model::behind(at, voters));
-        self.settle(state, below(created), true);
+    /// Like `settle`, for a call that syncs unless a rule rejects it. A rejected call changes
+    /// nothing, and does not acknowledge earlier submissions.
+    fn settle_call(&mut self, state: Models, answer: Result<()>) {
+        let acknowledged = state != self.now();
+        self.settle(state, below(answer), acknowledged);
     }
 
     fn remove(&mut self, input: &mut Cursor<'_>) {
@@ -164,10 +162,12 @@ impl Node {
         let id = u64::from(input.below(3)) + 1;
         let mut state = self.now();
         let Some(m) = state.get_mut(&id) else { return };
-        let saved = save(input, &self.log, id, m);
-        // A rejected operation does not acknowledge earlier submissions.
-        let acknowledged = state != self.now();
-        self.settle(state, saved, acknowledged);
+        // A group that begins after an entry has no snapshot at first, and knows no term before
+        // that entry.
+        let skipped = m.compacted.0.saturating_sub(2).saturating_sub(m.snapshot_index());
+        let ahead = skipped + u64::from(input.below(32));
+        let saved = model::save(&self.log, id, Arc::make_mut(m), ahead, usize::from(input.u8()) * 20);
+        self.settle_call(state, saved);
     }
 
     /// The process dies; the page cache survives.
@@ -195,6 +195,30 @@ impl Node {
         assert!(self.states.contains(&seen), "found {seen:#?}, which is none of {:#?}", self.states);
         *self = Node { disk: found, log, states: vec![seen], failing: false };
     }
+}
+
+fn step_of_batch(input: &mut Cursor<'_>) -> Step {
+    let kind = input.below(9);
+    let mut below = |limit| u64::from(input.below(limit));
+    match kind {
+        0..=2 => Step::Append {
+            back: below(8).saturating_sub(3),
+            count: below(24) + 1,
+            rise: below(2),
+            size: below(u8::MAX) as usize * 2,
+            commit: below(32),
+        },
+        3 => Step::Hard { term: below(2), vote: below(3), commit: below(16) },
+        4 => Step::Applied { ahead: below(32) },
+        5 => Step::Conf { ahead: below(16), voters: below(5) + 1 },
+        6 => Step::Compact { ahead: below(32) },
+        7 => Step::Install { ahead: below(32), rise: below(2) },
+        _ => Step::Key { key: below(3) as u8, size: (below(u8::MAX) as usize).checked_sub(1) },
+    }
+}
+
+fn observe(log: &RaftLog) -> Models {
+    model::see(log).unwrap_or_else(|e| panic!("a group cannot be read: {e}"))
 }
 
 /// Converts a result whose only allowed error is a failure of the underlying log.
