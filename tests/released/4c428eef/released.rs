@@ -1,0 +1,14 @@
+//! A program written for the release 4c428eef, which must compile and work with every later
+//! version.
+//!
+//! It uses the API that is new since 641c9905. Do not edit it to make it pass: a failure here means
+//! that applications break too.
+#![allow(deprecated)] // Deprecated names are promised too.
+
+#[allow(unused_macros)]
+#[macro_use]
+#[path = "../895034d/checks.rs"]
+mod checks;
+
+mod api;
+mod works;
