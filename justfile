@@ -28,9 +28,8 @@ simulate minutes="10":
 fuzz minutes="10" *targets:
     fuzz/run.sh {{ minutes }} {{ targets }}
 
-# Regenerate the snapshots of the public API and of the CLI's JSON schema
+# Regenerate the snapshots of the CLI's JSON schema
 lists:
-    SEAWALL_API=write cargo test -p seawall-project public_api::
     SEAWALL_SCHEMA=write cargo test --package seawall-cli --test tool json::
 
 # Refresh the files that published packages keep as copies

@@ -7,6 +7,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use seawall_checks::plots;
 
 use crate::root;
+use crate::sources::sources_in;
 
 /// Every document, excluding build output.
 fn documents() -> Vec<PathBuf> {
@@ -236,15 +237,15 @@ fn the_program_in_the_guide_is_the_example() {
     assert_eq!(program, example);
 }
 
-/// The builders whose methods are options, by their paths in the API lists.
-const BUILDERS: [&str; 7] = [
-    "seawall::Options",
-    "seawall::groups::GroupOptions",
-    "seawall::raft::RaftOptions",
-    "seawall::raft::NodeConfig",
-    "seawall_replica::HostOptions",
-    "seawall_openraft::LogOptions",
-    "seawall_archive::Archiver",
+/// The builders whose methods are options, with the sources that define each.
+const BUILDERS: [(&str, &str); 7] = [
+    ("Options", "src"),
+    ("GroupOptions", "src"),
+    ("RaftOptions", "src"),
+    ("NodeConfig", "src"),
+    ("HostOptions", "crates/replica/src"),
+    ("LogOptions", "crates/openraft/src"),
+    ("Archiver", "crates/archive/src"),
 ];
 
 /// The methods that the table of options lists for a builder. A row in bold names the builders of
@@ -263,29 +264,49 @@ fn documented_options<'a>(page: &'a str, builder: &str) -> BTreeSet<&'a str> {
     options
 }
 
-/// The methods of a builder that consume it and are not deprecated, except those that open a log or
-/// start a host, and `wal`, which passes on another builder.
-fn options_in_api<'a>(lists: &'a str, builder: &str) -> BTreeSet<&'a str> {
-    let option = |line: &'a str| {
-        let (name, declaration) = line.strip_prefix(builder)?.strip_prefix("::")?.split_once(": ")?;
-        let is_setter = declaration.contains("(self") && !declaration.contains("#[deprecated]");
-        let is_excepted = name.starts_with("open")
-            || ["migrate", "migrate_on", "start", "start_in", "start_on", "wal"].contains(&name);
-        (is_setter && !is_excepted).then_some(name)
+/// Whether a method is an option: it is documented, not deprecated, and consumes the builder. The
+/// methods that open a log or start a host are none, nor is `wal`, which passes on another builder.
+fn is_option(method: &syn::ImplItemFn) -> bool {
+    let is_unlisted = |attribute: &syn::Attribute| match &attribute.meta {
+        syn::Meta::List(list) if list.path.is_ident("doc") => list.tokens.to_string() == "hidden",
+        meta => meta.path().is_ident("deprecated"),
     };
-    lists.lines().filter_map(option).collect()
+    let name = method.sig.ident.to_string();
+    matches!(method.vis, syn::Visibility::Public(_))
+        && method.sig.receiver().is_some_and(|receiver| receiver.reference.is_none())
+        && !method.attrs.iter().any(is_unlisted)
+        && !name.starts_with("open")
+        && !["migrate", "migrate_on", "start", "start_in", "start_on", "wal"].contains(&name.as_str())
+}
+
+fn options_in_sources(directory: &str, builder: &str) -> BTreeSet<String> {
+    let mut options = BTreeSet::new();
+    for (_, text) in sources_in(directory).iter().filter(|(_, text)| text.contains(builder)) {
+        for item in syn::parse_file(text).unwrap().items {
+            let syn::Item::Impl(block) = item else { continue };
+            if !matches!(&*block.self_ty, syn::Type::Path(of) if of.path.is_ident(builder)) {
+                continue;
+            }
+            options.extend(block.items.iter().filter_map(|item| match item {
+                syn::ImplItem::Fn(method) if is_option(method) => Some(method.sig.ident.to_string()),
+                _ => None,
+            }));
+        }
+    }
+    options
 }
 
 #[test]
 fn the_table_of_options_has_every_option() {
-    let read = |file: &str| std::fs::read_to_string(root().join(file)).unwrap();
-    let page = read("docs/guide/options.md");
-    let packages = ["seawall", "seawall-replica", "seawall-openraft", "seawall-archive"];
-    let lists = packages.map(|package| read(&format!("tests/api/{package}.txt"))).concat();
-    for path in BUILDERS {
-        let name = path.rsplit("::").next().unwrap();
-        let options = options_in_api(&lists, path);
-        assert!(options.len() > 2, "the API lists have no options of {path}");
-        assert_eq!(documented_options(&page, name), options, "docs/guide/options.md differs for {name}");
+    let page = std::fs::read_to_string(root().join("docs/guide/options.md")).unwrap();
+    for (builder, directory) in BUILDERS {
+        let options = options_in_sources(directory, builder);
+        assert!(options.len() > 2, "{directory} has no options of {builder}");
+        let options = options.iter().map(String::as_str).collect();
+        assert_eq!(
+            documented_options(&page, builder),
+            options,
+            "docs/guide/options.md differs for {builder}"
+        );
     }
 }

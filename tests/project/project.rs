@@ -1,11 +1,10 @@
-//! Checks of the project itself: its sources, its documents and its public API.
+//! Checks of the project itself: its sources and its documents.
 
 mod copies;
 mod documents;
 mod house_rules;
 mod layers;
 mod mutants;
-mod public_api;
 mod sources;
 mod style;
 

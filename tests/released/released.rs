@@ -1,8 +1,7 @@
 //! A program written for the release 7355f8a, which must compile and work with every later version.
 //!
-//! It uses the whole public API of that release, all of which is also listed in
-//! `tests/api/895034d`. Do not edit it to make it pass: a failure here means that applications
-//! break too. Each later release has a program in a subdirectory.
+//! It uses the whole public API of that release. Do not edit it to make it pass: a failure here
+//! means that applications break too. Each later release has a program in a subdirectory.
 #![allow(deprecated)] // names that got a better one beside them
 
 #[macro_use]

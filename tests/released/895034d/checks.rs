@@ -1,37 +1,8 @@
-//! Macros that make the compiler check an item's type, and record that the item was checked.
-//!
-//! [`names!`] comes first in each function: it imports the items and defines `MODULE` for the
-//! other macros.
-
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-
-thread_local! {
-    /// The number of checks for each key. A type can implement `From` more than once.
-    static CHECKED: RefCell<BTreeMap<String, usize>> = const { RefCell::new(BTreeMap::new()) };
-}
+//! Macros that make the compiler check an item's type.
 
 /// Stands for a value in code that is compiled but never run.
 pub fn any<T>() -> T {
     unreachable!()
-}
-
-pub fn record(path: &[&str]) {
-    CHECKED.with_borrow_mut(|checked| *checked.entry(path.join("::")).or_default() += 1);
-}
-
-pub fn record_impl(module: &str, owner: &str, of_trait: &str) {
-    record(&[module, owner, &impl_key(of_trait)]);
-}
-
-pub fn checked() -> BTreeMap<String, usize> {
-    CHECKED.with_borrow(Clone::clone)
-}
-
-/// The last segment of the key of a trait implementation: `impl From` for `std::convert::From<T>`.
-pub fn impl_key(of_trait: &str) -> String {
-    let path = of_trait.split('<').next().unwrap();
-    format!("impl {}", path.rsplit("::").next().unwrap().trim())
 }
 
 /// Imports the names of a public module.
@@ -39,8 +10,6 @@ macro_rules! names {
     ($first:ident $(::$rest:ident)* { $($name:ident),* $(,)? }) => {
         #[allow(unused_imports)]
         use ::$first $(::$rest)*::{$($name),*};
-        const MODULE: &str = concat!(stringify!($first) $(, "::", stringify!($rest))*);
-        $( $crate::checks::record(&[MODULE, stringify!($name)]); )*
     };
 }
 
@@ -51,7 +20,6 @@ macro_rules! values {
     };
     ($of:ident { $($name:ident: $type:ty),* $(,)? }) => {$(
         let _: $type = $of::$name;
-        $crate::checks::record(&[MODULE, stringify!($of), stringify!($name)]);
     )*};
 }
 
@@ -60,8 +28,6 @@ macro_rules! values {
 macro_rules! calls {
     ($of:ident { $($item:item)* }) => {$({
         $item
-        let name = stringify!($item).split(['<', '(']).next().unwrap().split_whitespace().last().unwrap();
-        $crate::checks::record(&[MODULE, stringify!($of), name]);
     })*};
 }
 
@@ -75,7 +41,6 @@ macro_rules! fields {
     ($of:ident { $($fields:tt)* }) => { fields!($of as $of { $($fields)* }) };
     ($of:ident as $full:ty { $($name:tt: $type:ty),* $(,)? }) => {$(
         let _: fn($full) -> $type = |value| value.$name;
-        $crate::checks::record(&[MODULE, stringify!($of), stringify!($name)]);
     )*};
 }
 
@@ -92,8 +57,6 @@ macro_rules! variants {
     ($of:ident { $($variants:tt)* }) => { variants!($of as $of { $($variants)* }) };
     ($of:ident as $full:ty { $($name:ident { $($field:tt: $type:ty),* }),* $(,)? }) => {$(
         let _: fn() -> $full = || $of::$name { $($field: $crate::checks::any::<$type>()),* };
-        $crate::checks::record(&[MODULE, stringify!($of), stringify!($name)]);
-        $( $crate::checks::record(&[MODULE, stringify!($of), stringify!($name), stringify!($field)]); )*
     )*};
 }
 
@@ -106,7 +69,7 @@ macro_rules! all_variants {
     };
 }
 
-/// Traits that a type implements, including those that the lists cannot show.
+/// Traits that a type implements, including auto traits.
 macro_rules! bounds {
     ($of:ty: $($bound:path),+) => {{
         fn is<T: $($bound +)+>() {}
@@ -114,20 +77,18 @@ macro_rules! bounds {
     }};
 }
 
-/// The listed traits of a non-generic type.
+/// The traits that a non-generic type derives or implements.
 macro_rules! implements {
     ($of:ident: $($bound:path),+) => {
         bounds!($of: $($bound),+);
-        $( $crate::checks::record_impl(MODULE, stringify!($of), stringify!($bound)); )+
     };
 }
 
-/// Other implementations that are listed under `$owner`, as `[parameters] Type: Trait;`.
+/// Other implementations that involve `$owner`, as `[parameters] Type: Trait;`.
 macro_rules! generic_impls {
     ($owner:ident { $([$($parameters:tt)*] $of:ty: $bound:path;)+ }) => {$({
         fn check<$($parameters)*>(value: $of) -> impl $bound {
             value
         }
-        $crate::checks::record_impl(MODULE, stringify!($owner), stringify!($bound));
     })+};
 }

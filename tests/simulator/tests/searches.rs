@@ -56,16 +56,39 @@ fn run(simulator: &mut Command, arguments: &str) -> String {
 
 /// The states that the sources below a directory report with a literal.
 fn states_in(directory: &Path) -> Vec<String> {
+    let sources = sources_in(directory);
+    let literals = sources.iter().flat_map(|source| source.split("report::reached(\"").skip(1));
+    literals.map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
+}
+
+/// The texts of all files below a directory.
+fn sources_in(directory: &Path) -> Vec<String> {
     let in_entry = |entry: std::io::Result<std::fs::DirEntry>| {
         let path = entry.unwrap().path();
-        if path.is_dir() {
-            return states_in(&path);
-        }
-        let source = std::fs::read_to_string(path).unwrap();
-        let literals = source.split("report::reached(\"").skip(1);
-        literals.map(|rest| rest.split('"').next().unwrap().to_owned()).collect()
+        if path.is_dir() { sources_in(&path) } else { vec![std::fs::read_to_string(path).unwrap()] }
     };
     std::fs::read_dir(directory).unwrap().flat_map(in_entry).collect()
+}
+
+/// The documented methods of the replica's handles in a formatted source file, as `Host::open`.
+fn public_calls(source: &str) -> Vec<String> {
+    let mut calls = Vec::new();
+    let mut handle = None;
+    let mut is_hidden = false;
+    for line in source.lines() {
+        if line.starts_with("impl") {
+            let is_for = |name: &&str| line.split([' ', '<']).any(|word| word == *name);
+            handle = ["Host", "Replica", "Proposal", "Partitions"].into_iter().find(is_for);
+            // The simulator wraps a stream's state machine, so it has no `Replica<StreamState>`.
+            handle = handle.filter(|_| !line.contains("<StreamState>"));
+        }
+        is_hidden = (is_hidden && !line.is_empty()) || line == "    #[doc(hidden)]";
+        let method = line.strip_prefix("    pub fn ").or_else(|| line.strip_prefix("    pub async fn "));
+        if let (Some(handle), Some(method), false) = (handle, method, is_hidden) {
+            calls.push(format!("{handle}::{}", method.split(['<', '(']).next().unwrap()));
+        }
+    }
+    calls
 }
 
 /// Searches with few kinds of faults until an action or a state is reached.
@@ -120,13 +143,8 @@ fn fixed_seeds_pass_and_reach_every_action_call_and_rare_state() {
         assert_reaches(state, faults);
     }
 
-    let api =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../api/seawall-replica.txt")).unwrap();
-    let items = api.lines().filter_map(|line| line.strip_prefix("seawall_replica::")?.split_once(": "));
-    let is_handle = |name: &&str| {
-        ["Host::", "Replica::", "Proposal::", "Partitions::"].iter().any(|of| name.starts_with(of))
-    };
-    let calls: Vec<&str> = items.map(|(name, _)| name).filter(is_handle).collect();
+    let replica = sources_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/replica/src"));
+    let calls: Vec<String> = replica.iter().flat_map(|source| public_calls(source)).collect();
     assert!(calls.len() > 20, "{calls:?}");
     for call in calls {
         assert!(output.contains(&format!(" call {call}\n")), "no action calls {call}");
