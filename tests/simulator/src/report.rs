@@ -41,11 +41,15 @@ pub enum Property {
     /// A command is refused as overload only if it would miss its timeout or exceed the memory,
     /// and for lack of space only if a disk has been limited.
     JustifiedRefusal,
+    /// Under steady overload, a command is refused at once or succeeds within its timeout.
+    TimelyRefusal,
     BoundedMemory,
     /// A membership change that is not forced leaves a majority that can do the work.
     SafeMembershipChange,
     /// A membership change that was confirmed has taken effect.
     ConfirmedChange,
+    /// On a healthy cluster, a call of the guide has the outcome that the guide describes.
+    HealthyProcedure,
     /// A replica ends as removed only after its removal, and then it does.
     Removal,
     /// A member that is named as diverged does not pass its state on, and no other is named.
@@ -72,6 +76,8 @@ pub enum Property {
     CallsReturn,
     /// A broken minority does not cause elections.
     StableLeader,
+    /// A group whose members all run the newest protocol registers its replicas.
+    BecomesProtected,
     /// An idle group with healthy members becomes quiescent.
     Quiesces,
     /// Leaders leave a drained host, go to the preferred member, and are spread over the hosts.
@@ -88,6 +94,8 @@ pub enum Property {
     QuickRestart,
     /// Disk space is bounded by the live data.
     SpaceReturns,
+    /// A leader says that a dead member is silent.
+    SilenceIsReported,
     /// A member of a group that has lost its quorum says so.
     LossIsReported,
     NoPanic,

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::application::hooks;
 use crate::kernel;
-use crate::operator::{Action, World, check_recovery, check_steady_state};
+use crate::operator::{Action, World, check_recovery, check_steady_state, perform_drill};
 use crate::product_events::{self, Verbosity};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
@@ -75,6 +75,7 @@ impl Run {
         check_recovery(world, &mut random).await;
         check_steady_state(world, &mut random).await;
         check_memory(world);
+        perform_drill(world, &self.allowed, &mut random).await;
     }
 }
 

@@ -38,8 +38,11 @@ impl Schedule {
     /// Enables a random subset of the `allowed` faults (swarm testing). With only a few kinds, a
     /// run repeats and combines each of them, and no fault hides the others.
     pub fn draw(random: &mut Random, allowed: &BTreeSet<Action>, mix: Mix) -> Schedule {
-        let (clients, faults): (Vec<_>, Vec<_>) =
-            Action::value_variants().iter().copied().partition(|it| it.is_client());
+        let (clients, faults): (Vec<_>, Vec<_>) = Action::value_variants()
+            .iter()
+            .copied()
+            .filter(|it| !it.is_drill())
+            .partition(|it| it.is_client());
         let client_kinds = random.between(1..=clients.len() as u64) as usize;
         let fault_kinds = random.one_of([1, 2, 2, 3, 3, 3, 4, 4, 5, 6, 8, 12, 20]);
         let mut draw = |all: Vec<Action>, count| -> Vec<Action> {

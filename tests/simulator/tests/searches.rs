@@ -12,6 +12,10 @@ const KNOWN_FAULTS: &str = include_str!("../known_faults.txt");
 /// The rare states that the fixed seeds need not reach, with the faults that lead to each. Those
 /// that the simulator's sources name literally are required too.
 const RARE_STATES: &[(&str, &str)] = &[
+    ("a follower needs a corrupt entry of its leader", "drill-corrupt-leader"),
+    ("a member needs a corrupt entry that its peers have compacted", "drill-compacted-peers"),
+    ("a former only voter meets its group at once", "drill-former-only-voter"),
+    ("two hosts replace one voter", "drill-replacement"),
     ("a call on a disk fails: Read", "disk-error"),
     ("a call on a disk fails: Sync", "disk-error"),
     ("a fault is aimed at Announcement", "aim-at-registration"),

@@ -120,6 +120,10 @@ pub struct Submission<'a> {
 }
 
 impl Submission<'_> {
+    pub fn command(&self) -> Command {
+        self.call.command
+    }
+
     /// Waits for the answer, through up to `timeouts` timeouts.
     pub async fn answer(mut self, timeouts: u32) -> Result<Position, Error> {
         report::called("Proposal::answer");

@@ -53,6 +53,13 @@ impl Replicas {
             .is_some_and(|it| it.replica.is_leader())
     }
 
+    /// Whether a replica leads as its group's only voter.
+    pub fn leads_alone(&self, group: u64) -> bool {
+        let slots = self.0.lock();
+        let handle = slots.get(&group).and_then(|slot| slot.handle.as_ref());
+        handle.is_some_and(|it| it.replica.is_leader() && it.replica.watch().borrow().voters.len() == 1)
+    }
+
     pub fn knows_no_members(&self, group: u64) -> bool {
         let slots = self.0.lock();
         let handle = slots.get(&group).and_then(|slot| slot.handle.as_ref());
@@ -208,6 +215,13 @@ impl Process {
             OnMissingGroup::Join => service.host.join(group, journal).await,
             OnMissingGroup::Create => service.host.create(group, incarnation.founders.clone(), journal).await,
         }
+    }
+
+    /// Joins a group whose replica was deleted, without emptying its durable state machine.
+    pub async fn join_with_database(&'static self, incarnation: &'static Incarnation) -> Option<Error> {
+        let service = self.service()?;
+        let journal = Journal::new(&self.boot, incarnation);
+        service.host.join(incarnation.group, journal).await.err()
     }
 
     /// An empty replica has no stored addresses, so the operator gives the host all of them.

@@ -78,6 +78,11 @@ impl Command {
         })
     }
 
+    /// The first bytes of its encoding, which no other command has.
+    pub fn prefix(&self) -> Vec<u8> {
+        Command { padding: 0, ..*self }.encode()
+    }
+
     /// Its batch in a stream.
     pub fn messages(&self) -> Vec<Vec<u8>> {
         let later = (1..self.id.message_count()).map(|number| encode([self.id.0, number]));

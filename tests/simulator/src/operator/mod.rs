@@ -11,7 +11,7 @@ mod steady_state;
 mod verdict;
 mod world;
 
-pub use self::actions::Action;
+pub use self::actions::{Action, perform_drill};
 pub use self::recovery::check_recovery;
 pub use self::steady_state::check_steady_state;
 pub use self::world::World;

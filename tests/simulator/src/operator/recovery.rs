@@ -62,6 +62,7 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
         let is_served = |group: &&Incarnation| lost.iter().all(|lost| lost.number != group.number);
         if let Some(group) = random.choose(world.live_groups().into_iter().filter(is_served)) {
             check_stable_leader(world, group, &healthy).await;
+            check_dead_members(world, group, &healthy).await;
         }
         note("ALL HOSTS ARE HEALTHY");
         heal(world, &all, random).await;
@@ -158,7 +159,7 @@ fn keep_broken(world: &'static World, server: &'static Server, random: &mut Rand
 }
 
 /// Waits until each group has settled and serves, or has no quorum. Returns the latter.
-async fn converge(
+pub(super) async fn converge(
     world: &'static World,
     healthy: &BTreeSet<u64>,
     random: &mut Random,
@@ -466,6 +467,16 @@ async fn check_stable_leader(world: &'static World, group: &'static Incarnation,
     // A broken member that still leads may hand over once, in an election that may be split.
     if let Some((before, after)) = before.zip(term().await).filter(|(before, after)| *after > before + 2) {
         fail(Property::StableLeader, format!("{group} has gone from term {before} to {after} in {STABLE:?}"));
+    }
+}
+
+/// Checks that a leader does not show a member as active whose host has been dead for a while.
+async fn check_dead_members(world: &'static World, group: &'static Incarnation, healthy: &BTreeSet<u64>) {
+    let is_dead = |id| world.server(id).state().stopped_at.is_some_and(|at| at + STABLE <= kernel::now());
+    for status in observe(world, group, healthy).await.into_values().map(|it| it.status) {
+        if let Some(dead) = status.members.iter().find(|it| it.is_active == Some(true) && is_dead(it.id)) {
+            fail(Property::SilenceIsReported, format!("member {} is dead, but: {status}", dead.id));
+        }
     }
 }
 

@@ -45,6 +45,11 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
                 || (status.leader == Some(status.id) && lacks_replica(status))
         };
         await_members(world, group, Property::Quiesces, is_at_rest).await;
+        // Most faults that destroy data wait for this, so a run without it would pass unharmed.
+        if world.are_all_upgraded() {
+            let is_protected = |status: &Status| status.is_protected || lacks_replica(status);
+            await_members(world, group, Property::BecomesProtected, is_protected).await;
+        }
     }
     check_restart(world, random).await;
     super::leader_placement::check_leader_placement(world).await;

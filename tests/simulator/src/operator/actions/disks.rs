@@ -18,7 +18,7 @@ use crate::oracle::Incarnation;
 use crate::report::{self, note};
 
 /// After this time without a write, the log has proof that its newest block is durable.
-const SETTLED: Duration = Duration::from_millis(500);
+pub(super) const SETTLED: Duration = Duration::from_millis(500);
 
 impl Step {
     pub(super) async fn full_disk(&mut self) -> Option<()> {
@@ -199,7 +199,13 @@ impl Step {
         self.return_later(leader).await
     }
 
-    fn flip_bit(&mut self, server: &Server, disk: &SimDisk, name: &str, offset: usize) -> Option<()> {
+    pub(super) fn flip_bit(
+        &mut self,
+        server: &Server,
+        disk: &SimDisk,
+        name: &str,
+        offset: usize,
+    ) -> Option<()> {
         self.begin(format_args!("{}, byte {offset} of {name}", server.site));
         report::reached("bit rot");
         if self.world.servers.iter().any(|other| other.id != server.id && other.volume().has_bit_rot) {

@@ -7,6 +7,7 @@ mod certificates;
 mod clients;
 mod cluster_restore;
 mod disks;
+mod drills;
 mod members;
 mod networks;
 mod placement;
@@ -23,6 +24,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
+pub use self::drills::perform_drill;
 pub use self::processes::shut_down;
 pub use self::volumes::remount;
 use super::server::Server;
@@ -148,6 +150,22 @@ pub enum Action {
     NeglectAddresses,
     /// Replaces the certificate authority, and the certificates of all hosts, while they run.
     RotateCertificates,
+
+    // The drills, of which those with the rarest preconditions come first.
+    /// Like `Stray`, on a healthy network.
+    DrillFormerOnlyVoter,
+    /// Corrupts an entry that a member needs at its start, and that its peers have compacted.
+    DrillCompactedPeers,
+    /// Joins a group with a database that is ahead of the empty log.
+    DrillKeptDatabase,
+    /// Corrupts an entry of the leader that a follower is about to need.
+    DrillCorruptLeader,
+    /// Offers five times the commands that the state machines can apply.
+    DrillOverload,
+    /// Replaces a voter, perhaps by two hosts at once.
+    DrillReplacement,
+    /// Starts a host whose log does not open.
+    DrillRebuild,
 }
 
 impl fmt::Display for Action {
@@ -166,6 +184,11 @@ struct Step {
 impl Action {
     pub fn is_client(self) -> bool {
         self <= Action::Flood
+    }
+
+    /// A drill is no step of the schedule. It runs last and alone, on a healthy cluster.
+    pub fn is_drill(self) -> bool {
+        self >= Action::DrillFormerOnlyVoter
     }
 
     /// Whether the action can keep two running hosts from meeting, or from remembering that.
@@ -281,6 +304,13 @@ impl Action {
             Action::ResetConnections => step.reset_connections(),
             Action::MoveAddress => step.move_address().await,
             Action::CrossAddress => step.cross_address().await,
+            Action::DrillReplacement => step.drill_replacement().await,
+            Action::DrillOverload => step.drill_overload().await,
+            Action::DrillRebuild => step.drill_rebuild().await,
+            Action::DrillKeptDatabase => step.drill_kept_database().await,
+            Action::DrillCorruptLeader => step.drill_corrupt_leader().await,
+            Action::DrillCompactedPeers => step.drill_compacted_peers().await,
+            Action::DrillFormerOnlyVoter => step.drill_former_only_voter().await,
         };
     }
 }

@@ -17,8 +17,22 @@ const OBSERVATION: Duration = Duration::from_secs(3);
 
 impl Step {
     pub(super) async fn stray(&mut self) -> Option<()> {
+        let group = self.world.pick_group(&mut self.random)?;
+        let new_voters = self.random.one_of([1, 2, 2]);
+        let server = self.start_stray(group, new_voters).await?;
+        // Its network may come up late.
+        let links = self.links_of(server.site);
+        self.random.one_in(2).then_some(())?;
+        self.block(links).await
+    }
+
+    /// Shrinks a group to one voter, lets it grow, and starts that voter as it was before.
+    pub(super) async fn start_stray(
+        &mut self,
+        group: &'static Incarnation,
+        new_voters: usize,
+    ) -> Option<&'static Server> {
         let world = self.world;
-        let group = world.pick_group(&mut self.random)?;
         let members = group.membership().newest().clone();
         let server = world.server(self.random.choose(members.voters.iter().copied())?);
         self.begin(format_args!("{group} on {}", server.site));
@@ -28,8 +42,7 @@ impl Step {
         let copy = VolumeCopy { changes: self.changes(), volume: self.back_up(server).await? };
 
         let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
-        let count = self.random.one_of([1, 2, 2]);
-        for id in self.random.sample(others, count) {
+        for id in self.random.sample(others, new_voters) {
             runbooks::add_voter(world, group, id, &mut self.random).await.then_some(())?;
         }
         if self.random.one_in(2) {
@@ -44,10 +57,7 @@ impl Step {
             self.restore(server, copy, "a backup")?;
         }
         world.start_server(server);
-        // Its network may come up late.
-        let links = self.links_of(server.site);
-        self.random.one_in(2).then_some(())?;
-        self.block(links).await
+        Some(server)
     }
 
     /// Makes a group's only founder repeat its `create` on an empty volume.
