@@ -5,6 +5,7 @@
 //!   acknowledged ── submitted ── submitted ── ...     a restart finds one of these states, and none in between
 //! ```
 
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use seawall::Options;
@@ -130,12 +131,12 @@ impl Node {
         let created = if choice >= 200 {
             let at = (u64::from(input.below(64)), u64::from(input.below(4)));
             model::create_behind(&self.log, id, &mut state, at, &voters)
-        } else if state.contains_key(&id) {
+        } else if let Entry::Vacant(vacant) = state.entry(id) {
+            vacant.insert(Arc::new(Model::new(&voters)));
+            self.log.create_group(id, conf(&voters)).map(drop)
+        } else {
             assert!(matches!(self.log.create_group(id, conf(&voters)), Err(Error::GroupExists { .. })));
             return;
-        } else {
-            state.insert(id, Arc::new(Model::new(&voters)));
-            self.log.create_group(id, conf(&voters)).map(drop)
         };
         self.settle_call(state, created);
     }
