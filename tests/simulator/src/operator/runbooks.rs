@@ -188,6 +188,11 @@ fn remove_offline(world: &World, server: &Server, group: &Incarnation) {
         && log.group(group.group).is_some()
     {
         log.remove_group(group.group).expect("the disk is healthy");
+        // `Partitions` does not join again by itself if the deleted replica was not registered.
+        let volume = server.volume().id;
+        if !group.membership().is_intact(server.id, volume) {
+            server.volume().deleted.insert(group.group);
+        }
     }
     server.volume().impersonates.remove(&group.group);
 }

@@ -1,4 +1,4 @@
-//! A former only voter that meets its group at once never leads a history of its own.
+//! A former only voter never leads a history of its own if its group's leader can reach it.
 
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ impl Step {
         (can_restore && scenario.hosts >= 3 && scenario.latency <= MAX_LATENCY).then_some(())?;
         let group = self.pick_sound_group(|_| true)?;
         let server = self.start_stray(group, 2).await?;
+        // Only a leader calls the member, and an election can outlast the member's wait.
+        world.leader_of(group)?;
         report::reached("a former only voter meets its group at once");
         let process = server.process()?;
         for _ in 0..WATCH.div_duration_f64(POLL) as u32 {

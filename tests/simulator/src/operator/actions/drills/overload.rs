@@ -10,6 +10,7 @@ use super::super::Step;
 use crate::application::clients::{self, expect_apply_time};
 use crate::application::{CommandKind, Handle};
 use crate::kernel;
+use crate::operator::recovery::retry;
 use crate::operator::world::with_replica;
 use crate::report::{Property, fail};
 
@@ -51,6 +52,10 @@ impl Step {
         let group = self.pick_sound_group(|_| true)?;
         let process = world.pick_member(group, &mut self.random)?;
         self.begin(format_args!("{group} at host {}", process.id()));
+        // Commands that wait for an election would arrive as one burst, which nothing limits.
+        let proposing =
+            |handle| async move { retry(|| clients::propose(&handle, CommandKind::Plain, 0)).await };
+        with_replica(process, group, proposing).await?.ok()?;
         expect_apply_time(APPLY_TIME);
         let set_delay =
             |delay| world.servers.iter().for_each(|it| it.conditions.with(|now| now.apply_delay = delay));
