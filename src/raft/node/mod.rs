@@ -304,7 +304,7 @@ impl Node {
         // the fsync.
         if self.raft.state == StateRole::Leader || self.may_campaign() {
             self.with_raft(Raw::tick)?;
-        } else if self.abstains() || self.is_barred {
+        } else if self.abstains() || self.is_barred || self.is_behind_its_snapshot() {
             self.with_raft(Raw::tick_without_campaign)?;
         }
         Ok(())

@@ -176,6 +176,23 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_is_catching_up_helps_to_replace_a_dead_leader() {
+    let mut cluster = Streams::of_three().await;
+    let lagging = cluster.kill(3);
+    append(&cluster.stream(1), 0..200).await;
+    cluster.stream(1).trim_before(10).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    cluster.mesh.throttle(1 << 20);
+    cluster.run(3, lagging, How::Open).await;
+    status_when(cluster.replica(3), |status| status.snapshots_received == 1 && status.node.last > 30).await;
+    let leader = cluster.replica(3).status().await.unwrap().leader.unwrap();
+    cluster.kill(leader);
+    let survivor = if leader == 1 { 2 } else { 1 };
+    append(&cluster.stream(survivor).within(Duration::from_secs(60)), 200..201).await;
+    assert_has(&cluster.stream(3), 10..201).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() {
     let mut cluster = Streams::of_three().await;
     append(&cluster.stream(1), 0..250).await;
