@@ -21,7 +21,8 @@ impl Step {
         // A restore concerns all groups of a host, and needs snapshot files.
         let can_restore = world.groups().len() == 1 && !scenario.has_on_demand();
         (can_restore && scenario.hosts >= 3 && scenario.latency <= MAX_LATENCY).then_some(())?;
-        let group = self.pick_sound_group(|_| true)?;
+        // The guide promises less after a forced recovery.
+        let group = self.pick_sound_group(|group| group.history().forks() == 0)?;
         let server = self.start_stray(group, 2).await?;
         // Only a leader calls the member, and an election can outlast the member's wait.
         world.leader_of(group)?;
