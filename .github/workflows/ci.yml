@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # `compatibility` looks for the last release.
+          # `compatibility` and `replica-upgrade` build the earlier releases.
           fetch-depth: 0
       - if: matrix.step == 'dependencies' || matrix.step == 'compatibility'
         uses: taiki-e/install-action@v2
