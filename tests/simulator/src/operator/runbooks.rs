@@ -144,9 +144,14 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
 }
 
 /// By index, the commands in a stopped member's log that it does not know to be committed.
-fn uncommitted_commands(world: &World, member: &Server, replica: &Replica) -> BTreeMap<u64, CommandId> {
-    let copy = Arc::new(member.volume().image().disk);
-    let log = world.scenario.offline_options(member.id).open_on(copy).expect("the survey has read the log");
+pub fn uncommitted_commands(
+    world: &World,
+    member: u64,
+    volume: &Volume,
+    replica: &Replica,
+) -> BTreeMap<u64, CommandId> {
+    let copy = Arc::new(volume.image().disk);
+    let log = world.scenario.offline_options(member).open_on(copy).expect("the survey has read the log");
     let storage = log.group(replica.group).expect("the survey has found the group");
     let command_at = |index| {
         let entries = storage.entries(index, index + 1, None, GetEntriesContext::empty(false)).ok()?;
@@ -158,7 +163,7 @@ fn uncommitted_commands(world: &World, member: &Server, replica: &Replica) -> BT
 fn recover_on(world: &World, survivor: &Server, group: &Incarnation, survey: &Survey, replica: &Replica) {
     note(format_args!("{group} is recovered by force on host {}", survivor.id));
     // The recovery must keep the survivor's whole log, although it is not known to be committed.
-    let uncommitted = uncommitted_commands(world, survivor, replica);
+    let uncommitted = uncommitted_commands(world, survivor.id, &survivor.volume(), replica);
     let kept = group.history().common_index(replica.state.commit, &uncommitted);
     if kept > replica.state.commit {
         report::reached("a forced recovery keeps entries beyond the commit index");

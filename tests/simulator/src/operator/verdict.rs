@@ -27,6 +27,9 @@ const POLL: Duration = Duration::from_millis(500);
 /// A failover takes at most this long, besides its round trips.
 const PROMPTLY: Duration = Duration::from_secs(10);
 
+/// The longest time for which a replica that is told to stop tries to hand its leadership over.
+const STOP_TIME: Duration = Duration::from_secs(3);
+
 /// A straggler misses this many bytes, which its link carries in half a minute.
 const MISSED_BYTES: u64 = 600_000;
 const STRAGGLER_BANDWIDTH: u32 = 20_000;
@@ -90,6 +93,7 @@ async fn leave_straggler(world: &'static World, random: &mut Random) -> Option<(
 /// Stops a host as soon as the status is healthy, and requires that commands go on. The faults of
 /// the network may last. The others must have ended, because an idle host cannot know of them.
 pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Random) {
+    let began = kernel::now();
     if random.one_in(3) {
         leave_straggler(world, random).await;
     }
@@ -108,6 +112,11 @@ pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Ra
     let mut commands = JoinSet::new();
     for group in world.live_groups().into_iter().filter(|group| !group.placement().is_poisoned) {
         let voters = cluster.groups.get(&group.group).map(|it| it.view.voters.clone()).unwrap_or_default();
+        let is_stopped = |id: &u64| world.server(*id).process().is_some_and(|it| !it.replicas.runs(group));
+        // The status does not show a `stop_group` that is still under way.
+        if kernel::now() < began + STOP_TIME && voters.iter().any(is_stopped) {
+            continue;
+        }
         let others = voters.iter().copied().filter(|id| *id != stopped.id && voters.len() >= 3);
         if let Some(process) = random.choose(others).and_then(|id| world.server(id).process()) {
             commands.spawn(check_command(process, group));

@@ -13,7 +13,7 @@ use crate::application::{Boot, OnMissingGroup, Process};
 use crate::environment::network::{self, Death, Site};
 use crate::environment::{SharedConditions, Volume, VolumeId};
 use crate::kernel::Pid;
-use crate::operator::runbooks::survey;
+use crate::operator::runbooks::{survey, uncommitted_commands};
 use crate::operator::server::{Server, SharedVolume, VolumeCopy, share};
 use crate::oracle::Incarnation;
 use crate::report::{self, note};
@@ -181,7 +181,7 @@ impl Step {
                     // The only voter takes its group back in time.
                     let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun());
                     (is_unchanged && !voters.is_empty()).then_some(())?;
-                    forks.push((group, replica.state.last_index));
+                    forks.push((group, replica));
                 }
             }
         }
@@ -191,10 +191,17 @@ impl Step {
             report::reached("a former only voter is restored");
             group.history().add_stray(volume.id);
         }
-        for (group, last_index) in &forks {
+        for (group, replica) in &forks {
             report::reached("the only voter is restored");
+            // An image may have unsynced entries that a later power failure took from the original.
+            let kept = if volume.has_bit_rot {
+                replica.state.last_index
+            } else {
+                let uncommitted = uncommitted_commands(world, server.id, &volume, replica);
+                group.history().common_index(replica.state.commit, &uncommitted)
+            };
             let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
-            group.history().fork(*last_index, 0, others.collect());
+            group.history().fork(kept, 0, others.collect());
             for other in world.servers.iter().filter(|other| may_be_empty(other, group)) {
                 group.history().set_may_precede_fork(other.id);
             }
