@@ -46,7 +46,7 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
         };
         await_members(world, group, Property::Quiesces, is_at_rest).await;
         // Most faults that destroy data wait for this, so a run without it would pass unharmed.
-        if world.are_all_upgraded() {
+        if world.processes().all(|process| process.boot.release.old_protocol.is_none()) {
             let is_protected = |status: &Status| status.is_protected || lacks_replica(status);
             await_members(world, group, Property::BecomesProtected, is_protected).await;
         }
