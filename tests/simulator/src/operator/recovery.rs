@@ -266,6 +266,11 @@ async fn follow_advice_for(
         return false;
     }
     if !group.is_placed_on(server.id) {
+        // The others refuse a host for as long as it has any group of an abandoned history, so
+        // `Partitions` cannot learn that this one has removed it.
+        if process.replicas.runs(group) && leave_abandoned_history(process, group).await {
+            return true;
+        }
         let may_have_it = server.volume().incarnations.contains_key(&group.group);
         let is_left = may_have_it && process.call(process.delete_unplaced(group.group)).await == Some(false);
         // The error of a poisoned log says to open it again. The failed deletion may look done.
