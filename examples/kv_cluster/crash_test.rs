@@ -24,6 +24,7 @@ pub(crate) fn run(trial: Trial) -> Fallible<bool> {
         key_of_counter,
         files: input.files,
         node_args: vec!["--snapshot-every".to_owned(), snapshot_every.to_owned()],
+        max_terms: Some(5),
         leader_kills: if trial.quick { 1 } else { 3 },
         min_operations: if trial.quick { 300 } else { 3000 },
         replaces_a_member: false,

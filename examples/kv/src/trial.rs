@@ -19,15 +19,13 @@ pub const GROUPS: [u64; 4] = [1, 2, 3, 4];
 const FIRST: [u64; 3] = [1, 2, 3];
 const JOINING: u64 = 4;
 const LEAVING: u64 = 1;
-/// A cold start may take this many terms, plus one per second. More indicates an election bug.
-const MAX_TERMS: u64 = 5;
 /// The timeout of an admin command.
 const ORDER_WITHIN: Duration = Duration::from_secs(20);
 /// The timeout for reaching [`Plan::min_operations`] and for compaction. It is generous because a
 /// slow disk may acknowledge only twenty puts per second.
 const LOAD_WITHIN: Duration = Duration::from_secs(120);
 
-/// What differs between the crash tests of the examples.
+/// The settings in which the crash tests of the examples differ.
 pub struct Plan {
     /// The Raft groups that every node runs.
     pub groups: &'static [u64],
@@ -38,6 +36,9 @@ pub struct Plan {
     pub files: BTreeMap<String, Vec<u8>>,
     /// More command-line arguments for every node.
     pub node_args: Vec<String>,
+    /// A cold start may take this many terms, plus one per second. More indicates an election bug,
+    /// unless the nodes campaign without a pre-vote.
+    pub max_terms: Option<u64>,
     /// How often the node that leads the most groups is killed.
     pub leader_kills: usize,
     /// The minimum number of puts and of checked reads for a meaningful run.
@@ -54,6 +55,7 @@ impl Default for Plan {
             key_of_counter: |n| format!("key {n:04}"),
             files: BTreeMap::new(),
             node_args: Vec::new(),
+            max_terms: None,
             leader_kills: 2,
             min_operations: 800,
             replaces_a_member: true,
@@ -76,7 +78,7 @@ pub fn run(trial: &Trial, plan: &Plan) -> Fallible<bool> {
     let load = Load::new(&cluster.addresses, plan.key_of_counter, &plan.files);
     let args = nodes.iter().map(|&id| (id, node_args(id, trial.fault, plan))).collect();
     let scenario = &mut Scenario::new(cluster, plan.groups, args);
-    cold_start(scenario)?;
+    cold_start(scenario, plan.max_terms)?;
     let done = load.during(|| {
         if trial.fault.is_none() {
             kill_leaders(scenario, plan.leader_kills)?;
@@ -113,13 +115,14 @@ fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
     args
 }
 
-fn cold_start(scenario: &mut Scenario) -> Fallible<()> {
+fn cold_start(scenario: &mut Scenario, max_terms: Option<u64>) -> Fallible<()> {
     for id in FIRST {
         scenario.start(id)?;
     }
     let reports = scenario.wait_for_leaders()?;
     let terms = reports.iter().flat_map(|report| report.groups.values()).map(|group| group.term);
-    if let Some(term) = terms.max().filter(|&term| term > MAX_TERMS + scenario.elapsed().as_secs()) {
+    let term = terms.max().unwrap_or(0);
+    if max_terms.is_some_and(|max| term > max + scenario.elapsed().as_secs()) {
         return Err(format!("a group needed {term} terms to elect its first leader").into());
     }
     scenario.say("cold start: every group has a leader; the load begins");
