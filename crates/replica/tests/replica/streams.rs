@@ -155,8 +155,8 @@ async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
     append(&cluster.stream(4), 200..201).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_recovered() {
+/// Member 3 has its snapshot, and only a part of the retained messages `10..200`.
+async fn with_third_member_catching_up() -> Streams {
     let mut cluster = Streams::of_three().await;
     let lagging = cluster.kill(3);
     append(&cluster.stream(1), 0..200).await;
@@ -165,6 +165,12 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
     cluster.mesh.throttle(1 << 20);
     cluster.run(3, lagging, How::Open).await;
     status_when(cluster.replica(3), |status| status.snapshots_received == 1 && status.node.last > 30).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_recovered() {
+    let mut cluster = with_third_member_catching_up().await;
     let disk = cluster.kill(3);
     let survey = Survey::of(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &log_options(Some(3))).unwrap();
     let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([3]));
@@ -177,14 +183,7 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_catching_up_helps_to_replace_a_dead_leader() {
-    let mut cluster = Streams::of_three().await;
-    let lagging = cluster.kill(3);
-    append(&cluster.stream(1), 0..200).await;
-    cluster.stream(1).trim_before(10).await.unwrap();
-    sleep(Duration::from_secs(10)).await;
-    cluster.mesh.throttle(1 << 20);
-    cluster.run(3, lagging, How::Open).await;
-    status_when(cluster.replica(3), |status| status.snapshots_received == 1 && status.node.last > 30).await;
+    let mut cluster = with_third_member_catching_up().await;
     let leader = cluster.replica(3).status().await.unwrap().leader.unwrap();
     cluster.kill(leader);
     let survivor = if leader == 1 { 2 } else { 1 };
