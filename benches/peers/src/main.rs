@@ -11,13 +11,14 @@ mod subject;
 mod subjects;
 mod workloads;
 
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
 use measure::Row;
 use workloads::{
-    Plan, append, compression, groups, open, regions, small, steady_state, tail, tasks, unsynced,
+    Plan, append, compression, groups, one_writer, open, regions, small, steady_state, tail, tasks, unsynced,
 };
 
 #[global_allocator]
@@ -26,11 +27,12 @@ static HEAP: heap::Counting = heap::Counting;
 /// Workloads: a = blocking writers, b = pipelined appends, c = batches over many groups, d and e =
 /// sequential and random entry reads, f = opening, g = append tail latency, h = write and space
 /// amplification, i = groups in steady state, j = async tasks, k = compressing a batch, l = writes
-/// without sync, m = a new log and a small service, n = a store shaped like TiKV's.
+/// without sync, m = a new log and a small service, n = a store shaped like TiKV's, o = one
+/// blocking writer in steady state.
 #[derive(Parser)]
 struct Args {
     /// The workloads to run, by their letters
-    #[arg(long, default_value = "abcdefghijklmn")]
+    #[arg(long, default_value = "abcdefghijklmno")]
     only: String,
     /// Number of rounds
     #[arg(long, default_value_t = 5)]
@@ -44,10 +46,13 @@ struct Args {
     /// Blocking writers in workload a
     #[arg(long, value_delimiter = ',', default_values_t = [1, 8, 64, 256])]
     writers: Vec<usize>,
-    /// Record sizes in workload a, in bytes
+    /// Record sizes in workloads a and o, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 4 << 10, 64 << 10])]
     sizes: Vec<usize>,
-    /// In workloads a, c, g, i and n, only the subjects whose names end with one of these words
+    /// In workload i, write at most this many entries per second, so that all logs have one load
+    #[arg(long)]
+    pace: Option<NonZeroU64>,
+    /// In workloads a, c, g, i, n and o, only the subjects whose names end with one of these words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
     /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat
@@ -81,6 +86,7 @@ const WORKLOADS: &[Workload] = &[
     ('l', unsynced::early),
     ('m', small::small),
     ('n', regions::regions),
+    ('o', one_writer::steady),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -97,6 +103,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         quick: args.quick,
         writers: args.writers,
         sizes: args.sizes,
+        pace: args.pace,
         subjects: args.subjects,
         settings: args.settings,
     };

@@ -3,6 +3,7 @@
 pub mod append;
 pub mod compression;
 pub mod groups;
+pub mod one_writer;
 pub mod open;
 pub mod regions;
 pub mod small;
@@ -12,6 +13,7 @@ pub mod tasks;
 pub mod unsynced;
 
 use std::io::{Seek as _, SeekFrom, Write as _};
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -35,6 +37,8 @@ pub struct Plan {
     /// How many blocking writers there are, and the bytes of their records.
     pub writers: Vec<usize>,
     pub sizes: Vec<usize>,
+    /// The most entries per second that workload i writes.
+    pub pace: Option<NonZeroU64>,
     /// The filters of `--subjects` and `--setting`. An empty filter selects everything.
     pub subjects: Vec<String>,
     pub settings: Vec<String>,

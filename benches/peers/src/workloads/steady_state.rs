@@ -126,6 +126,10 @@ fn measure(
         let mut took = Vec::new();
         let mut done = 0u64;
         while start.elapsed() < span || next <= least {
+            if let Some(pace) = plan.pace {
+                let due = Duration::from_secs_f64(done as f64 / pace.get() as f64);
+                std::thread::sleep(due.saturating_sub(start.elapsed()));
+            }
             let begun = Instant::now();
             if rounds == 1 {
                 store.append(&ids, next, entries, &data);
