@@ -24,7 +24,7 @@ pub(crate) enum MessageClass {
     Request,
     /// Counts towards a quorum.
     Response,
-    /// Needs only to come from the same timeline.
+    /// Needs only to come from the same history.
     Other,
 }
 
@@ -112,23 +112,23 @@ impl Credentials {
     pub(crate) fn announcement(&self) -> Announcement {
         let is_restored = matches!(self.standing, Standing::Restored | Standing::Rejoining);
         Announcement {
-            timeline: self.registry.as_ref().map(Registry::timeline),
+            history: self.registry.as_ref().map(Registry::history),
             restored_index: is_restored.then_some(self.recovered_index),
         }
     }
 
-    /// Like [`Credentials::shares_timeline`], but the replica may also have entries without a
+    /// Like [`Credentials::is_prefix`], but the replica may also have entries without a
     /// cluster id. Those belong to this group only if they are older than its registry.
     pub(crate) fn shares_history(&self, stamp: Stamp, announcement: Announcement) -> bool {
         let fork_index = self.registry.as_ref().map(Registry::fork_index);
         let is_old_enough = announcement.restored_index <= fork_index;
-        self.shares_timeline(announcement) && (stamp.cluster_id.is_some() || is_old_enough)
+        self.is_prefix(announcement) && (stamp.cluster_id.is_some() || is_old_enough)
     }
 
     /// Whether an announced replica's committed entries are a prefix of this one's log.
-    pub(crate) fn shares_timeline(&self, announcement: Announcement) -> bool {
-        let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.timeline) else { return true };
+    pub(crate) fn is_prefix(&self, announcement: Announcement) -> bool {
+        let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.history) else { return true };
         let precedes_fork = announcement.restored_index.is_some_and(|index| index <= ours.fork_index());
-        theirs == ours.timeline() || (theirs == ours.parent() && precedes_fork)
+        theirs == ours.history() || (theirs == ours.parent() && precedes_fork)
     }
 }

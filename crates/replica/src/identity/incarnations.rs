@@ -18,7 +18,7 @@ use super::record::{GroupStart, ReplicaRecord, Standing};
 use super::stored_file::{self, StoredFile};
 use super::truncation_mark;
 use crate::util::random::random_id;
-use crate::wire::registry::Timeline;
+use crate::wire::registry::HistoryId;
 use crate::wire::starts::{Start, Starts};
 
 pub(crate) struct Incarnations {
@@ -167,10 +167,10 @@ impl Incarnations {
         self.file.update(|contents| contents.replicas.insert(group, record) != Some(record))
     }
 
-    /// By group, the timeline in which this directory was last registered.
-    pub(crate) fn timelines(&self) -> BTreeMap<u64, Timeline> {
-        let with_timeline = |(group, record): (&u64, &ReplicaRecord)| Some((*group, record.timeline?));
-        self.file.get(|contents| contents.replicas.iter().filter_map(with_timeline).collect())
+    /// By group, the history in which this directory was last registered.
+    pub(crate) fn histories(&self) -> BTreeMap<u64, HistoryId> {
+        let with_history = |(group, record): (&u64, &ReplicaRecord)| Some((*group, record.history?));
+        self.file.get(|contents| contents.replicas.iter().filter_map(with_history).collect())
     }
 
     /// Whether the replica of a group has met a registry, which then protects it.

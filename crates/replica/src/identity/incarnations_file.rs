@@ -6,7 +6,7 @@ use super::record::{ReplicaRecord, Standing};
 use super::stored_file::FileFormat;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u64};
-use crate::wire::registry::Timeline;
+use crate::wire::registry::HistoryId;
 use crate::wire::starts::{Start, Starts};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl FileFormat for IncarnationsFile {
             put_u64(to, *group);
             put_u64(to, record.nonce);
             ClusterId::encode(record.cluster_id, to);
-            put_u64(to, record.timeline.map_or(0, |timeline| timeline.0));
+            put_u64(to, record.history.map_or(0, |history| history.0));
             to.extend([standing_byte(record.standing), u8::from(record.is_removed)]);
         }
     }
@@ -60,7 +60,7 @@ impl FileFormat for IncarnationsFile {
             Some(ReplicaRecord {
                 nonce: from.u64()?,
                 cluster_id: ClusterId::decode(from)?,
-                timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
+                history: Some(from.u64()?).filter(|number| *number != 0).map(HistoryId),
                 standing: *[New, Registered, Restored, RolledBack, Joining, Rejoining]
                     .get(usize::from(from.u8()?))?,
                 is_removed: from.bool()?,
@@ -88,7 +88,7 @@ mod tests {
             nonce: 3,
             standing: Standing::Joining,
             cluster_id: ClusterId::new(9),
-            timeline: Some(Timeline(4)),
+            history: Some(HistoryId(4)),
             is_removed: true,
         };
         let contents = IncarnationsFile {

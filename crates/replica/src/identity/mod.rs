@@ -32,9 +32,9 @@
 //!
 //! **Restored groups.** Replicas that are restored from backups are not registered. If they are a
 //! majority, and have met no registered replica, they elect a leader among themselves, in a term
-//! that the old history cannot have used. It begins a new registry and a new *timeline*. A replica
-//! of the old timeline is registered there only if it was restored from a backup that ends before
-//! the fork.
+//! that the old *history* cannot have used. That leader begins a new registry and a new history,
+//! with a random id. A replica of the old history is registered there only if it was restored from
+//! a backup that ends before the fork.
 //!
 //! **Rolled-back directories.** A disk image keeps its replica ids. Hosts therefore remember each
 //! other's latest start, and a directory that has forgotten one takes new ids. So does one

@@ -15,7 +15,7 @@
 //! ```
 
 use crate::wire::cluster_id::ClusterId;
-use crate::wire::registry::Timeline;
+use crate::wire::registry::HistoryId;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 
 /// A replica's relation to its group's registry, which decides what it may do.
@@ -32,7 +32,7 @@ pub(crate) enum Standing {
     Joining,
     /// The replica has seen itself in a registry.
     Registered,
-    /// The data is older than the replica's id. The replica may begin a new timeline with others
+    /// The data is older than the replica's id. The replica may begin a new history with others
     /// like it.
     Restored,
     /// The replica was restored, has met a registered one, and is not registered yet.
@@ -51,8 +51,8 @@ pub(crate) struct ReplicaRecord {
     /// The cluster id of the registry that the replica has met. For a new replica, that of its
     /// predecessor in this directory.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// The timeline in which the replica, or else its predecessor, was last registered.
-    pub(crate) timeline: Option<Timeline>,
+    /// The history in which the replica, or else its predecessor, was last registered.
+    pub(crate) history: Option<HistoryId>,
     /// A peer has said that the member was removed, which the replica's own log does not show.
     pub(crate) is_removed: bool,
 }

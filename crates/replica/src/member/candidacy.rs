@@ -4,16 +4,16 @@ use seawall::raft::PeerStatus;
 
 use super::Member;
 use super::driver_clock::DriverClock;
-use super::election_queue::{Parked, Ticket};
+use super::election_queue::{Parked, Permit};
 use crate::health::failure_detector::FailureDetector;
 use crate::health::liveness::ACTIVE_TICKS;
 
-/// The ticks for which a ticket lasts: the longest election timeout before a campaign, and the
-/// shortest one after its start. A new leader's ticket is renewed with each of its own entries.
+/// The ticks for which a permit lasts: the longest election timeout before a campaign, and the
+/// shortest one after its start. A new leader's permit is renewed with each of its own entries.
 const TIMER_TICKS: u64 = 2 * ACTIVE_TICKS;
 const CAMPAIGN_TICKS: u64 = ACTIVE_TICKS;
 
-/// Tickets that expired under congestion would admit groups faster than the hosts settle them.
+/// Permits that expired under congestion would admit groups faster than the hosts settle them.
 const CONGESTED_SETTLING_TICKS: u64 = 5 * ACTIVE_TICKS;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) enum Candidacy {
     None,
     Parked,
     Running {
-        _ticket: Ticket,
+        _permit: Permit,
         stage: Stage,
         /// The driver's tick at which the stage began.
         since: u64,
@@ -43,8 +43,8 @@ pub(super) enum Stage {
 }
 
 impl Candidacy {
-    fn running(ticket: Ticket, stage: Stage, since: u64) -> Candidacy {
-        Candidacy::Running { _ticket: ticket, stage, since, ticks: 0 }
+    fn running(permit: Permit, stage: Stage, since: u64) -> Candidacy {
+        Candidacy::Running { _permit: permit, stage, since, ticks: 0 }
     }
 }
 
@@ -81,8 +81,8 @@ impl Member {
         if !matches!(self.candidacy, Candidacy::None) || self.node.leader().is_some() {
             return;
         }
-        match clock.elections().free_ticket(self.now) {
-            Some(ticket) => self.candidacy = Candidacy::running(ticket, Stage::Waiting, self.now),
+        match clock.elections().free_permit(self.now) {
+            Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Waiting, self.now),
             None => {
                 // Parked members have no random timeout, so their ranks keep them apart.
                 let rank = self.rank(&self.mailbox.view().borrow().voters) as u64;
@@ -93,13 +93,13 @@ impl Member {
 
     /// Returns whether the campaign that the node has begun may continue.
     pub(super) fn admit_campaign(&mut self, clock: &mut DriverClock) -> bool {
-        let ticket = match std::mem::replace(&mut self.candidacy, Candidacy::Parked) {
+        let permit = match std::mem::replace(&mut self.candidacy, Candidacy::Parked) {
             Candidacy::Parked => return false,
-            Candidacy::Running { _ticket: ticket, .. } => Some(ticket),
-            Candidacy::None => clock.elections().free_ticket(self.now),
+            Candidacy::Running { _permit: permit, .. } => Some(permit),
+            Candidacy::None => clock.elections().free_permit(self.now),
         };
-        match ticket {
-            Some(ticket) => self.candidacy = Candidacy::running(ticket, Stage::Campaigning, self.now),
+        match permit {
+            Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Campaigning, self.now),
             None => self.park(clock, 0),
         }
         !self.is_parked()
@@ -107,13 +107,13 @@ impl Member {
 
     /// Campaigns, because this member's turn has come.
     pub(crate) fn unpark(&mut self, clock: &mut DriverClock) {
-        // Groups that cannot elect a leader must not keep the tickets from those that can.
+        // Groups that cannot elect a leader must not keep the permits from those that can.
         let voters = self.mailbox.view().borrow().voters.clone();
         let unreachable = voters.iter().filter(|id| self.network.error(**id).is_some()).count();
         if unreachable > 0 && 2 * unreachable >= voters.len() {
             return self.park(clock, ACTIVE_TICKS);
         }
-        self.candidacy = Candidacy::running(clock.elections().ticket(), Stage::Campaigning, self.now);
+        self.candidacy = Candidacy::running(clock.elections().permit(), Stage::Campaigning, self.now);
         // A member that cannot campaign still needs its ticks.
         self.node.campaign().ok();
         self.mailbox.wakeup().wake_driver();
@@ -148,7 +148,7 @@ impl Member {
             Candidacy::Running { since, .. } => clock.elections().record_step(self.now - since),
         }
         self.candidacy = match next {
-            Some(stage) => Candidacy::running(clock.elections().ticket(), stage, self.now),
+            Some(stage) => Candidacy::running(clock.elections().permit(), stage, self.now),
             None => Candidacy::None,
         };
     }

@@ -88,7 +88,7 @@ fn introduce(network: &Network, peer: u64) -> Introduction {
         lost_groups: Vec::new(),
         starts: has_starts.then(|| context.incarnations.starts()),
         remembered: context.incarnations.remembered(peer).filter(|_| has_starts),
-        timelines: if has_starts { network.timelines_with(peer) } else { Vec::new() },
+        histories: if has_starts { network.histories_with(peer) } else { Vec::new() },
     }
 }
 
@@ -117,7 +117,7 @@ fn negotiate(
             theirs: their_name.clone(),
         });
     }
-    let is_same_cluster = ours.shares_timeline(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
+    let is_same_cluster = ours.shares_history(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
     if !mutant!(is_same_cluster, AnyCluster => true) {
         return Err(Refusal::OtherDirectories { own: id, peer });
     }

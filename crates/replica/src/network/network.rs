@@ -31,10 +31,10 @@ use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::group_lookup::GroupLookup;
 use crate::wire::heartbeat::Heartbeat;
-use crate::wire::introduction::MAX_TIMELINES;
+use crate::wire::introduction::MAX_HISTORIES;
 use crate::wire::protocol::Protocol;
 use crate::wire::registration::Registration;
-use crate::wire::registry::Timeline;
+use crate::wire::registry::HistoryId;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 use crate::wire::starts::Start;
 
@@ -178,13 +178,13 @@ impl Network {
         self.groups_with(member).filter(|id| !self.context.incarnations.has_met_registry(*id)).collect()
     }
 
-    /// The timelines that a member is most likely to know too: those of the groups with it, and
+    /// The histories that a member is most likely to know too: those of the groups with it, and
     /// then any others, because a deleted or empty replica no longer knows its members.
-    pub(super) fn timelines_with(&self, member: u64) -> Vec<Timeline> {
-        let mut known = self.context.incarnations.timelines();
+    pub(super) fn histories_with(&self, member: u64) -> Vec<HistoryId> {
+        let mut known = self.context.incarnations.histories();
         let common = self.groups_with(member).filter_map(|id| known.remove(&id));
-        let common: Vec<_> = common.take(MAX_TIMELINES).collect();
-        common.into_iter().chain(known.into_values()).take(MAX_TIMELINES).collect()
+        let common: Vec<_> = common.take(MAX_HISTORIES).collect();
+        common.into_iter().chain(known.into_values()).take(MAX_HISTORIES).collect()
     }
 
     /// Takes a start of this host that a peer remembers, and declares all data lost if the

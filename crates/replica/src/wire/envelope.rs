@@ -244,7 +244,7 @@ pub(crate) fn check_snapshot(start: &[u8], spoken: Protocol, own: u32) -> Result
 mod tests {
     use super::*;
     use crate::wire::golden;
-    use crate::wire::registry::{Registry, RegistryChange, Timeline};
+    use crate::wire::registry::{Registry, RegistryChange, HistoryId};
     use crate::wire::stamp::ReplicaId;
 
     const HEADER: CommandHeader = CommandHeader { session: 1 << 100, opened: 2, number: 3, below: 1 };
@@ -256,7 +256,7 @@ mod tests {
     }
 
     fn begin() -> RegistryChange {
-        RegistryChange::Begin { timeline: Timeline(6), replicas: [(4, ReplicaId::from_hash(44))].into() }
+        RegistryChange::Begin { history: HistoryId(6), replicas: [(4, ReplicaId::from_hash(44))].into() }
     }
 
     #[test]

@@ -331,7 +331,7 @@ mod tests {
     use crate::wire::group_lookup::Whereabouts;
     use crate::wire::host_report::Availability;
     use crate::wire::registration::Announcement;
-    use crate::wire::registry::Timeline;
+    use crate::wire::registry::HistoryId;
     use crate::wire::stamp::{Addressee, ReplicaId};
 
     const PATIENCE: Duration = Duration::from_secs(10);
@@ -386,12 +386,12 @@ mod tests {
                 frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::AddressLookup(lookup) });
             }
             frames.push(Frame { group: 1, stamp: stamp(protocol), body: Body::Outvoted { index: 10 } });
-            let announcement = Announcement { timeline: Some(Timeline(6)), restored_index: Some(7) };
+            let announcement = Announcement { history: Some(HistoryId(6)), restored_index: Some(7) };
             for (to, message) in [
                 (Addressee::Founder, Registration::AskMembership),
                 (Addressee::Restored, Registration::Announce(announcement)),
                 (Addressee::Nobody, Registration::NotAMember),
-                (Addressee::Nobody, Registration::OtherTimeline),
+                (Addressee::Nobody, Registration::OtherHistory),
             ] {
                 frames.push(Frame {
                     group: 1,

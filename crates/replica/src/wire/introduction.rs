@@ -2,7 +2,7 @@
 
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
 use crate::wire::protocol::Protocol;
-use crate::wire::registry::Timeline;
+use crate::wire::registry::HistoryId;
 use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
 use crate::wire::starts::{Start, Starts};
 
@@ -16,8 +16,8 @@ const INTRODUCTION: u8 = 9;
 /// The longest cluster name, and the longest address that a member advertises.
 pub(crate) const MAX_TEXT: usize = 255;
 
-/// The most timelines in an introduction.
-pub(crate) const MAX_TIMELINES: usize = 8;
+/// The most histories in an introduction.
+pub(crate) const MAX_HISTORIES: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -75,8 +75,8 @@ pub(crate) struct Introduction {
     pub(crate) starts: Option<Starts>,
     /// The latest start of the other end that this host has verified.
     pub(crate) remembered: Option<Start>,
-    /// The timelines of a few groups that the two ends share, from protocol 3 on.
-    pub(crate) timelines: Vec<Timeline>,
+    /// The histories of a few groups that the two ends share, from protocol 3 on.
+    pub(crate) histories: Vec<HistoryId>,
 }
 
 impl Introduction {
@@ -88,9 +88,9 @@ impl Introduction {
         Party { id, roster: &self.roster, is_blank: self.is_blank }
     }
 
-    /// A common timeline proves that two hosts are of one cluster, whatever their rosters say.
-    pub(crate) fn shares_timeline(&self, other: &Introduction) -> bool {
-        self.timelines.iter().any(|timeline| other.timelines.contains(timeline))
+    /// A common history proves that two hosts are of one cluster, whatever their rosters say.
+    pub(crate) fn shares_history(&self, other: &Introduction) -> bool {
+        self.histories.iter().any(|history| other.histories.contains(history))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -106,8 +106,8 @@ impl Introduction {
             starts.encode(&mut to);
             to.push(u8::from(self.remembered.is_some()));
             self.remembered.iter().for_each(|start| start.encode(&mut to));
-            put_u64(&mut to, self.timelines.len() as u64);
-            self.timelines.iter().for_each(|timeline| put_u64(&mut to, timeline.0));
+            put_u64(&mut to, self.histories.len() as u64);
+            self.histories.iter().for_each(|history| put_u64(&mut to, history.0));
         }
         to
     }
@@ -126,12 +126,12 @@ impl Introduction {
             lost_groups: from.list(Cursor::u64)?,
             starts: None,
             remembered: None,
-            timelines: Vec::new(),
+            histories: Vec::new(),
         };
         if introduction.max_protocol.includes(Protocol::V3) {
             introduction.starts = Some(Starts::decode(from)?);
             introduction.remembered = if from.bool()? { Some(Start::decode(from)?) } else { None };
-            introduction.timelines = from.list(|from| from.u64().map(Timeline))?;
+            introduction.histories = from.list(|from| from.u64().map(HistoryId))?;
         }
         Some(introduction)
     }
@@ -193,7 +193,7 @@ mod tests {
             lost_groups: vec![7],
             starts: None,
             remembered: None,
-            timelines: Vec::new(),
+            histories: Vec::new(),
         }
     }
 
@@ -201,12 +201,12 @@ mod tests {
         let mut starts = Starts::first(5, 100);
         (101..100 + count).for_each(|run| starts.add(run));
         let remembered = Some(Start { incarnation: 6, count: 7, run: 8 });
-        let timelines = (1..=MAX_TIMELINES as u64).map(Timeline).collect();
+        let histories = (1..=MAX_HISTORIES as u64).map(HistoryId).collect();
         Introduction {
             max_protocol: Protocol::V3,
             starts: Some(starts),
             remembered,
-            timelines,
+            histories,
             ..introduction
         }
     }

@@ -1,13 +1,13 @@
 //! The messages by which a replica is registered, or learns that it never will be.
 
 use super::cursor::{Cursor, put_u64};
-use super::registry::Timeline;
+use super::registry::HistoryId;
 
 /// A replica's answer to a request that was meant for another replica of its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Announcement {
     /// `None` if the replica has no registry.
-    pub(crate) timeline: Option<Timeline>,
+    pub(crate) history: Option<HistoryId>,
     /// The last index of the backup that the replica was restored from, or of entries that are
     /// older than its group's cluster id.
     pub(crate) restored_index: Option<u64>,
@@ -20,8 +20,8 @@ pub(crate) enum Registration {
     AskMembership,
     /// The receiver's member was not in the group at some time after it asked.
     NotAMember,
-    /// The announced replica is of a timeline that the group has left.
-    OtherTimeline,
+    /// The announced replica is of a history that the group has left.
+    OtherHistory,
     /// The sender is not the replica that the receiver has last heard, if it has heard any.
     Replaced,
     /// The sender has an earlier group with this id than the one that the receiver leads.
@@ -31,14 +31,14 @@ pub(crate) enum Registration {
 impl Registration {
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         match self {
-            Registration::Announce(Announcement { timeline, restored_index }) => {
+            Registration::Announce(Announcement { history, restored_index }) => {
                 to.push(1);
                 put_u64(to, restored_index.unwrap_or(0));
-                put_u64(to, timeline.map_or(0, |timeline| timeline.0));
+                put_u64(to, history.map_or(0, |history| history.0));
             }
             Registration::AskMembership => to.push(2),
             Registration::NotAMember => to.push(3),
-            Registration::OtherTimeline => to.push(4),
+            Registration::OtherHistory => to.push(4),
             Registration::Replaced => to.push(5),
             Registration::EarlierGroup => to.push(6),
         }
@@ -48,11 +48,11 @@ impl Registration {
         Some(match from.u8()? {
             1 => Registration::Announce(Announcement {
                 restored_index: Some(from.u64()?).filter(|index| *index != 0),
-                timeline: Some(from.u64()?).filter(|number| *number != 0).map(Timeline),
+                history: Some(from.u64()?).filter(|number| *number != 0).map(HistoryId),
             }),
             2 => Registration::AskMembership,
             3 => Registration::NotAMember,
-            4 => Registration::OtherTimeline,
+            4 => Registration::OtherHistory,
             5 => Registration::Replaced,
             6 => Registration::EarlierGroup,
             _ => return None,

@@ -13,16 +13,16 @@ const VERSION: u8 = 3;
 /// A random id of one line of a group's history. A new one begins when restored replicas take the
 /// group back in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Timeline(pub(crate) u64);
+pub(crate) struct HistoryId(pub(crate) u64);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Registry {
     /// The index of the last change.
     index: u64,
-    timeline: Timeline,
-    /// The timeline of the backups that this one began from; the same one if there were none.
-    parent: Timeline,
-    /// The index of the entry that began the timeline.
+    history: HistoryId,
+    /// The history of the backups that this one began from; the same one if there were none.
+    parent: HistoryId,
+    /// The index of the entry that began the history.
     began_at: u64,
     replicas: BTreeMap<u64, ReplicaId>,
 }
@@ -30,8 +30,8 @@ pub(crate) struct Registry {
 /// The context of a configuration change that leaves the members as they are.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum RegistryChange {
-    /// Begins a timeline with these replicas.
-    Begin { timeline: Timeline, replicas: BTreeMap<u64, ReplicaId> },
+    /// Begins a history with these replicas.
+    Begin { history: HistoryId, replicas: BTreeMap<u64, ReplicaId> },
     /// Unregisters the replica of each of these members that has one, and registers the given
     /// replica for each that has none. So no entry replaces one replica by another.
     Toggle(BTreeMap<u64, ReplicaId>),
@@ -54,15 +54,15 @@ impl Registry {
         self.index
     }
 
-    pub(crate) fn timeline(&self) -> Timeline {
-        self.timeline
+    pub(crate) fn history(&self) -> HistoryId {
+        self.history
     }
 
-    pub(crate) fn parent(&self) -> Timeline {
+    pub(crate) fn parent(&self) -> HistoryId {
         self.parent
     }
 
-    /// The last index that the timeline shares with its parent. Its first leader appended an empty
+    /// The last index that the history shares with its parent. Its first leader appended an empty
     /// entry after that, and then began it.
     pub(crate) fn fork_index(&self) -> u64 {
         self.began_at.saturating_sub(2)
@@ -75,9 +75,9 @@ impl Registry {
     /// Applies the change at this log index to a group's registry, if it has one.
     pub(crate) fn apply(registry: &mut Option<Registry>, index: u64, change: RegistryChange) {
         match (change, registry.as_mut()) {
-            (RegistryChange::Begin { timeline, replicas }, before) => {
-                let parent = before.map_or(timeline, |before| before.timeline);
-                *registry = Some(Registry { index, timeline, parent, began_at: index, replicas });
+            (RegistryChange::Begin { history, replicas }, before) => {
+                let parent = before.map_or(history, |before| before.history);
+                *registry = Some(Registry { index, history, parent, began_at: index, replicas });
             }
             (RegistryChange::Toggle(replicas), Some(registry)) => {
                 registry.index = index;
@@ -97,7 +97,7 @@ impl Registry {
     }
 
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
-        [self.index, self.timeline.0, self.parent.0, self.began_at]
+        [self.index, self.history.0, self.parent.0, self.began_at]
             .into_iter()
             .for_each(|number| put_u64(to, number));
         encode_replicas(&self.replicas, to);
@@ -106,8 +106,8 @@ impl Registry {
     pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Registry> {
         Some(Registry {
             index: from.u64()?,
-            timeline: Timeline(from.u64()?),
-            parent: Timeline(from.u64()?),
+            history: HistoryId(from.u64()?),
+            parent: HistoryId(from.u64()?),
             began_at: from.u64()?,
             replicas: decode_replicas(from)?,
         })
@@ -118,9 +118,9 @@ impl RegistryChange {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut to = vec![VERSION];
         match self {
-            RegistryChange::Begin { timeline, replicas } => {
+            RegistryChange::Begin { history, replicas } => {
                 to.push(1);
-                put_u64(&mut to, timeline.0);
+                put_u64(&mut to, history.0);
                 encode_replicas(replicas, &mut to);
             }
             RegistryChange::Toggle(replicas) => {
@@ -136,7 +136,7 @@ impl RegistryChange {
         let from = &mut Cursor::new(context);
         let change = match from.array()? {
             [VERSION, 1] => {
-                RegistryChange::Begin { timeline: Timeline(from.u64()?), replicas: decode_replicas(from)? }
+                RegistryChange::Begin { history: HistoryId(from.u64()?), replicas: decode_replicas(from)? }
             }
             [VERSION, 2] => RegistryChange::Toggle(decode_replicas(from)?),
             _ => return None,

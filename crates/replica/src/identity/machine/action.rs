@@ -90,7 +90,7 @@ pub(crate) enum IdentityFailure {
          have entries that the group lacks. Keep a copy of its directory, then call `Host::delete_group` and \
          `Host::join`"
     )]
-    OtherTimeline { leader: u64 },
+    OtherHistory { leader: u64 },
     #[error(
         "this member has led the group alone on a replaced or restored directory, but the group runs on other \
          hosts, and has removed this member. The group lacks the commands that were acknowledged here. Keep a \
@@ -113,7 +113,7 @@ impl IdentityTrouble {
 impl IdentityFailure {
     pub(crate) fn reason(self) -> FailureReason {
         match self {
-            IdentityFailure::Rivalled { .. } | IdentityFailure::OtherTimeline { .. } => {
+            IdentityFailure::Rivalled { .. } | IdentityFailure::OtherHistory { .. } => {
                 FailureReason::OtherHistory
             }
             IdentityFailure::LedAfterRemoval => FailureReason::LedAfterRemoval,

@@ -45,7 +45,7 @@ pub(crate) struct Identity {
     group: u64,
     /// The directory's incarnation from which the replica's id was derived.
     incarnation: u64,
-    /// The state of the generator of nonces and timelines.
+    /// The state of the generator of nonces and histories.
     seed: u64,
     record: ReplicaRecord,
     is_record_synced: bool,
@@ -236,7 +236,7 @@ impl Identity {
         }
     }
 
-    /// Raft takes entries with equal indexes and terms for equal. The old timeline may have used
+    /// Raft takes entries with equal indexes and terms for equal. The old history may have used
     /// the next terms, so a restored replica skips them, once, before it is elected. A forced
     /// recovery has skipped them already. Returns whether the replica skips them now.
     fn leave_old_terms(&mut self, step: &mut StepContext<'_>) -> bool {
@@ -265,7 +265,7 @@ impl Identity {
             self.only_voter = OnlyVoter::No;
         }
         let registry = self.credentials.registry.as_ref();
-        let timeline = registry.map(Registry::timeline);
+        let history = registry.map(Registry::history);
         let registry_index = registry.map_or(0, Registry::index);
         self.credentials.is_forced =
             self.forced.is_some_and(|forced| forced.index > registry_index && forced.voters == voters.len());
@@ -279,7 +279,7 @@ impl Identity {
             self.registrar.iter_mut().for_each(Registrar::forget_founding);
             let standing = Standing::Registered;
             self.store(
-                ReplicaRecord { standing, cluster_id: self.cluster_id, timeline, ..self.record },
+                ReplicaRecord { standing, cluster_id: self.cluster_id, history, ..self.record },
                 step,
             );
         }

@@ -58,7 +58,7 @@ impl Identity {
     /// Whether this replica is the only voter of a history that it has begun by itself.
     pub(super) fn may_be_stray(&self) -> bool {
         let registry = self.credentials.registry.as_ref();
-        let is_fork = registry.is_some_and(|registry| registry.timeline() != registry.parent());
+        let is_fork = registry.is_some_and(|registry| registry.history() != registry.parent());
         let is_restored = self.credentials.electorate() == Electorate::Restored;
         self.credentials.is_only_voter && (self.is_doubted() || is_fork || is_restored)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Action, Identity, PeerFacts, StepContext};
 use crate::identity::credentials::Electorate;
-use crate::wire::registry::{RegistryChange, Timeline};
+use crate::wire::registry::{RegistryChange, HistoryId};
 use crate::wire::stamp::{FrameSender, ReplicaId};
 
 /// The announcements and responses that a leader has received in its term.
@@ -89,7 +89,7 @@ impl Identity {
         let change = match (self.credentials.electorate(), registrar.fence) {
             (Electorate::Founders, None) => return step.push(Action::AppendFence),
             (Electorate::Founders, Some(fence)) if peers.iter().any(|peer| peer.matched < fence) => None,
-            (Electorate::Founders | Electorate::Restored, _) => self.begin_timeline(peers),
+            (Electorate::Founders | Electorate::Restored, _) => self.begin_history(peers),
             _ => self.register_announced(peers),
         };
         step.actions.extend(change.map(Action::Propose));
@@ -97,7 +97,7 @@ impl Identity {
 
     /// The first registry of a group, or that of a restored one. It names only replicas that have
     /// stored an entry, because a replica without entries takes a new id when it restarts.
-    fn begin_timeline(&mut self, peers: &[PeerFacts]) -> Option<RegistryChange> {
+    fn begin_history(&mut self, peers: &[PeerFacts]) -> Option<RegistryChange> {
         let responders = &self.registrar.as_ref()?.responders;
         let storing = peers.iter().filter(|peer| peer.matched > 0);
         let identified = storing.filter_map(|peer| Some((peer.member, (*responders.get(&peer.member)?)?)));
@@ -108,7 +108,7 @@ impl Identity {
             Electorate::Founders => peers.iter().all(is_named),
             _ => is_majority(peers, is_named),
         };
-        is_complete.then(|| RegistryChange::Begin { timeline: Timeline(self.draw_random()), replicas })
+        is_complete.then(|| RegistryChange::Begin { history: HistoryId(self.draw_random()), replicas })
     }
 
     /// The next step towards registering the announced replicas.

@@ -52,7 +52,7 @@ impl Identity {
         }
         // A removed member that still campaigns says nothing about the present.
         let may_be_member = self.is_peer(sender.member) || self.peers().next().is_none();
-        // The timeline is known only once the committed entries have been applied.
+        // The history is known only once the committed entries have been applied.
         let is_replaying = step.raft.has_entries_to_apply && self.credentials.registry.is_none();
         if !(is_from_leader || may_be_member)
             || is_replaying
@@ -79,7 +79,7 @@ impl Identity {
         let may_be_late = self.misaddressed_ticks < PROOF_OF_LIFE_TICKS;
         if !step.is_log_empty() && self.stamp().cluster_id.is_none() {
             // Only the leader can tell whether these entries are of its group.
-            let announcement = Announcement { timeline: None, restored_index: Some(step.raft.last_index) };
+            let announcement = Announcement { history: None, restored_index: Some(step.raft.last_index) };
             return (!may_be_late).then_some(announcement);
         }
         let cluster_id = stamp.cluster_id;
@@ -127,30 +127,30 @@ impl Identity {
                     registrar.record_announcement(sender.member, replica);
                     self.start_timer(IdentityTimer::Announced(sender.member), step);
                 } else {
-                    step.push(Action::Answer { to: sender, message: Registration::OtherTimeline });
+                    step.push(Action::Answer { to: sender, message: Registration::OtherHistory });
                 }
             }
             (Registration::Announce(_) | Registration::AskMembership, _) => {
                 self.receive_question(sender, message, step);
             }
             (Registration::NotAMember, _) if is_addressed => self.receive_removal(sender.member, step),
-            (Registration::OtherTimeline, _) if is_addressed => self.receive_refusal(sender, step),
+            (Registration::OtherHistory, _) if is_addressed => self.receive_refusal(sender, step),
             (Registration::EarlierGroup, _) => {
                 let of_later = self.credentials.member;
                 step.push(Action::Report(IdentityTrouble::TwoGroups { of_earlier: sender.member, of_later }));
             }
-            (Registration::NotAMember | Registration::OtherTimeline | Registration::Replaced, _) => {}
+            (Registration::NotAMember | Registration::OtherHistory | Registration::Replaced, _) => {}
         }
     }
 
-    /// Takes a leader's word that this replica is of a timeline that the group has left. A
+    /// Takes a leader's word that this replica is of a history that the group has left. A
     /// registered replica believes neither a host that is no member, nor a member while another one
     /// leads it: that host may have been restored by mistake.
     fn receive_refusal(&mut self, leader: FrameSender, step: &mut StepContext<'_>) {
         let is_registered = self.credentials.electorate() == Electorate::Registered;
         let is_believed = self.is_peer(leader.member) && !self.has_leader_besides(leader.member, step);
         if is_believed || !is_registered {
-            return step.push(Action::Fail(IdentityFailure::OtherTimeline { leader: leader.member }));
+            return step.push(Action::Fail(IdentityFailure::OtherHistory { leader: leader.member }));
         }
         step.push(Action::Report(IdentityTrouble::OtherHistory { host: leader.member }));
         self.receive_question(leader, Registration::AskMembership, step);

@@ -12,7 +12,7 @@ use super::raft_replica::{Content, MemberSet, RaftReplica, Role, StoredIdentity}
 use super::scenario::{GROUP, MemberChange, SPARE, Scenario};
 use crate::identity::credentials::Electorate;
 use crate::identity::{Boot, FrameKind, Identity, IdentityEvent, ReplicaRecord};
-use crate::wire::registry::{RegistryChange, Timeline};
+use crate::wire::registry::{RegistryChange, HistoryId};
 use crate::wire::stamp::ReplicaId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -65,7 +65,7 @@ pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica 
 pub(super) fn founder(member: u64, scenario: &Scenario) -> RaftReplica {
     let mut replica = empty_replica(member, StoredIdentity { incarnation: member, record: None });
     let replicas = scenario.founders().map(|member| (member, first_replica_id(member))).collect();
-    let begin = Content::Registry(Arc::new(RegistryChange::Begin { timeline: Timeline(1), replicas }));
+    let begin = Content::Registry(Arc::new(RegistryChange::Begin { history: HistoryId(1), replicas }));
     replica.voters = scenario.first_voters();
     replica.learners = scenario.first_learners();
     if !scenario.has_met(member) {

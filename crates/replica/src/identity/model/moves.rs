@@ -184,7 +184,7 @@ impl Scenario {
         moves: &mut Vec<Move>,
     ) {
         let candidate = replica.member();
-        // A restored replica may skip the terms of the original timeline.
+        // A restored replica may skip the terms of the original history.
         let skipped = (replica.electorate() == Electorate::Restored).then_some(self.max_term + 1);
         let campaigns = |would_vote: &dyn Fn(u8) -> bool| {
             // Rejected pre-votes teach a candidate the voter's term.

@@ -8,23 +8,23 @@ use super::history::Lineage;
 use super::raft_replica::{Content, RaftReplica, Role};
 use super::scenario::Scenario;
 
-pub(super) const ONE_LEADER: &str = "a term of a timeline has at most one leader";
-pub(super) const COMMITS_LAST: &str = "no committed entry is replaced within a timeline";
+pub(super) const ONE_LEADER: &str = "a term of a history has at most one leader";
+pub(super) const COMMITS_LAST: &str = "no committed entry is replaced within a history";
 pub(super) const SHARED_PREFIX: &str = "a leader has the committed entries of its followers";
 pub(super) const SOUND_HEARTBEATS: &str = "a heartbeat commits only entries that the follower has";
 pub(super) const ENDS_AFTER_REMOVAL: &str = "a replica ends only after its member's removal";
-const RESTORED_MAJORITY: &str = "only a restored majority begins a timeline";
+const RESTORED_MAJORITY: &str = "only a restored majority begins a history";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Goal {
     Reregistered,
     NewReplicaLeads,
-    NewTimeline,
-    OldTimelineRefused,
+    NewHistory,
+    OldHistoryRefused,
     MembersChanged,
     /// A replica learns that its member was removed.
     RemovalNoticed,
-    /// A removed founder has led a timeline of its own, and has stopped.
+    /// A removed founder has led a history of its own, and has stopped.
     StrayStopped,
     /// A snapshot takes a replica past a change that it never applies by itself.
     ChangeSkipped,
@@ -51,7 +51,7 @@ pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
             !cluster.history.has_had_leader(Lineage::Restored)
                 || 2 * copies.count() > scenario.first_voters().iter().count()
         }),
-        // In the other scenarios, the replicas of an abandoned timeline must fail.
+        // In the other scenarios, the replicas of an abandoned history must fail.
         Property::always(ENDS_AFTER_REMOVAL, |scenario: &Scenario, cluster: &ClusterState| {
             !(scenario.asks && cluster.history.has_ended_without_removal)
         }),
@@ -112,12 +112,12 @@ fn goal_is_reached(goal: Goal) -> Property<Scenario> {
         Goal::NewReplicaLeads => Property::sometimes("a new replica leads", |_, cluster: &ClusterState| {
             cluster.replicas.iter().any(|replica| replica.is_leader() && is_reregistered(replica))
         }),
-        Goal::NewTimeline => Property::sometimes("a new timeline begins", |_, cluster: &ClusterState| {
+        Goal::NewHistory => Property::sometimes("a new history begins", |_, cluster: &ClusterState| {
             let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.registry);
-            registries.any(|registry| registry.timeline() != registry.parent())
+            registries.any(|registry| registry.history() != registry.parent())
         }),
-        Goal::OldTimelineRefused => {
-            Property::sometimes("an old timeline is refused", |_, cluster: &ClusterState| {
+        Goal::OldHistoryRefused => {
+            Property::sometimes("an old history is refused", |_, cluster: &ClusterState| {
                 cluster.history.has_had_leader(Lineage::Restored)
                     && cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
             })

@@ -99,7 +99,7 @@ pub(super) struct RaftReplica {
     pub(super) voters: MemberSet,
     pub(super) learners: MemberSet,
     pub(super) term: u8,
-    /// The next campaign is in a term that the original timeline never uses.
+    /// The next campaign is in a term that the original history never uses.
     pub(super) has_skipped_terms: bool,
     pub(super) vote: Option<u64>,
     pub(super) role: Role,

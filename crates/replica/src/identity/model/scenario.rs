@@ -22,7 +22,7 @@ pub(super) enum Mutant {
     EmptyReplicaElects,
     /// An empty replica forgets at a restart that it has met its group.
     ForgetsAtRestart,
-    /// A replica fails when any host says that it is of another timeline.
+    /// A replica fails when any host says that it is of another history.
     BelievesAnyHost,
     /// The first registry does not wait for member 3, which has not met the group.
     FoundsWithMajority,

@@ -58,21 +58,21 @@ fn an_old_directory_may_return() {
 }
 
 #[test]
-fn a_restored_majority_begins_a_timeline() {
-    let goals = &[Goal::NewTimeline, Goal::OldTimelineRefused];
+fn a_restored_majority_begins_a_history() {
+    let goals = &[Goal::NewHistory, Goal::OldHistoryRefused];
     let faults = [strike(&[Restore, Clone], LEADER_OR_FOLLOWER), strike(&[Restore, Clone], &[2])];
     assert_safe(Scenario { commands: 1, goals, ..scenario(&faults) });
 }
 
-/// A third member has a newer backup, or the old timeline regains its majority.
-fn meetings_of_timelines() -> [Scenario; 2] {
+/// A third member has a newer backup, or the old history regains its majority.
+fn meetings_of_histories() -> [Scenario; 2] {
     let with = |third| scenario(&[strike(&[Restore], &[1]), strike(&[Restore], &[2]), third]);
     [Scenario { commands: 1, ..with(strike(&[Clone], &[3])) }, with(strike(&[Return], &[2]))]
 }
 
 #[test]
-fn timelines_do_not_mix_their_entries() {
-    let [newer_backup, old_majority] = meetings_of_timelines();
+fn histories_do_not_mix_their_entries() {
+    let [newer_backup, old_majority] = meetings_of_histories();
     assert_safe(old_majority);
     // Before the new registry begins, the newer backup hears a leader that lacks its committed
     // entries. It fails then, so that one invariant does not apply.
@@ -189,7 +189,7 @@ mod negative_controls {
 
     #[test]
     fn reusing_terms_after_a_restore_is_unsafe() {
-        for meeting in meetings_of_timelines() {
+        for meeting in meetings_of_histories() {
             assert_violates(Scenario { mutant: Some(Mutant::ReusesTerms), ..meeting }, COMMITS_LAST);
         }
     }
