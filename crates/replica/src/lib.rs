@@ -2,7 +2,9 @@
 //!
 //! The application provides a state machine and its commands. This crate replicates it with Raft,
 //! so that the service survives the failure of a minority of its machines and loses no acknowledged
-//! command. It is built on [`seawall::raft`], which stores the commands of all groups in one log.
+//! command. Those promises have [exceptions](seawall::guide::durability#exceptions-to-w22), most of
+//! which concern restored or emptied directories. The crate is built on [`seawall::raft`], which
+//! stores the commands of all groups in one log.
 //!
 //! ```no_run
 //! # use std::io::{self, Read, Write};
