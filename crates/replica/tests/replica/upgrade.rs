@@ -105,7 +105,7 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
     cluster.replace(3, new, 1);
     let started = Instant::now();
     while !(1..=3).all(|id| cluster.ask(id, "status").matches("protocol: Some(4)").count() == 3) {
-        assert!(started.elapsed() < Duration::from_secs(60), "protocol 3 is not in use");
+        assert!(started.elapsed() < Duration::from_secs(60), "protocol 4 is not in use");
         std::thread::sleep(Duration::from_millis(100));
     }
     cluster.exercise();
