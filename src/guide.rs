@@ -4,10 +4,10 @@
 //! | task | chapters |
 //! |---|---|
 //! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`keys`], [`codec`], [`encryption`], [`testing`] |
-//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
 //! | your own Raft server | [`raw_node`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
+//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
 //! | reference | [`options`], [`errors`], [`cli`], [`systems`], [`compatibility`], [`glossary`] |
 //!
 //! Each module is a chapter, included from `docs/guide`, and its code is compiled with the tests.
