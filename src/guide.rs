@@ -7,7 +7,7 @@
 //! | your own Raft server | [`raw_node`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
-//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`] |
+//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`], [`cluster_healing`] |
 //! | reference | [`options`], [`errors`], [`cli`], [`systems`], [`compatibility`], [`glossary`] |
 //!
 //! Each module is a chapter, included from `docs/guide`, and its code is compiled with the tests.
@@ -46,7 +46,7 @@ macro_rules! links { () => { "
 [glossary]: glossary
 [health]: observing#health
 [identity]: cluster_identity
-[rebuilds]: healing#a-log-that-does-not-open
+[rebuilds]: cluster_healing#a-log-that-does-not-open
 [its log's metrics]: observing#metrics
 [leaders]: cluster_members#leaders
 [legacy format]: from_another_store#from-the-legacy-format
@@ -107,6 +107,11 @@ macro_rules! links { () => { "
 [in a database]: replica#in-a-database
 [large state]: large_state
 [replicated stream]: replicated_streams
+[corruption in a cluster]: cluster_healing
+[repair by hand]: healing#by-hand
+[what can be repaired]: healing#what-can-be-repaired
+[the scrubber]: healing#the-scrubber
+[exceptions to W24]: durability#the-promises
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
@@ -188,6 +193,10 @@ pub mod cluster_monitoring {}
 /// A diverged member, and a command that fails on every member.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_faults.md"))]
 pub mod cluster_faults {}
+
+/// How a host repairs corruption from its peers, and rebuilds a log that does not open.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_healing.md"))]
+pub mod cluster_healing {}
 
 /// A service with a group for each partition.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/partitions.md"))]

@@ -64,7 +64,7 @@
 /// [cluster commands]: seawall::guide::cluster_commands
 /// [cluster monitoring]: seawall::guide::cluster_monitoring
 /// [corruption]: seawall::guide::recovery#corruption
-/// [from its peers]: seawall::guide::healing
+/// [corruption in a cluster]: seawall::guide::cluster_healing
 /// [identity]: seawall::guide::cluster_identity
 /// [large state]: seawall::guide::large_state
 /// [members and leaders]: seawall::guide::cluster_members
@@ -82,7 +82,7 @@ pub mod cluster {}
 #[cfg(any(doc, doctest))]
 /// [a partitioned service]: seawall::guide::partitions
 /// [command that fails on every member]: seawall::guide::cluster_faults#a-command-that-fails-on-every-member
-/// [from its peers]: seawall::guide::healing
+/// [corruption in a cluster]: seawall::guide::cluster_healing
 /// [large state]: seawall::guide::large_state
 /// [options]: seawall::guide::options
 /// [replicated stream]: seawall::guide::replicated_streams
