@@ -111,7 +111,15 @@ macro_rules! links { () => { "
 [repair by hand]: healing#by-hand
 [what can be repaired]: healing#what-can-be-repaired
 [the scrubber]: healing#the-scrubber
-[exceptions to W24]: durability#the-promises
+[exceptions to W24]: durability#exceptions-to-w24
+[exceptions to W22]: durability#exceptions-to-w22
+[exceptions to W25]: durability#exceptions-to-w25
+[limits of the identity checks]: cluster_identity#limits
+[raft's own panics]: raw_node#what-raft-still-leaves-to-you
+[wrong clocks]: archive_restore#wrong-clocks
+[avoiding gaps]: archive#avoiding-gaps
+[other shortages]: cluster_resources#other-shortages
+[a lost standby]: second_disk#if-the-standby-is-lost
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included

@@ -83,6 +83,9 @@ pub mod cluster {}
 /// [a partitioned service]: seawall::guide::partitions
 /// [command that fails on every member]: seawall::guide::cluster_faults#a-command-that-fails-on-every-member
 /// [corruption in a cluster]: seawall::guide::cluster_healing
+/// [exceptions to W22]: seawall::guide::durability#exceptions-to-w22
+/// [exceptions to W24]: seawall::guide::durability#exceptions-to-w24
+/// [exceptions to W25]: seawall::guide::durability#exceptions-to-w25
 /// [large state]: seawall::guide::large_state
 /// [options]: seawall::guide::options
 /// [replicated stream]: seawall::guide::replicated_streams
