@@ -4,7 +4,7 @@
 //! | task | chapters |
 //! |---|---|
 //! | the log | [`start`], [`durability`], [`asynchronous`], [`streams`], [`keys`], [`codec`], [`encryption`], [`testing`] |
-//! | your own Raft server | [`raw_node`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
+//! | your own Raft server | [`raw_node`], [`large_snapshots`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
 //! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`], [`cluster_healing`] |
@@ -120,6 +120,8 @@ macro_rules! links { () => { "
 [avoiding gaps]: archive#avoiding-gaps
 [other shortages]: cluster_resources#other-shortages
 [a lost standby]: second_disk#if-the-standby-is-lost
+[large snapshots]: large_snapshots
+[snapshots on demand]: raw_node#a-state-machine-with-its-own-database
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
@@ -229,6 +231,10 @@ pub mod membership {}
 /// Durable storage and the Ready loop for a `RawNode` that your application owns.
 #[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/raw_node.md"))]
 pub mod raw_node {}
+
+/// Saving, sending and receiving snapshots that do not fit into memory, under your own `RawNode`.
+#[cfg_attr(all(doc, feature = "raft"), doc = "", doc = links!(), doc = include_str!("../docs/guide/large_snapshots.md"))]
+pub mod large_snapshots {}
 
 /// The log stores for openraft.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/openraft.md"))]
