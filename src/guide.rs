@@ -122,6 +122,9 @@ macro_rules! links { () => { "
 [a lost standby]: second_disk#if-the-standby-is-lost
 [large snapshots]: large_snapshots
 [snapshots on demand]: raw_node#a-state-machine-with-its-own-database
+[declaring the loss]: lost_data#declaring-the-loss
+[reused offsets]: streams#reused-offsets
+[archiving a host]: archive#with-a-host-of-seawall-replica
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included

@@ -60,7 +60,7 @@
 #[cfg(any(doc, doctest))]
 /// [a member that lost data]: seawall::guide::lost_data
 /// [a partitioned service]: seawall::guide::partitions
-/// [archives]: seawall::guide::archive
+/// [archiving a host]: seawall::guide::archive#with-a-host-of-seawall-replica
 /// [cluster commands]: seawall::guide::cluster_commands
 /// [cluster monitoring]: seawall::guide::cluster_monitoring
 /// [corruption]: seawall::guide::recovery#corruption
