@@ -125,6 +125,12 @@ macro_rules! links { () => { "
 [declaring the loss]: lost_data#declaring-the-loss
 [reused offsets]: streams#reused-offsets
 [archiving a host]: archive#with-a-host-of-seawall-replica
+[slow writes]: cluster_monitoring#writes-are-slow
+[frequent leader changes]: cluster_monitoring#leaders-change-often
+[slow commands]: cluster_resources#slow-commands
+[overload]: cluster_resources#overload
+[distant regions]: cluster_network#members-in-distant-regions
+[statistics]: observing#statistics
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included

@@ -72,6 +72,7 @@
 /// [replicated service]: crate::guide
 /// [resources]: seawall::guide::cluster_resources
 /// [restarting a host]: seawall::guide::cluster_commands#restarting-a-host
+/// [slow or dying disk]: seawall::guide::slow_disk
 /// [state machine faults]: seawall::guide::cluster_faults
 /// [the network]: seawall::guide::cluster_network
 /// [the whole cluster]: seawall::guide::lost_quorum#from-backups
