@@ -1,11 +1,12 @@
 //! Archives that released versions wrote, in `tests/golden`. Never change these files.
 //!
-//! `plain` is the same history in both layouts: a record in each of the seconds 1 to 20, saved
+//! `plain` is the same history in layouts 1 and 2: a record in each of the seconds 1 to 20, saved
 //! every five seconds; then a restore to second 17, and records in the seconds 101 to 106.
-//! `plain/log` is that restored log.
+//! `plain/log` is that restored log. `layout-3/shrunk` is the archive of a log with shrunk segments.
 
 use std::path::Path;
 
+use seawall::groups::{GroupLog, GroupOptions};
 use seawall_archive::{Error, Moment, Plan, Store, status, verify};
 
 use crate::world::{World, all, at, seconds_in};
@@ -48,6 +49,29 @@ fn both_layouts_restore_every_second() {
         assert!(matches!(world.as_of(107), Err(Error::BeyondEnd { .. })));
         let (end, _) = seawall_archive::moments(&*world.store).unwrap()[1];
         assert_eq!(world.restored(Moment::Below(end)).unwrap(), all(1..=10), "{name}");
+    }
+}
+
+/// Group 1 keeps its entry of each second. Group 2 drops all its entries in every twelfth second.
+const LAST_SHRUNK_SECOND: u8 = 38;
+
+#[test]
+fn layout_3_restores_every_second() {
+    let world = golden("layout-3/shrunk");
+    let manifest = world.store.get(world.objects("catalog/points/").last().unwrap()).unwrap();
+    assert!(manifest.starts_with(b"seawall archive 3\n"));
+    assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
+    for second in 1..=LAST_SHRUNK_SECOND {
+        let dir = tempfile::tempdir().unwrap();
+        seawall_archive::restore(&*world.store, dir.path(), Moment::At(at(second.into()))).unwrap();
+        let log = GroupLog::open(dir.path()).unwrap();
+        let seconds_of = |id| -> Vec<u8> {
+            let group = log.group(id).unwrap();
+            let entries = group.entries(group.indexes().unwrap(), u64::MAX).unwrap();
+            entries.iter().map(|entry| entry.payload[0]).collect()
+        };
+        assert_eq!(seconds_of(1), Vec::from_iter(1..=second));
+        assert_eq!(seconds_of(2), Vec::from_iter(second - second % 12 + 1..=second));
     }
 }
 
@@ -166,4 +190,32 @@ fn write_golden_archive() {
     ["log/lock", "log/reserve"].into_iter().for_each(|name| std::fs::remove_file(world.dir(name)).unwrap());
     let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
     ["archive", "log"].into_iter().for_each(|name| copy_tree(&world.dir(name), &out.join(name)));
+}
+
+#[test]
+#[ignore = "run once, with SEAWALL_GOLDEN set to the directory to write"]
+fn write_golden_shrunk_archive() {
+    let world = World::new();
+    let options = GroupOptions::new().wal(world.options().segment_size(256 << 10));
+    let log = options.open(world.dir("log")).unwrap();
+    log.allow_shrinking();
+    let [keeps, drops] = [1, 2].map(|id| log.create_group(id, None).unwrap());
+    let mut archiver = world.archiver(log.wal()).keep_until_saved(1 << 30).unwrap();
+    for second in 1..=LAST_SHRUNK_SECOND {
+        world.set_clock(second.into());
+        keeps.append(&[vec![second; 20_000]]).unwrap().1.wait().unwrap();
+        drops.append(&[vec![second; 100_000]]).unwrap().1.wait().unwrap();
+        if second.is_multiple_of(12) {
+            let mut batch = log.batch();
+            batch.purge(2, drops.last().unwrap().unwrap()).unwrap();
+            log.commit(batch).unwrap();
+            log.purge().unwrap();
+        }
+        if second % 6 == 2 {
+            archiver.save().unwrap();
+        }
+    }
+    assert!(log.wal().segment_names().iter().any(|name| name.ends_with(".1.seg")));
+    let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
+    copy_tree(&world.dir("archive"), &out.join("archive"));
 }
