@@ -482,6 +482,19 @@ pub enum Error {
         group: u64,
     },
 
+    /// The application has passed the message of a streamed snapshot to `RawNode::step`, instead of
+    /// [`ReadyLoop::step_snapshot`](super::ReadyLoop::step_snapshot). Nothing was installed.
+    #[error(
+        "group {group} streams its snapshots, but raft was given the one at {index} without its data: receive the data \
+         with `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`"
+    )]
+    SnapshotNotReceived {
+        /// The group.
+        group: u64,
+        /// The snapshot's index.
+        index: u64,
+    },
+
     /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.
     #[error(
         "group {group}: its `ReadyLoop` was given another `RawNode`: pass the one that was started with it"

@@ -80,7 +80,7 @@ impl CheckpointPolicy {
     pub(super) fn new(storage: &GroupStorage, applied: u64) -> CheckpointPolicy {
         let newest = saved_index(storage);
         let first = storage.recovered().first_index.max(newest + 1);
-        CheckpointPolicy {
+        let mut policy = CheckpointPolicy {
             interval: INTERVAL,
             snapshot_size: 0,
             newest,
@@ -89,7 +89,12 @@ impl CheckpointPolicy {
             catching_up: Vec::new(),
             deferred: None,
             replacing: None,
+        };
+        // A state machine that is ahead of its snapshot is not restored from it.
+        if storage.shared().providers().streams(storage.id()) {
+            policy.measure_snapshot_file(storage);
         }
+        policy
     }
 
     pub(super) fn set_interval(&mut self, bytes: u64) {
@@ -189,6 +194,15 @@ impl CheckpointPolicy {
 
     pub(super) fn note_snapshot_size(&mut self, bytes: usize) {
         self.snapshot_size = bytes as u64;
+    }
+
+    /// Takes the size of a snapshot whose data has not passed through the loop from its file.
+    pub(super) fn measure_snapshot_file(&mut self, storage: &GroupStorage) {
+        // The size only delays the next checkpoint. An unreadable file need not fail the loop,
+        // because that checkpoint replaces it.
+        if let Ok(Some(source)) = storage.snapshot_source() {
+            self.snapshot_size = source.len();
+        }
     }
 
     /// Whether to ask for a checkpoint at `applied`. The members last changed at `members_index`.

@@ -166,7 +166,8 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// [`Error::Log`] if a read or a write fails; [`Error::EntryTooLarge`]; [`Error::NoSuchGroup`]
-    /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`].
+    /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
+    /// [`Error::SnapshotNotReceived`].
     pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
         self.run(raw, |writer, raw| {
             Ok(submit_ready(writer, raw, None, Flush::ByCaller)? || writer.wait_for_oldest(raw)?)
@@ -348,6 +349,9 @@ impl ReadyLoop {
                 self.applied = snapshot.get_metadata().index;
                 self.checkpoints.note_checkpoint(self.applied);
                 self.checkpoints.note_snapshot_size(snapshot.data.len());
+                if snapshot.data.is_empty() {
+                    self.checkpoints.measure_snapshot_file(self.writer.storage());
+                }
             }
             Some(Work::Checkpoint(_) | Work::Reads(_) | Work::Leader(_)) => {}
             None => {
@@ -451,6 +455,7 @@ impl ReadyLoop {
         if recovered.durably_applied.is_none() && snapshot < index {
             return Err(Error::CompactBeyondSnapshot { group, index, snapshot });
         }
+        self.checkpoints.measure_snapshot_file(&storage);
         let compacted = self.compaction_point(raw, index, keep);
         drop(storage.submit_until_admitted(Flush::WithNext, |batch| {
             if recovered.durably_applied.is_some_and(|(durable, _)| durable < index) {

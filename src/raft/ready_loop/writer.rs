@@ -190,12 +190,28 @@ impl ReadyWriter {
             return Err(Error::ReadyTakenElsewhere { group });
         }
         check_sizes(&self.storage, ready.entries())?;
+        self.check_snapshot_has_data(&ready)?;
         if is_oversized(&self.storage, &ready) {
             let ticket = submit_in_parts(&self.storage, &ready, self.received_for(&ready))?;
             self.advance(raw, ready, Some(&SharedTicket::new(ticket)))?;
             return Ok(None);
         }
         Ok(Some(ready))
+    }
+
+    /// Refuses a streamed snapshot that has arrived without its file. Installing it would replace
+    /// the state machine by an empty one.
+    fn check_snapshot_has_data(&self, ready: &Ready) -> Result<()> {
+        let snapshot = ready.snapshot();
+        if snapshot.is_empty() || !snapshot.data.is_empty() || self.received_for(ready).is_some() {
+            return Ok(());
+        }
+        let group = self.storage.id();
+        // A database receives the data by itself.
+        if self.is_on_demand() || !self.storage.shared().providers().streams(group) {
+            return Ok(());
+        }
+        Err(Error::SnapshotNotReceived { group, index: snapshot.get_metadata().index })
     }
 
     fn received_for(&self, ready: &Ready) -> Option<&ReceivedSnapshot> {

@@ -366,7 +366,8 @@ impl GroupStorage {
     /// then carry no data; the sender gets it from [`GroupStorage::take_snapshot`]. A
     /// [`Node`](crate::raft::Node) does this automatically.
     ///
-    /// With your own `RawNode` loop:
+    /// With your own `RawNode` loop, in short ([the guide](crate::guide::large_snapshots) has all
+    /// steps):
     ///
     /// 1. Call this once, before you start raft.
     /// 2. When you send a `MsgSnapshot`, stream the data from `GroupStorage::take_snapshot` to the

@@ -607,6 +607,68 @@ fn a_large_snapshot_is_saved_and_sent_as_a_stream() {
     assert_eq!(&joiner.storage().snapshot_data().unwrap().unwrap().data[..], b"large");
 }
 
+#[test]
+fn a_streamed_snapshot_is_not_installed_without_its_data() {
+    let mut member = Member::new(2, &conf(&[1, 2]));
+    member.storage().stream_snapshots();
+    member.state = b"kept".to_vec();
+    let mut message = from_leader(MessageType::MsgSnapshot);
+    let metadata = message.mut_snapshot().mut_metadata();
+    metadata.index = 5;
+    metadata.term = 1;
+    metadata.set_conf_state(conf(&[1, 2]));
+    member.raw.step(message).unwrap();
+
+    let error = member.try_run().unwrap_err();
+    assert!(matches!(error, Error::SnapshotNotReceived { group: GROUP, index: 5 }), "{error}");
+    assert_eq!(member.state, b"kept");
+    assert!(member.outbox.is_empty());
+    assert!(member.storage().snapshot_data().unwrap().is_none());
+}
+
+#[test]
+fn a_streamed_snapshot_delays_the_next_checkpoint_by_its_size() {
+    const SNAPSHOT: usize = 40_000;
+    const ENTRY: usize = 1000;
+    let log = options(true).open_on(Arc::new(SimDisk::new())).unwrap();
+    log.create_group(GROUP, conf(&[1])).unwrap().stream_snapshots();
+    let start = |applied| {
+        let mut member = Member::start(&Config { applied, ..Config::new(1) }, log.group(GROUP).unwrap());
+        member.ready_loop.checkpoint_every(ENTRY as u64);
+        member.saves_checkpoints = false;
+        member.lead();
+        member
+    };
+    let save = |member: &mut Member| {
+        let index = member.ready_loop.applied();
+        let mut sink = member.ready_loop.snapshot_sink(index).unwrap().unwrap();
+        sink.write_all(&[7; SNAPSHOT]).unwrap();
+        sink.finish().unwrap();
+        member.ready_loop.checkpoint_durable(&member.raw, index, 0).unwrap();
+    };
+    let bytes_until_checkpoint = |member: &mut Member| {
+        let mut is_asked = |_: &usize| {
+            member.raw.propose(vec![], vec![1; ENTRY]).unwrap();
+            let work = std::iter::from_fn(|| member.ready_loop.next(&mut member.raw).unwrap());
+            work.filter(|work| matches!(work, Work::Checkpoint(_))).count() > 0
+        };
+        ENTRY * (1..100).find(&mut is_asked).unwrap()
+    };
+    let expected = SNAPSHOT * 9 / 10..=SNAPSHOT;
+
+    let mut member = start(0);
+    save(&mut member);
+    assert!(expected.contains(&bytes_until_checkpoint(&mut member)));
+    // A state machine in memory is restored at a restart, and a database is not.
+    for is_restored in [true, false] {
+        save(&mut member);
+        let applied = if is_restored { 0 } else { member.ready_loop.applied() };
+        drop(member);
+        member = start(applied);
+        assert!(expected.contains(&bytes_until_checkpoint(&mut member)), "{is_restored}");
+    }
+}
+
 fn from_leader(kind: MessageType) -> Message {
     let mut message = Message::default();
     message.set_msg_type(kind);
