@@ -308,6 +308,9 @@ impl HostOptions {
     /// hosts, its files are moved to `dir/corrupt-<n>`. The host then starts on a new log with the
     /// same groups, which [`Host::open`] fills from their leaders.
     ///
+    /// The host may purge the log before this returns, and so before an archiver can hold it. An
+    /// [archive](seawall::guide::archive) can then have a gap after a restart.
+    ///
     /// # Errors
     /// [`Error::Storage`] if the log does not open; [`Error::Invalid`] with the reason if it is
     /// corrupt and cannot be rebuilt; otherwise as [`HostOptions::start`].

@@ -244,7 +244,7 @@ pub(crate) fn check_snapshot(start: &[u8], spoken: Protocol, own: u32) -> Result
 mod tests {
     use super::*;
     use crate::wire::golden;
-    use crate::wire::registry::{Registry, RegistryChange, HistoryId};
+    use crate::wire::registry::{HistoryId, Registry, RegistryChange};
     use crate::wire::stamp::ReplicaId;
 
     const HEADER: CommandHeader = CommandHeader { session: 1 << 100, opened: 2, number: 3, below: 1 };

@@ -278,10 +278,7 @@ impl Identity {
             self.last_heard = LastHeard::default();
             self.registrar.iter_mut().for_each(Registrar::forget_founding);
             let standing = Standing::Registered;
-            self.store(
-                ReplicaRecord { standing, cluster_id: self.cluster_id, history, ..self.record },
-                step,
-            );
+            self.store(ReplicaRecord { standing, cluster_id: self.cluster_id, history, ..self.record }, step);
         }
         self.publish(step);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Action, Identity, PeerFacts, StepContext};
 use crate::identity::credentials::Electorate;
-use crate::wire::registry::{RegistryChange, HistoryId};
+use crate::wire::registry::{HistoryId, RegistryChange};
 use crate::wire::stamp::{FrameSender, ReplicaId};
 
 /// The announcements and responses that a leader has received in its term.

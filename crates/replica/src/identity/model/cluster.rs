@@ -12,7 +12,7 @@ use super::raft_replica::{Content, MemberSet, RaftReplica, Role, StoredIdentity}
 use super::scenario::{GROUP, MemberChange, SPARE, Scenario};
 use crate::identity::credentials::Electorate;
 use crate::identity::{Boot, FrameKind, Identity, IdentityEvent, ReplicaRecord};
-use crate::wire::registry::{RegistryChange, HistoryId};
+use crate::wire::registry::{HistoryId, RegistryChange};
 use crate::wire::stamp::ReplicaId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
