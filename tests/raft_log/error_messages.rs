@@ -41,6 +41,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     incomplete_groups,
     mismatched_starts,
     misused_ready_loops,
+    streamed_snapshot_without_data,
 ];
 
 #[test]
@@ -113,6 +114,29 @@ fn misused_ready_loops() -> Vec<Met> {
              the calls of `ready` and `advance`",
         ),
     ]
+}
+
+fn streamed_snapshot_without_data() -> Vec<Met> {
+    let node = Node::with(options());
+    let storage = node.log().create_group(7, conf(&[1, 2])).unwrap();
+    storage.stream_snapshots();
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), storage, &logger).unwrap();
+    let mut message = raft::eraftpb::Message::default();
+    message.set_msg_type(raft::eraftpb::MessageType::MsgSnapshot);
+    message.from = 2;
+    message.to = 1;
+    message.term = 1;
+    let metadata = message.mut_snapshot().mut_metadata();
+    metadata.index = 5;
+    metadata.term = 1;
+    metadata.set_conf_state(conf(&[1, 2]));
+    raw.step(message).unwrap();
+    vec![met(
+        ready_loop.next(&mut raw).unwrap_err(),
+        "group 7 streams its snapshots, but raft was given the one at 5 without its data: receive the data with \
+         `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`",
+    )]
 }
 
 fn directory_of_raft_engine() -> Vec<Met> {
