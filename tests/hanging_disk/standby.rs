@@ -642,7 +642,10 @@ fn deleted_superblock_is_detected_with_stalled_standby() {
     disks.gate.close_all();
     append(&wal, 0..3);
     assert!(eventually(|| wal.health().standby_failed.is_some()));
-    std::fs::remove_file(disks.first().join("superblock")).unwrap();
+    // Moved away first, because Wine keeps a removed file's name while the file is open.
+    let moved = disks.dir.path().join("superblock");
+    std::fs::rename(disks.first().join("superblock"), &moved).unwrap();
+    std::fs::remove_file(moved).unwrap();
     // Write too little to rotate, because a preallocation would notice the deletion too.
     let is_missed = (0..12).any(|_| {
         std::thread::sleep(AFTER / 3);

@@ -1,7 +1,6 @@
 //! A disk wrapper that blocks chosen calls until the test releases them.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,8 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 /// A temporary directory on an in-memory file system, if the OS has one, so that only the gate
 /// causes stalls. A real disk stalls occasionally when other processes write to it.
 pub fn quick_dir() -> tempfile::TempDir {
-    let memory = Path::new("/dev/shm");
+    // Under Wine, the absolute path has a drive letter and other separators, as messages do.
+    let memory = std::path::absolute("/dev/shm").unwrap();
     if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap()
 }
 

@@ -62,7 +62,8 @@ fn every_command_sees_both() {
 fn an_unreadable_standby_is_not_detached() {
     let dir = quick_dir();
     drop(log_in_two_directories(dir.path()));
-    let [first, superblock] = ["first", "second/superblock"].map(|name| dir.path().join(name));
+    let first = dir.path().join("first");
+    let superblock = dir.path().join("second").join("superblock");
     let whole = std::fs::read(&superblock).unwrap();
     std::fs::write(&superblock, [7; 8192]).unwrap();
     let refused = seawall(&["repair", first.to_str().unwrap(), "--give-up-standby", "--yes"]);
