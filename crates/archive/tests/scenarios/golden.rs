@@ -2,7 +2,7 @@
 //!
 //! `plain` is the same history in layouts 1 and 2: a record in each of the seconds 1 to 20, saved
 //! every five seconds; then a restore to second 17, and records in the seconds 101 to 106.
-//! `plain/log` is that restored log. `layout-3/shrunk` is the archive of a log with shrunk segments.
+//! `plain/log` is that restored log. `layout-3/shrunk` is from a log with shrunk segments.
 
 use std::path::Path;
 
