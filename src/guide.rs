@@ -131,6 +131,7 @@ macro_rules! links { () => { "
 [overload]: cluster_resources#overload
 [distant regions]: cluster_network#members-in-distant-regions
 [statistics]: observing#statistics
+[transferring leadership]: membership#transferring-leadership
 " } }
 
 // The modules exist in every build, so that other packages can link to them. Their text is included
