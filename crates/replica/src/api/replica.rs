@@ -30,8 +30,8 @@ use crate::wire::introduction::MAX_TEXT;
 
 /// This host's member of a group. Clones are handles on the same replica.
 ///
-/// Every call works on every member, whichever one leads, and fails after a timeout
-/// ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
+/// Every call works on every member, whichever one leads. A call that needs other members fails
+/// after a timeout ([`HostOptions::timeout`](crate::HostOptions::timeout), [`Replica::within`]).
 pub struct Replica<M> {
     shared: Arc<Shared<M>>,
     timeout: Duration,
@@ -419,9 +419,11 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Whether this member believes that it leads. Another may have been elected in the meantime.
+    /// A replica that has ended does not lead.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.shared.mailbox.view().borrow().leader == Some(self.shared.runtime.context().id)
+        let mailbox = &self.shared.mailbox;
+        !mailbox.has_ended() && mailbox.view().borrow().leader == Some(mailbox.context().id)
     }
 
     /// The replica's status, for operators and monitoring.

@@ -116,9 +116,13 @@ pub(crate) struct Activity(pub(crate) Arc<Mailbox>);
 
 impl Drop for Activity {
     fn drop(&mut self) {
-        self.0.inner.lock().is_finished = true;
-        // Wakes `Mailbox::finished`.
-        self.0.view.send_modify(|_| {});
+        let mailbox = &self.0;
+        // Also wakes `Mailbox::finished`.
+        mailbox.view.send_modify(|view| {
+            // Another member may still lead, and is where clients should go.
+            view.leader = view.leader.filter(|leader| *leader != mailbox.context.id);
+            mailbox.inner.lock().is_finished = true;
+        });
     }
 }
 

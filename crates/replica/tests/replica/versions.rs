@@ -198,6 +198,17 @@ async fn a_command_that_panics_everywhere_can_be_skipped() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_has_failed_no_longer_names_itself() {
+    let cluster = Cluster::of_three(4).await;
+    let leader = cluster.replica(cluster.settle().await);
+    let mut view = leader.watch();
+
+    leader.propose(Note(POISON, 0)).await.unwrap_err();
+    assert!(!leader.is_leader());
+    timeout(MINUTE, view.wait_for(|view| view.leader.is_none())).await.unwrap().unwrap();
+}
+
 /// A database that starts empty, and whose commit fails if the transaction has command 13.
 #[derive(Default)]
 struct Constrained(Journal);
