@@ -74,10 +74,7 @@ use crate::wal::segment::{Record, Segment, SegmentReader, Summary};
 /// application that daemonizes must open the log afterwards. A child that shares its parent's
 /// memory, created by a raw `clone` system call, is not detected.
 ///
-/// A handle belongs to the process that opened it. In a forked child, fallible calls on an
-/// inherited handle return `Error::OtherProcess`, the others report the state at the time of the
-/// fork, and dropping the handle does nothing. The child may open a log itself if the parent had no
-/// other threads when it forked.
+/// The child may open a log itself if the parent had no other threads when it forked.
 #[derive(Clone)]
 pub struct Wal {
     log: Arc<Log>,

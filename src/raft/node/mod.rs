@@ -392,7 +392,7 @@ impl Node {
     }
 
     /// Reports whether a snapshot (a message of type `MsgSnapshot`) was delivered to this peer.
-    /// Without this report nothing more is sent to the peer.
+    /// The peer gets no entries until this report, its acknowledgement or the transfer's deadline.
     ///
     /// # Errors
     /// [`NodeError::UnknownPeer`], [`NodeError::Failed`].
