@@ -490,8 +490,9 @@ fn failing_disk() -> Vec<Met> {
 }
 
 fn failed_proposals() -> Vec<Met> {
-    let advice = "check the state machine before proposing it again";
-    let mut all = vec![overwritten(), superseded_by_snapshot(advice)];
+    let mut all =
+        vec![overwritten(), superseded_by_snapshot("check the state machine before proposing it again")];
+    let advice = "propose it again only if a repetition is harmless";
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [1].into();

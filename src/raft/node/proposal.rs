@@ -111,8 +111,8 @@ pub enum ProposalError {
     },
     /// The deadline passed. Whether the proposal takes effect is unknown: it still may.
     #[error(
-        "group {group}: no outcome within the deadline, but the proposal may still take effect: check the state machine \
-         before proposing it again"
+        "group {group}: no outcome within the deadline, but the proposal may still take effect: propose it again \
+         only if a repetition is harmless"
     )]
     TimedOut {
         /// The group.
@@ -120,14 +120,14 @@ pub enum ProposalError {
     },
     /// The node failed. Whether the proposal takes effect is unknown: it still may.
     #[error(
-        "the proposal's node failed, but the proposal may still take effect: check the state machine before \
-         proposing it again. {0}"
+        "the proposal's node failed, but the proposal may still take effect: propose it again only if a \
+         repetition is harmless. {0}"
     )]
     Failed(NodeError),
     /// The node was dropped. Whether the proposal takes effect is unknown: it still may.
     #[error(
-        "group {group}: the node was dropped, but the proposal may still take effect: check the state machine before \
-         proposing it again"
+        "group {group}: the node was dropped, but the proposal may still take effect: propose it again only if a \
+         repetition is harmless"
     )]
     NodeGone {
         /// The group.
