@@ -184,8 +184,8 @@ impl NodeConfig {
     /// The node may have lost acknowledged entries and votes. It replicates as a follower, but
     /// neither votes nor campaigns until it has caught up to the commit index that the leader had
     /// at first contact. This state is stored durably and clears itself, so set the option for the
-    /// first start only; setting it again restarts the wait. Do not set it if all replicas of the
-    /// group were restored: no leader could be elected.
+    /// first start only; otherwise the node waits again after every restart. Do not set it if all
+    /// replicas of the group were restored: no leader could be elected.
     ///
     /// # When a node detects the loss
     ///
@@ -205,9 +205,9 @@ impl NodeConfig {
     /// `NodeError::HasForgotten`. The mark ends when the node's log is committed and durable up to
     /// `NodeStatus::forgotten`, or contains a committed entry from a leader that was elected later.
     ///
-    /// The current leader believes that the node is up to date, notices the gap when it sends the
-    /// next entry, and then sends one message per heartbeat. A leadership transfer resets the
-    /// leader's view of its followers.
+    /// The leader sends the committed entries that the node lacks, even in an idle group, with one
+    /// message per heartbeat. A leadership transfer resets the leader's view of its followers. If
+    /// the node lacks nothing, the mark can last until the leader's next entry.
     pub fn restored_from_backup(mut self) -> Self {
         self.is_restored = true;
         self

@@ -130,7 +130,7 @@ impl Archiver {
     /// unavailable.
     ///
     /// `log` is a [`Wal`](seawall::Wal), or a `RaftLog`, whose snapshots are archived with it.
-    /// For a `GroupLog` or `Streams`, pass the log's `wal()`.
+    /// For a `GroupLog`, pass its `wal()`, and for `Streams`, pass `log().wal()`.
     #[must_use]
     pub fn new<L: Source + Clone + 'static>(log: &L, store: Arc<dyn Store>) -> Archiver {
         let log: Arc<dyn Source> = Arc::new(log.clone());

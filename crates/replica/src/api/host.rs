@@ -265,7 +265,8 @@ impl Host {
 
     /// Shuts down gracefully: refuses new commands, waits up to 30 ticks for pending ones, hands
     /// leadership over, and closes the log. The log stays open if the application has a handle on
-    /// it. The call also waits for a backup or key rotation that `seawall cluster` has begun.
+    /// it. The call also waits for running calls of the state machines, and for a backup or key
+    /// rotation that `seawall cluster` has begun.
     pub async fn shutdown(self) {
         self.runtime.shutdown().await;
     }
