@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SECTOR, SimDisk, Trigger};
 use seawall::io::{Access, Disk, write_all_at};
+use seawall::raft::repair::DropPlan;
 use seawall::repair::{Choice, Plan, undo};
 use seawall_replica::{Error, HostOptions, Status, TroubleReason};
 use tokio::time::sleep;
@@ -556,6 +557,31 @@ async fn a_truncated_member_is_registered_anew_by_the_others() {
     start(&mut cluster, 3, disk.clone(), HostOptions::new()).await.unwrap();
     assert!(disk.contents("replica/truncated").is_none());
     assert_is_whole(&mut cluster).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_group_was_dropped_joins_again_and_elects_no_stale_leader() {
+    let mut cluster = cluster().await;
+    let stale = cluster.kill(2, CrashStyle::KeepAll);
+    once(cluster.replica(1).clone(), 100).await.unwrap();
+    let first = cluster.kill(1, CrashStyle::KeepAll);
+    let third = cluster.kill(3, CrashStyle::KeepAll);
+    change_snapshots(&third, |bytes| *bytes.last_mut().unwrap() ^= 1);
+    let plan = DropPlan::of(&shared(&third), &log_options(Some(3))).unwrap();
+    assert_eq!(plan.dropped().len(), 1);
+    plan.apply(None).unwrap();
+
+    cluster.start(3, third, How::Join).await;
+    cluster.start(2, stale, How::Open).await;
+    sleep(Duration::from_secs(10)).await;
+    cluster.replica(2).read(Journal::clone).await.unwrap_err();
+
+    cluster.start(1, first, How::Open).await;
+    once(cluster.replica(3).clone(), 101).await.unwrap();
+    cluster.settle().await;
+    cluster.kill(1, CrashStyle::LoseAll);
+    once(cluster.replica(3).clone(), 102).await.unwrap();
+    assert!(cluster.journal().await.ends_with(&[100, 101, 102]));
 }
 
 #[tokio::test(start_paused = true)]
