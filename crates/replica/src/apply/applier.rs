@@ -294,7 +294,7 @@ impl<M: StateMachine> Applier<M> {
             return None;
         }
         let mut state = self.state.try_write().ok()?;
-        let batch = self.apply_slice(&mut state, entries, SHORT_SLICE).ok()?;
+        let batch = self.apply_on_runtime(&mut state, entries).ok()?;
         if self.is_slow.load(Ordering::Relaxed) {
             let periods = batch.elapsed.max(SHORT_SLICE).as_micros() / INLINE_ALLOWANCE.as_micros();
             let backoff = u32::try_from(periods).unwrap_or(u32::MAX).min(MAX_INLINE_BACKOFF);
@@ -320,13 +320,24 @@ impl<M: StateMachine> Applier<M> {
                 });
                 (batch, entries) = applying.await??;
             } else {
-                batch = self.apply_slice(&mut *self.state.write().await, &mut entries, SHORT_SLICE)?;
+                batch = self.apply_on_runtime(&mut *self.state.write().await, &mut entries)?;
                 tokio::task::yield_now().await;
             }
             self.mailbox.record_batch(batch);
             self.mailbox.wakeup().wake_driver();
         }
         Ok(())
+    }
+
+    /// Applies entries for one short time slice, on a thread that other groups need.
+    fn apply_on_runtime(
+        &self,
+        state: &mut Option<ReplicatedState<M>>,
+        entries: &mut VecDeque<Entry>,
+    ) -> Result<AppliedBatch, ApplyError> {
+        let batch = self.apply_slice(state, entries, SHORT_SLICE)?;
+        self.context().apply_isolation.record_on_runtime(batch.elapsed);
+        Ok(batch)
     }
 
     /// Applies entries for one time slice.

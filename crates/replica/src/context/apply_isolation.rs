@@ -1,7 +1,8 @@
 //! Decides whether a host's in-memory state machines must all run on the blocking pool.
 //!
 //! Nothing tells that a command is slow before it has run. The groups of a host usually have the
-//! same kind of state machine, so one slow command is a warning for all of them.
+//! same kind of state machine, so one slow command is a warning for all of them. So are shorter
+//! commands of many groups in a row, which keep a driver from its timers just as long.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +16,9 @@ use super::settings::Settings;
 /// been a pause of the whole process.
 const ISOLATION_TICKS: u64 = 6000;
 
+/// A shorter time slice costs about as much as a group's Raft work, and is not worth a lock.
+const NEGLIGIBLE: Duration = Duration::from_micros(100);
+
 pub(crate) struct ApplyIsolation {
     is_permanent: bool,
     /// A command that takes this long counts as slow.
@@ -23,6 +27,8 @@ pub(crate) struct ApplyIsolation {
     /// Whether `last_slow` is set. Every batch asks, and must not contend.
     has_been_slow: AtomicBool,
     last_slow: Mutex<Option<Instant>>,
+    /// When the runtime will have had as much time for other work as the commands have taken.
+    repaid_at: Mutex<Option<Instant>>,
 }
 
 impl ApplyIsolation {
@@ -33,6 +39,7 @@ impl ApplyIsolation {
             lifetime: settings.ticks(ISOLATION_TICKS),
             has_been_slow: AtomicBool::new(false),
             last_slow: Mutex::default(),
+            repaid_at: Mutex::default(),
         }
     }
 
@@ -43,6 +50,21 @@ impl ApplyIsolation {
             *last_slow = Some(Instant::now());
             self.has_been_slow.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Takes the length of a time slice that has just ended on a thread of the runtime.
+    pub(crate) fn record_on_runtime(&self, elapsed: Duration) {
+        if elapsed < NEGLIGIBLE {
+            return;
+        }
+        let now = Instant::now();
+        let mut repaid_at = self.repaid_at.lock();
+        // The slice itself has repaid nothing.
+        let earlier = repaid_at.map_or(Duration::ZERO, |at| (at + elapsed).saturating_duration_since(now));
+        let debt = earlier + elapsed;
+        *repaid_at = Some(now + debt);
+        drop(repaid_at);
+        self.record_overrun(debt);
     }
 
     pub(crate) fn is_on(&self) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use seawall::io::sim::SimDisk;
 use seawall_replica::{HostOptions, InMemory, Replica};
+use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Note, host_with};
 use crate::mesh::Mesh;
@@ -67,6 +68,29 @@ async fn one_slow_command_takes_all_groups_off_the_runtime() {
     assert!(runs_inline(&first, 100).await && runs_inline(&second, 100).await);
     first.propose(1100).await.unwrap();
     assert!(!runs_inline(&first, 40).await && !runs_inline(&second, 40).await);
+}
+
+/// No command takes half a tick, but together they would keep the driver busy for four ticks.
+#[tokio::test]
+async fn shorter_commands_of_many_groups_are_taken_off_the_runtime() {
+    let options = HostOptions::new().tick(Duration::from_secs(1));
+    let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
+    let mut creations = JoinSet::new();
+    for group in 1..=20 {
+        let replica = host.create(group, [1], sleeper()).await.unwrap().within(Duration::from_secs(60));
+        creations.spawn(async move {
+            assert!(runs_inline(&replica, 100).await);
+            replica
+        });
+    }
+    let replicas = creations.join_all().await;
+
+    let proposals: Vec<_> = replicas.iter().map(|replica| replica.submit(200).unwrap()).collect();
+    let mut on_runtime = 0;
+    for mut proposal in proposals {
+        on_runtime += proposal.answer().await.unwrap();
+    }
+    assert!((1..10).contains(&on_runtime), "{on_runtime} of 20 commands ran on the runtime");
 }
 
 #[tokio::test(start_paused = true)]
