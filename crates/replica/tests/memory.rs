@@ -16,7 +16,11 @@ static ALLOCATOR: Counting = Counting;
 const BYTES_IN_LOG: usize = 418;
 const BYTES_IN_REPLICA: usize = 12_943;
 
+/// The answers that a session keeps until its next command.
+const BYTES_PER_COMMAND_OF_A_BURST: usize = 79;
+
 const GROUPS: u64 = 1024;
+const BURST: usize = 1000;
 
 fn in_reopened_log(groups: u64) -> usize {
     let dir = tempfile::tempdir().unwrap();
@@ -46,13 +50,18 @@ async fn allocated_at_rest() -> usize {
 
 /// The memory that stopping the groups frees. Starting them also makes the log's buffers grow.
 #[tokio::main(flavor = "current_thread")]
-async fn in_replicas(groups: u64) -> usize {
+async fn in_replicas(groups: u64, concurrent_commands: usize) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     let host = Host::start(log, [(1, "127.0.0.1:0")]).await.unwrap();
     for group in 1..=groups {
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        host.create(group, [1], counter).await.unwrap().propose(Vec::new()).await.unwrap();
+        let replica = host.create(group, [1], counter).await.unwrap().within(Duration::from_secs(60));
+        let proposals: Vec<_> =
+            (0..concurrent_commands).map(|_| replica.submit(Vec::new()).unwrap()).collect();
+        for mut proposal in proposals {
+            proposal.answer().await.unwrap();
+        }
     }
     let running = allocated_at_rest().await;
     for group in 1..=groups {
@@ -67,9 +76,13 @@ async fn in_replicas(groups: u64) -> usize {
 fn an_idle_group_has_not_grown() {
     // The difference cancels the fixed costs.
     let in_log = (in_reopened_log(2 * GROUPS) - in_reopened_log(GROUPS)) / GROUPS as usize;
-    let in_replica = in_replicas(GROUPS) / GROUPS as usize;
+    let in_replica = in_replicas(GROUPS, 1) / GROUPS as usize;
     println!("an idle group takes {in_log} bytes in the log, and {in_replica} in a replica");
     assert!(in_log <= BYTES_IN_LOG * 11 / 10, "{in_log} bytes in the log");
     assert!(in_replica <= BYTES_IN_REPLICA * 11 / 10, "{in_replica} bytes in a replica");
     assert!(in_replica >= BYTES_IN_REPLICA / 2, "stopping frees only {in_replica} bytes: check for a leak");
+
+    let per_command = (in_replicas(16, BURST) / 16).saturating_sub(in_replica) / BURST;
+    println!("after a burst, it keeps {per_command} bytes for each command");
+    assert!(per_command <= BYTES_PER_COMMAND_OF_A_BURST * 11 / 10, "{per_command} bytes for each command");
 }

@@ -294,6 +294,7 @@ impl Node {
     pub fn tick(&mut self) -> NodeResult<()> {
         self.check_log()?;
         self.persists.sync_commit_index();
+        self.raft.free_unstable_buffer();
         self.proposals.expire();
         self.reads.expire(self.group, &mut self.out.failed_reads);
         self.watch_snapshots()?;

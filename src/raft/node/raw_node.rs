@@ -280,6 +280,14 @@ impl Raw {
         ready.hs().is_some_and(|hs| hs.term != before.term || hs.vote != before.vote)
     }
 
+    /// Raft keeps the capacity of its largest write for good, which adds up over many idle groups.
+    pub(super) fn free_unstable_buffer(&mut self) {
+        let entries = &mut self.node.raft.raft_log.unstable.entries;
+        if entries.is_empty() {
+            *entries = Vec::new();
+        }
+    }
+
     /// Becomes a follower in `term`, with no known leader.
     pub(super) fn become_follower(&mut self, term: u64) -> NodeResult<()> {
         self.enter(|node| node.raft.become_follower(term, INVALID_ID))
