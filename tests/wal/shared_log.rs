@@ -157,6 +157,8 @@ fn deferred_flush_shares_next_sync() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
+    // The log's thread flushes whatever is staged until it has first gone to sleep.
+    std::thread::sleep(Duration::from_millis(200));
     let before = wal.stats().syncs;
     let tickets: Vec<_> = (0..50).map(|n: u8| lazily(&wal, &[n])).collect();
     std::thread::sleep(Duration::from_millis(30));
