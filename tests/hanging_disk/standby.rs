@@ -653,19 +653,23 @@ fn deleted_superblock_is_detected_with_stalled_standby() {
     });
     assert!(is_missed);
     let why = wal.poisoned().unwrap().to_string();
-    assert!(why.contains("/first"), "{why}");
+    assert!(why.contains(&format!("{}first", std::path::MAIN_SEPARATOR)), "{why}");
 }
 
 fn both_in(machine: &SimDisk) -> [Arc<dyn Disk>; 2] {
     ["first", "second"].map(|name| machine.subdir(name).unwrap())
 }
 
+/// Waits until `done` holds twice in a row, because background threads may change what it reads.
 fn eventually(done: impl Fn() -> bool) -> bool {
     let begun = Instant::now();
-    while !done() && begun.elapsed() < DEADLINE / 4 {
+    while begun.elapsed() < DEADLINE / 4 {
+        if done() && done() {
+            return true;
+        }
         std::thread::sleep(Duration::from_millis(1));
     }
-    done()
+    false
 }
 
 /// A probe that was running when the standby was removed deletes its file a moment later.
