@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use seawall::groups::{EntryKind, Field, GroupLog, GroupOptions, Position, State, WriteBatch};
 use seawall::io::sim::SimDisk;
 use seawall::{Flush, Options, Ticket};
+use seawall_test_support::common::idle::until_undisturbed;
 
 fn log(dir: &tempfile::TempDir) -> GroupLog {
     let wal_options = Options::new().segment_size(64 << 10).idle_marker(Duration::from_secs(3600));
@@ -37,15 +38,16 @@ fn async_submit_can_defer_flush() {
     let dir = tempfile::tempdir().unwrap();
     let log = log(&dir);
     log.create_group(1, None).unwrap();
-    let syncs = log.wal().stats().syncs;
-    let lazy = submit(&log, note(&log, b"lazy"), Flush::WithNext);
-    std::thread::sleep(Duration::from_millis(100));
-    assert!(!lazy.is_durable());
-    assert_eq!(log.wal().stats().syncs, syncs);
+    until_undisturbed(|| {
+        let syncs = log.wal().stats().syncs;
+        let lazy = submit(&log, note(&log, b"lazy"), Flush::WithNext);
+        std::thread::sleep(Duration::from_millis(100));
+        let was_deferred = !lazy.is_durable() && log.wal().stats().syncs == syncs;
 
-    submit(&log, note(&log, b"now"), Flush::Now).wait().unwrap();
-    assert!(lazy.is_durable(), "earlier submits must be durable too");
-    assert_eq!(log.wal().stats().syncs, syncs + 1);
+        submit(&log, note(&log, b"now"), Flush::Now).wait().unwrap();
+        assert!(lazy.is_durable(), "earlier submits must be durable too");
+        was_deferred && log.wal().stats().syncs == syncs + 1
+    });
 }
 
 /// A simulation polls tickets to observe durability, so polling must not flush.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use seawall::groups::{self, GroupLog, GroupOptions, Position};
 use seawall::{Batch, Error, Flush, Label, Lsn, Options, SubmitOptions, Wal};
+use seawall_test_support::common::idle::until_undisturbed;
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).block_align(512).idle_marker(Duration::from_secs(3600))
@@ -157,16 +158,15 @@ fn deferred_flush_shares_next_sync() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     wal.append(b"first").unwrap();
-    // The log's thread flushes whatever is staged until it has first gone to sleep.
-    std::thread::sleep(Duration::from_millis(200));
-    let before = wal.stats().syncs;
-    let tickets: Vec<_> = (0..50).map(|n: u8| lazily(&wal, &[n])).collect();
-    std::thread::sleep(Duration::from_millis(30));
-    assert!(tickets.iter().all(|ticket| !ticket.is_durable()), "a deferred batch triggered a sync");
-    assert_eq!(wal.stats().syncs, before);
-    wal.append(b"one that does").unwrap();
-    assert!(tickets.iter().all(seawall::Ticket::is_durable));
-    assert_eq!(wal.stats().syncs, before + 1);
+    until_undisturbed(|| {
+        let before = wal.stats().syncs;
+        let tickets: Vec<_> = (0..50).map(|n: u8| lazily(&wal, &[n])).collect();
+        std::thread::sleep(Duration::from_millis(100));
+        let were_deferred = !tickets.iter().any(seawall::Ticket::is_durable) && wal.stats().syncs == before;
+        wal.append(b"one that does").unwrap();
+        assert!(tickets.iter().all(seawall::Ticket::is_durable));
+        were_deferred && wal.stats().syncs == before + 1
+    });
 
     // Waiting on the ticket triggers the flush.
     lazily(&wal, b"waited for").wait().unwrap();

@@ -1,4 +1,4 @@
-//! Waits for a log's background threads to become idle.
+//! Keeps a log's background threads from disturbing a test.
 
 use std::time::{Duration, Instant};
 
@@ -13,4 +13,12 @@ pub fn wait_until_idle(wal: &Wal) {
         assert!(begun.elapsed() < Duration::from_secs(60), "a footer is missing");
         std::thread::sleep(Duration::from_millis(1));
     }
+}
+
+/// Repeats `attempt` until it returns `true`, for a test that expects a batch to stay unflushed.
+///
+/// The committer flushes whatever is staged whenever it runs, such as when it starts and when it
+/// checks the log's files. That spoils one attempt, whereas a needless flush spoils all of them.
+pub fn until_undisturbed(mut attempt: impl FnMut() -> bool) {
+    assert!((0..50).any(|_| attempt()), "a deferred batch caused a sync in every attempt");
 }
