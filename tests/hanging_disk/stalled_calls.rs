@@ -240,6 +240,7 @@ fn w15_stall_after_idle_period() {
         until("the resume is reported", || fixture.wal.stats().stalls_ended == round);
     }
     let expected: Vec<_> = (0..3).flat_map(|_| ["stalled fdatasync", "resumed fdatasync"]).collect();
+    until("the observer has all events", || fixture.events.summary().len() >= expected.len());
     assert_eq!(fixture.events.summary(), expected);
 }
 
@@ -353,6 +354,7 @@ fn w15_stalled_call_that_fails() {
     fixture.gate.let_fail(true);
     let check = || until("the stall is reported", || fixture.wal.stats().stalls == 1);
     fixture.while_stalled(|| fixture.wal.append(b"hangs"), check).unwrap_err();
+    until("the resume is reported", || fixture.events.summary().len() >= 2);
     assert_eq!(fixture.events.summary(), ["stalled fdatasync", "resumed fdatasync"]);
     assert!(poisoned_why(&fixture.wal.health()).contains("fdatasync"));
     assert!(fixture.wal.health().longest_call.is_none());
@@ -505,10 +507,10 @@ fn close_waits_for_stalled_write() {
     gate.close("write", ".seg");
     let writer = wal.clone();
     let closer = wal.clone();
-    let append = std::thread::spawn(move || writer.append(b"hangs"));
-    gate.await_hanging(1);
     // The thread that reports the call panics, and poisons the log.
     events.quiet.store(true, Ordering::Relaxed);
+    let append = std::thread::spawn(move || writer.append(b"hangs"));
+    gate.await_hanging(1);
     until("the log is poisoned", || wal.poisoned().is_some());
     let close = std::thread::spawn(move || closer.close());
     std::thread::sleep(SLOW);

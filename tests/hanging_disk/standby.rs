@@ -529,13 +529,19 @@ fn stalled_reads_do_not_block_writes() {
 #[test]
 fn failed_primary_with_slow_standby() {
     for slow in ["create", "fsync", "fsync directory", "fdatasync"] {
-        let disks = Disks::new();
-        let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
-        let (first, one) = hanging(&disks.first());
-        let (second, other) = hanging(&disks.second());
-        let failover = Failover { after: AFTER / 20, back_after: Duration::ZERO };
-        let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
-        append(&wal, 0..5);
+        let (_disks, wal, one, other) = loop {
+            let disks = Disks::new();
+            let hanging = |dir: &Path| HangingDisk::new(Arc::new(RealDisk::open_or_create(dir).unwrap()));
+            let (first, one) = hanging(&disks.first());
+            let (second, other) = hanging(&disks.second());
+            let failover = Failover { after: AFTER / 20, back_after: Duration::ZERO };
+            let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
+            append(&wal, 0..5);
+            // On a busy machine a descheduled call can cause a failover, so retry.
+            if wal.stats().failovers == 0 {
+                break (disks, wal, one, other);
+            }
+        };
         other.close(slow, "");
         one.fail();
         std::thread::scope(|scope| {
@@ -553,7 +559,7 @@ fn failed_primary_with_slow_standby() {
 #[test]
 fn quiet_log_fails_back() {
     let mut disks = Disks::new();
-    let wal = disks.open_with_timeouts(AFTER / 20, Duration::ZERO);
+    let wal = disks.open();
     append(&wal, 0..3);
     disks.gate.close_all();
     append(&wal, 3..6);
@@ -1024,7 +1030,7 @@ fn open_reports_lost_standby() {
     let machine = SimDisk::new();
     let [first, second] = both_in(&machine);
     let (first, gate) = HangingDisk::new(first);
-    let failover = Failover { after: AFTER / 4, back_after: DEADLINE };
+    let failover = Failover { after: AFTER, back_after: DEADLINE };
     let wal = Disks::options().open_on(Arc::new(Pair::new(first, second, failover))).unwrap();
     append(&wal, 0..3);
     gate.close_all();

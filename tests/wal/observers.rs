@@ -130,6 +130,8 @@ fn histograms_count_each_block_once() {
     let dir = tempfile::tempdir().unwrap();
     let wal = options().open(dir.path()).unwrap();
     run_workload(&wal);
+    // Otherwise a marker block could be counted while the statistics are read.
+    wal.close().unwrap();
     let stats = wal.stats();
     for of_blocks in [&stats.block_bytes, &stats.block_records, &stats.commit_times] {
         assert_eq!(of_blocks.count(), stats.blocks);

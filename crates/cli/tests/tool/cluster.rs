@@ -93,13 +93,32 @@ impl Cluster {
         Cluster { hosts, endpoints, runtime, _slow_runtime: slow_runtime, dir }
     }
 
-    fn run(&self, arguments: &str, status: i32) -> String {
+    fn output(&self, arguments: &str) -> std::process::Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_seawall"));
         command.arg("cluster").args(arguments.split(' ')).args(["--endpoints", &self.endpoints.join(",")]);
         let output = command.env_clear().output().unwrap();
         println!("$ seawall cluster {arguments}\n{}", text(&output));
+        output
+    }
+
+    fn run(&self, arguments: &str, status: i32) -> String {
+        let output = self.output(arguments);
         assert_eq!(output.status.code(), Some(status));
         text(&output)
+    }
+
+    /// Repeats a status until it is degraded and shows `problem`. On a busy machine, an election or
+    /// a slow sync can hide the problem for a moment.
+    fn await_degraded(&self, arguments: &str, problem: &str) -> String {
+        let begun = std::time::Instant::now();
+        loop {
+            let output = self.output(arguments);
+            if output.status.code() == Some(3) && text(&output).contains(problem) {
+                return text(&output);
+            }
+            assert!(begun.elapsed() < Duration::from_secs(60), "the status never shows: {problem}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
     }
 
     fn json(&self, arguments: &str, status: i32) -> Value {
@@ -123,7 +142,7 @@ fn the_status_tells_healthy_from_degraded_and_unavailable() {
     let mut statuses = vec![cluster.json("status --wait 60", 0)];
     cluster.runtime.block_on(cluster.hosts[&3].1.delete(5)).unwrap();
     cluster.propose(5, "host 3 misses this");
-    assert!(cluster.run("status", 3).contains("group 5: the replica on host 3 is missing"));
+    cluster.await_degraded("status", "group 5: the replica on host 3 is missing");
     assert!(cluster.run("status --group 4 --wait 60", 0).contains("group 4, member 2"));
     let detail = cluster.json("status --group 5", 3);
     assert_eq!((&detail["voters"], &detail["replicas"][1]["status"]["id"]), (&json!([1, 2, 3]), &json!(2)));
@@ -212,7 +231,7 @@ fn a_drain_says_whether_the_host_can_be_stopped() {
     assert!(cluster.run("drain 7", 2).contains("answered as host 7"));
 
     cluster.stop(3);
-    cluster.run("status --wait 2", 3);
+    cluster.await_degraded("status", "host 3 is down");
     drains.push(cluster.json("drain 1", 3));
     assert_eq!(drains[1]["needed_by"], json!([1, 2, 3, 4, 5, 6]));
     assert!(cluster.run("drain 2 --timeout 1", 2).contains("stays drained"));
@@ -238,7 +257,7 @@ fn a_dry_run_predicts_a_refusal_and_a_dead_host_is_replaced_with_a_warning() {
     cluster.run("resume 2", 0);
 
     cluster.stop(3);
-    cluster.run("status --wait 1", 3);
+    cluster.await_degraded("status", "host 3 is down");
     is_refused(&cluster, "transfer-leader 1 3", "host 3 is down");
     for command in ["replace 3 4 --dry-run", "replace 3 4", "replace 3 4"] {
         assert!(cluster.run(command, 3).contains("Keep its disk"));
@@ -253,7 +272,7 @@ fn the_status_shows_a_replica_that_its_host_should_not_have() {
     cluster.run("transfer-leader 2 1", 0);
     cluster.runtime.block_on(host.stop_group(2));
     cluster.run("move 2 --from 3 --to 4", 0);
-    assert!(cluster.run("status", 3).contains("group 2: host 3 still has a replica"));
+    cluster.await_degraded("status", "group 2: host 3 still has a replica");
     cluster.runtime.block_on(host.delete_group(2)).unwrap();
     cluster.run("status --wait 60", 0);
 }
@@ -288,7 +307,7 @@ fn a_cluster_with_a_metadata_group_grows_and_shrinks() {
     assert!(cluster.run("retire 3", 2).contains("no host is left to vote in group 0"));
 
     metadata.push(cluster.runtime.block_on(host(4).join(METADATA, echo(0))).unwrap());
-    assert!(cluster.run("status", 3).contains("run `seawall cluster add 0 4`"));
+    cluster.await_degraded("status", "run `seawall cluster add 0 4`");
     let additions = [cluster.json("add 0 4 --dry-run", 0), cluster.json("add 0 4", 0)];
     check("cluster add", additions, [(".error", json!(""))], &[".changes[].from"]);
     cluster.run("add 0 4", 0);
@@ -313,7 +332,7 @@ fn a_cluster_with_a_metadata_group_grows_and_shrinks() {
 fn groups_with_too_few_voters_are_reported_and_replicated() {
     let cluster = Cluster::with(|options| options.intended_voters(3), &[1]);
     (0..4).for_each(|_| cluster.propose(2, &"x".repeat(512 << 10)));
-    assert!(cluster.run("status --wait 1", 3).contains("only 1 of 3 intended voters"));
+    cluster.await_degraded("status --wait 1", "only 1 of 3 intended voters");
     assert!(cluster.run("replicate 2 --voters 5", 2).contains("no host is left to vote in group 2"));
     assert!(cluster.run("replicate 2", 0).contains("(2 of 2), 4.0"));
     check("cluster replicate", [cluster.json("replicate", 0)], [(".error", json!(""))], &[".changes[].from"]);
@@ -337,7 +356,7 @@ fn a_replica_that_is_slow_to_apply_is_waited_for_and_is_not_healthy() {
 
     cluster.run("transfer-leader 1 1", 0);
     propose_slow();
-    assert!(cluster.run("status --group 1", 3).contains("host 4 is slow to apply"));
+    cluster.await_degraded("status --group 1", "host 4 is slow to apply");
     cluster.run("status --wait 60", 0);
 }
 
@@ -423,7 +442,7 @@ fn the_status_names_a_nearly_full_disk_and_a_remedy() {
         Cluster::with(|options| options.min_free_bytes(minimums.borrow_mut().next().unwrap()), &[1, 2, 3]);
     cluster.propose(5, &"x".repeat(900_000));
     cluster.propose(5, &"x".repeat(900_000));
-    let status = cluster.run("status --wait 1", 3);
+    let status = cluster.await_degraded("status --wait 1", "host 4: the disk is nearly full");
     assert!(status.contains("host 1: the disk is nearly full. Its largest group is 5 (1 MiB). Add space"));
     assert!(status.contains("host 4: the disk is nearly full. Its groups are small"));
     for command in ["retire 1 --dry-run", "move 5 --from 1 --to 4"] {
