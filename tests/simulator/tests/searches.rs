@@ -127,9 +127,9 @@ fn a_seed_reproduces_its_run() {
 #[test]
 fn fixed_seeds_pass_and_reach_every_action_call_and_rare_state() {
     let outputs =
-        ["broad", "dense"].map(|mix| simulator(&format!("search --seeds 120 --coverage --mix {mix}")));
+        ["broad", "dense"].map(|mix| simulator(&format!("search --seeds 150 --coverage --mix {mix}")));
     for output in &outputs {
-        assert_eq!(line(output, "simulator: "), "120 passed, 0 failed", "{output}");
+        assert_eq!(line(output, "simulator: "), "150 passed, 0 failed", "{output}");
     }
     let output = outputs.concat();
 
