@@ -46,7 +46,7 @@ enum Command {
         #[command(flatten)]
         options: RunOptions,
     },
-    /// Runs one seed, and prints its timeline.
+    /// Runs one seed, and prints its trace.
     Replay {
         /// Give it the same `--only`, `--without` and `--mix` as the search.
         seed: u64,
@@ -119,10 +119,10 @@ impl RunOptions {
         .concat()
     }
 
-    /// Prints a run's timeline, steps and verdict.
+    /// Prints a run's trace, steps and verdict.
     fn explain(&self, run: &Run) -> Report {
         let report = perform(run);
-        report.timeline.iter().for_each(|line| println!("{line}"));
+        report.trace.iter().for_each(|line| println!("{line}"));
         let steps = run.schedule().steps.into_iter();
         let performed =
             steps.filter(|step| run.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));

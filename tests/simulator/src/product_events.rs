@@ -1,4 +1,4 @@
-//! Puts the product's trace events and panics into the timeline.
+//! Puts the product's `tracing` events and panics into the trace.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -25,7 +25,7 @@ pub enum Verbosity {
 }
 
 pub fn install(verbosity: Verbosity) {
-    tracing::subscriber::set_global_default(TimelineSubscriber(verbosity)).expect("a run installs one");
+    tracing::subscriber::set_global_default(TraceSubscriber(verbosity)).expect("a run installs one");
     std::panic::set_hook(Box::new(|panic| {
         let message = panic.to_string().replace('\n', " ");
         if !message.contains(INJECTED) {
@@ -45,7 +45,7 @@ fn is_about_shrinking(metadata: &Metadata<'_>) -> bool {
     metadata.module_path() == Some("seawall::wal::manager::shrink")
 }
 
-struct TimelineSubscriber(Verbosity);
+struct TraceSubscriber(Verbosity);
 
 #[derive(Default)]
 struct Line {
@@ -63,7 +63,7 @@ impl Visit for Line {
     }
 }
 
-impl Subscriber for TimelineSubscriber {
+impl Subscriber for TraceSubscriber {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let is_wanted = match (self.0, metadata.target()) {
             (Verbosity::Messages, "seawall::node" | "seawall::raft" | "seawall::replica") => true,

@@ -118,10 +118,10 @@ impl Display for Violation {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub violation: Option<Violation>,
-    /// A hash of the timeline, the bytes on the network and the order of all threads.
+    /// A hash of the trace's lines, the bytes on the network and the order of all threads.
     pub trace_hash: u64,
     pub simulated_seconds: u64,
-    pub timeline: Vec<String>,
+    pub trace: Vec<String>,
     /// The actions that took effect, in order.
     pub actions: Vec<String>,
     /// The public calls that were made.
@@ -136,11 +136,11 @@ fn update(change: impl FnOnce(&mut Report)) {
     kernel::unaccounted(|| change(REPORT.lock().get_or_insert_default()));
 }
 
-/// Adds a line to the timeline.
+/// Adds a line to the trace.
 pub fn note(event: impl Display) {
     let line = kernel::unaccounted(|| format!("{:8.3}  {event}", kernel::now().as_secs_f64()));
     hash(line.as_bytes());
-    update(|report| report.timeline.push(line));
+    update(|report| report.trace.push(line));
 }
 
 /// Adds bytes to the hash of the trace. Only the length and the first bytes count.
