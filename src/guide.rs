@@ -7,7 +7,7 @@
 //! | your own Raft server | [`raw_node`], [`large_snapshots`], [`raft`](mod@raft), [`state_machine`], [`membership`], [`openraft`], [`replace_your_store`], [`from_another_store`] |
 //! | operation | [`operating`], [`observing`], [`slow_disk`], [`second_disk`], [`archive`], [`archive_buckets`] |
 //! | recovery | [`recovery`], [`healing`], [`repair`], [`archive_restore`], [`archive_raft`], [`lost_data`], [`lost_quorum`] |
-//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`], [`cluster_healing`] |
+//! | a replicated service | [`replica`], [`large_state`], [`replicated_streams`], [`partitions`], [`cluster`], [`cluster_containers`], [`cluster_backups`], [`cluster_commands`], [`cluster_members`], [`cluster_identity`], [`cluster_resources`], [`cluster_network`], [`cluster_upgrades`], [`cluster_monitoring`], [`cluster_faults`], [`cluster_healing`] |
 //! | reference | [`options`], [`errors`], [`cli`], [`systems`], [`compatibility`], [`glossary`] |
 //!
 //! Each module is a chapter, included from `docs/guide`, and its code is compiled with the tests.
@@ -68,6 +68,10 @@ macro_rules! links { () => { "
 [replace your store]: replace_your_store
 [replicated service]: replica
 [running a cluster]: cluster
+[stopping a host]: cluster#stopping-a-host
+[containers]: cluster_containers
+[backing up a cluster]: cluster_backups
+[copying a cluster]: cluster_backups#copying-a-cluster-for-a-test
 [second disk]: second_disk
 [slow or dying disk]: slow_disk
 [state machines]: state_machine
@@ -178,9 +182,17 @@ pub mod large_state {}
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/replicated_streams.md"))]
 pub mod replicated_streams {}
 
-/// Operating a replicated service: starting, stopping and backing up a host.
+/// Operating a replicated service: starting and stopping a host.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster.md"))]
 pub mod cluster {}
+
+/// The ports, probes and updates of hosts in containers.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_containers.md"))]
+pub mod cluster_containers {}
+
+/// Backups and archives of a cluster, and a copy of it for a test.
+#[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_backups.md"))]
+pub mod cluster_backups {}
 
 /// `seawall cluster`: the status, and restarting, adding, replacing and retiring hosts.
 #[cfg_attr(all(doc, not(doctest)), doc = "", doc = links!(), doc = include_str!("../docs/guide/cluster_commands.md"))]

@@ -17,7 +17,7 @@ use crate::groups::{Error as GroupError, GroupLog, State};
 ///
 /// # Streams without a tag
 ///
-/// A log from an earlier release may have [untagged
+/// A log from a release before 641c9905 may have [untagged
 /// streams](crate::guide::streams#streams-without-a-tag).
 ///
 /// * The rules for offsets apply to an untagged stream once you look it up by name, or append to it

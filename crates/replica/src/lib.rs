@@ -58,30 +58,29 @@
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
 #[cfg(any(doc, doctest))]
-/// [a member that lost data]: seawall::guide::lost_data
 /// [a partitioned service]: seawall::guide::partitions
-/// [archiving a host]: seawall::guide::archive#with-a-host-of-seawall-replica
+/// [backing up a cluster]: seawall::guide::cluster_backups
 /// [cluster commands]: seawall::guide::cluster_commands
 /// [cluster monitoring]: seawall::guide::cluster_monitoring
+/// [cluster status]: seawall::guide::cluster_commands#status
+/// [containers]: seawall::guide::cluster_containers
 /// [corruption]: seawall::guide::recovery#corruption
 /// [corruption in a cluster]: seawall::guide::cluster_healing
 /// [identity]: seawall::guide::cluster_identity
-/// [large state]: seawall::guide::large_state
 /// [members and leaders]: seawall::guide::cluster_members
 /// [recovery]: seawall::guide::recovery
 /// [replicated service]: crate::guide
 /// [resources]: seawall::guide::cluster_resources
 /// [restarting a host]: seawall::guide::cluster_commands#restarting-a-host
-/// [slow or dying disk]: seawall::guide::slow_disk
 /// [state machine faults]: seawall::guide::cluster_faults
 /// [the network]: seawall::guide::cluster_network
-/// [the whole cluster]: seawall::guide::lost_quorum#from-backups
 /// [upgrades]: seawall::guide::cluster_upgrades
 ///
 #[doc = include_str!("../cluster.md")]
 pub mod cluster {}
 #[cfg(any(doc, doctest))]
 /// [a partitioned service]: seawall::guide::partitions
+/// [backing up a cluster]: seawall::guide::cluster_backups
 /// [command that fails on every member]: seawall::guide::cluster_faults#a-command-that-fails-on-every-member
 /// [corruption in a cluster]: seawall::guide::cluster_healing
 /// [exceptions to W22]: seawall::guide::durability#exceptions-to-w22
