@@ -239,7 +239,7 @@ impl Process {
     }
 
     /// An empty replica has no stored addresses, so the operator gives the host all of them.
-    pub(super) fn complete_addresses(&self, service: &Service) {
+    pub fn complete_addresses(&self, service: &Service) {
         let neglected = std::mem::take(&mut self.boot.volume.lock().neglected_addresses);
         for (member, address) in
             self.boot.addresses.iter().filter(|(member, _)| neglected.contains_key(member))

@@ -90,7 +90,7 @@ async fn check_location(
         return None;
     }
     let process = server.process()?;
-    let deadline = kernel::now() + SOON;
+    let mut deadline = kernel::now() + SOON;
     loop {
         report::called("Host::locate");
         let locating = async move { Some(process.service()?.host.locate(group.group).await) };
@@ -100,10 +100,29 @@ async fn check_location(
             return Some(());
         }
         if kernel::now() > deadline {
-            fail(Property::Locates, format!("{} looks for {group}, and gets {found:?}", server.site));
+            // A host answers only those whose address it knows, and a group stores only its members'.
+            let is_member = group.membership().newest().members().any(|id| id == server.id);
+            if is_member || !supply_address(world, server).await {
+                fail(Property::Locates, format!("{} looks for {group}, and gets {found:?}", server.site));
+            }
+            deadline = kernel::now() + SOON;
         }
         sleep(POLL).await;
     }
+}
+
+/// Completes the address lists that lack `server`, and returns whether there was one.
+async fn supply_address(world: &'static World, server: &Server) -> bool {
+    let mut was_lacking = false;
+    for other in world.servers.iter() {
+        let lacks_address = other.volume().neglected_addresses.contains_key(&server.id);
+        if let Some(process) = other.process().filter(|_| lacks_address) {
+            let supplying =
+                async move { process.service().map(|service| process.complete_addresses(&service)) };
+            was_lacking |= process.call(supplying).await.flatten().is_some();
+        }
+    }
+    was_lacking
 }
 
 /// `Partitions` deletes the replicas of the groups that a host has left, without the operator.
