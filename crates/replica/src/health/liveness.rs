@@ -97,9 +97,17 @@ impl Liveness {
     }
 
     /// The best next leader among the voters heard since `tick` that need no snapshot: one that
-    /// does not hang, then one that is not drained, then the one with the least apply lag, because
-    /// clients wait for the leader to apply their commands, and then with the longest log.
-    pub(crate) fn successor(&self, node: &Node, balancer: &Balancer, tick: u64, now: u64) -> Option<u64> {
+    /// does not hang, then one that has not diverged, then one that is not drained, then the one
+    /// with the least apply lag, because clients wait for the leader to apply their commands, and
+    /// then with the longest log.
+    pub(crate) fn successor(
+        &self,
+        node: &Node,
+        balancer: &Balancer,
+        is_outvoted: impl Fn(u64) -> bool,
+        tick: u64,
+        now: u64,
+    ) -> Option<u64> {
         let voters = node.conf_state().voters;
         let NodeStatus { peers, first, .. } = node.status();
         let lag =
@@ -113,6 +121,7 @@ impl Liveness {
             .min_by_key(|peer| {
                 (
                     self.is_hanging(peer.id, now),
+                    is_outvoted(peer.id),
                     is_drained(peer.id),
                     lag(peer.id),
                     std::cmp::Reverse(peer.matched),

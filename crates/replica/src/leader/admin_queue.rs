@@ -244,7 +244,7 @@ impl QueuedRequest {
             return self.change(group, controller, ConfChangeType::RemoveNode);
         }
         let balancer = &group.network.context().balancer;
-        match group.liveness.successor(group.node, balancer, self.arrived, group.now) {
+        match group.liveness.successor(group.node, balancer, group.is_outvoted, self.arrived, group.now) {
             Some(successor) => hand_over(group.node, successor),
             None => Step::Wait("no other voter can take over from the leader yet"),
         }

@@ -19,6 +19,8 @@ pub(crate) struct LedGroup<'a> {
     /// The other members.
     pub(crate) peers: &'a [u64],
     pub(crate) liveness: &'a Liveness,
+    /// Whether a member's digest differs from that of a majority.
+    pub(crate) is_outvoted: &'a dyn Fn(u64) -> bool,
     pub(crate) applied: u64,
     pub(crate) now: u64,
 }

@@ -232,7 +232,9 @@ impl Member {
 
     /// Calls `work` if this member leads.
     fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut LedGroup<'_>)) {
-        let Member { node, network, mailbox, metadata, liveness, identity, peers, queue, now, .. } = self;
+        let Member {
+            node, network, mailbox, metadata, liveness, digests, identity, peers, queue, now, ..
+        } = self;
         if let Some(leader) = self.leadership.own_mut() {
             let applied = queue.applied();
             let peers = peers.ids();
@@ -246,6 +248,7 @@ impl Member {
                     identity,
                     peers,
                     liveness,
+                    is_outvoted: &|id| digests.as_ref().is_some_and(|it| it.outvoted_at(id).is_some()),
                     applied,
                     now: *now,
                 },
@@ -335,7 +338,9 @@ impl Member {
         let balancer = &self.context().balancer;
         self.node
             .is_leader()
-            .then(|| self.liveness.successor(&self.node, balancer, since, self.now))
+            .then(|| {
+                self.liveness.successor(&self.node, balancer, |id| self.is_outvoted(id), since, self.now)
+            })
             .flatten()
     }
 

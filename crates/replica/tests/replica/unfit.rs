@@ -85,13 +85,15 @@ struct Member {
     _host: (Host, Syncing),
 }
 
-/// Three members, of which the first leads.
-async fn start(mesh: &Mesh, options: fn() -> HostOptions, machines: [Sum; 3]) -> Vec<Member> {
+/// A member for each state machine. The first one leads.
+async fn start<const N: usize>(mesh: &Mesh, options: fn() -> HostOptions, machines: [Sum; N]) -> Vec<Member> {
     let mut members = Vec::new();
     for (id, machine) in (1..).zip(machines) {
         let host = host_with(mesh, id, &SimDisk::new(), options().timeout(SOON)).await;
-        members
-            .push(Member { replica: host.0.create(GROUP, [1, 2, 3], machine).await.unwrap(), _host: host });
+        members.push(Member {
+            replica: host.0.create(GROUP, 1..=N as u64, machine).await.unwrap(),
+            _host: host,
+        });
     }
     status_when(&members[0].replica, |status| status.cluster_id.is_some()).await;
     sleep(Duration::from_millis(500)).await;
@@ -183,6 +185,19 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     let rebuilt = host.join(GROUP, Sum::default()).await.unwrap();
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
     assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diverged_leader_passes_over_another_diverged_voter() {
+    let options = || HostOptions::new().digest_interval(Duration::from_secs(1));
+    for other in 2..=5 {
+        let machines = [1, 2, 3, 4, 5].map(|id| Sum { is_faulty: id == 1 || id == other, ..Sum::default() });
+        let members = start(&Mesh::default(), options, machines).await;
+        members[0].replica.propose(UNLUCKY).await.unwrap();
+        let mut view = members[0].replica.watch();
+        let handover = view.wait_for(|view| view.leader.is_some_and(|id| id != 1 && id != other));
+        assert!(tokio::time::timeout(SOON, handover).await.is_ok(), "member {other} has diverged too");
+    }
 }
 
 #[tokio::test(start_paused = true)]
