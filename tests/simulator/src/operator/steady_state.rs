@@ -100,7 +100,7 @@ async fn check_location(
             return Some(());
         }
         if kernel::now() > deadline {
-            // A host answers only those whose address it knows, and a group stores only its members'.
+            // A host answers only those whose address it knows. A group stores its members'.
             let is_member = group.membership().newest().members().any(|id| id == server.id);
             if is_member || !supply_address(world, server).await {
                 fail(Property::Locates, format!("{} looks for {group}, and gets {found:?}", server.site));
