@@ -172,6 +172,32 @@ fn single_survivor_of_three() {
     assert_eq!(group.commands(2), acknowledged.iter().map(|n| vec![*n]).collect::<Vec<_>>());
 }
 
+/// The guide's way out for a group whose voters have all been marked as having lost data.
+#[test]
+fn recovery_ends_the_mark_of_lost_data() {
+    let mut group = Group::new(&[1, 2, 3]);
+    group.elect(1);
+    let open: BTreeMap<u8, Proposal> = (0..10_u8).map(|n| (n, group.propose(1, &[n]))).collect();
+    group.settle();
+    assert_eq!(acknowledged(&open).len(), 10);
+    for member in group.members.values_mut() {
+        member.drop_node();
+        assert_eq!(member.log().declare_restored().unwrap(), [GROUP]);
+    }
+    restart(&mut group);
+    for _ in 0..200 {
+        group.tick();
+    }
+    assert_eq!(group.leader(), None);
+
+    destroy(&mut group, &[1, 3]);
+    recover(group.members[&2].dir(), &[2]);
+    restart(&mut group);
+    assert_eq!(group.node(2).status().forgotten, None);
+    group.elect(2);
+    assert_eq!(group.commands(2), (0..10).map(|n| vec![n]).collect::<Vec<_>>());
+}
+
 /// Until the removal of node 2 is committed, raft needs its vote.
 #[test]
 fn quorum_lost_during_member_removal() {
