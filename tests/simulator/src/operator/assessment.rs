@@ -61,6 +61,14 @@ fn is_last_source_of_snapshots(status: &Status, running_voters: &[u64]) -> bool 
     is_any_down && others.peek().is_some() && others.all(|id| withholds_snapshot(status, id))
 }
 
+/// The guide's limit for a restored member that was removed. An only voter whose group was once
+/// taken back in time may be a stray, so it tells only a replica that knows it of its removal. The
+/// question of a restored replica does not show that it does.
+fn gets_no_answer(world: &World, group: &Incarnation, asker: u64) -> bool {
+    let is_restored = world.server(asker).volume().impersonates.contains(&group.group);
+    is_restored && group.membership().newest().voters.len() == 1 && group.history().forks() > 0
+}
+
 pub async fn assess(
     world: &'static World,
     group: &'static Incarnation,
@@ -114,7 +122,8 @@ pub async fn assess(
     let is_unaware = |it: &&Observation| {
         let knows_a_member = it.status.members.iter().any(|member| members.contains(&member.id));
         let is_outsider = !newest.has(it.status.id) && !group.history().is_stranded(it.status.id);
-        is_outsider && it.status.node.membership != Role::None && knows_a_member
+        let can_learn = knows_a_member && !gets_no_answer(world, group, it.status.id);
+        is_outsider && it.status.node.membership != Role::None && can_learn
     };
     // Before protocol 3 a member cannot ask its peers whether it was removed.
     let can_ask = world.scenario.is_unprotected || world.are_all_upgraded();
