@@ -28,9 +28,14 @@ pub fn fill_and_end(args: &[String]) {
     }
 }
 
-#[allow(clippy::cast_precision_loss)]
+/// A full run has both sizes, so that they are compared under the same conditions.
 pub fn open(plan: &Plan) -> Vec<Row> {
-    let entries: u64 = if plan.quick { 400_000 } else { 4_000_000 };
+    let sizes: &[u64] = if plan.quick { &[400_000] } else { &[400_000, 4_000_000] };
+    sizes.iter().flat_map(|entries| open_with(plan, *entries)).collect()
+}
+
+#[allow(clippy::cast_precision_loss)]
+fn open_with(plan: &Plan, entries: u64) -> Vec<Row> {
     let mut rows = Vec::new();
     for groups in [100u64, 10_000] {
         for end in ["clean", "dies"] {
