@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::error::{Error, Result};
 use crate::format::block::{BlockHeader, BlockKind};
@@ -39,6 +40,15 @@ pub(super) struct VerifyAhead<'a> {
     searched_to: Lsn,
 }
 
+/// What the cores know of the chain of blocks while they search one round.
+struct Chain {
+    /// The scan's position. If no block begins here, the chain has ended.
+    start: Lsn,
+    /// The lowest LSN at which a core has found the chain to end. The space after it is usually
+    /// unwritten, and the scan searches it anyway, so the cores do not read it.
+    end: AtomicU64,
+}
+
 impl<'a> VerifyAhead<'a> {
     pub(super) fn new(segment: &'a Segment, end: u64, cores: Cores) -> Self {
         let searched_to = segment.first_lsn().plus(MIN_STRETCH);
@@ -65,7 +75,8 @@ impl<'a> VerifyAhead<'a> {
         let count = round.div_ceil(stretch);
         let stretches: Vec<Range<Lsn>> =
             (0..count).map(|n| lsn.plus(n * stretch)..lsn.plus((n + 1) * stretch)).collect();
-        let found = self.cores.map(&stretches, |lsns| Ok::<_, Error>(self.intact_blocks(lsns)))?;
+        let chain = Chain { start: lsn, end: AtomicU64::new(self.segment.limit().get()) };
+        let found = self.cores.map(&stretches, |lsns| Ok::<_, Error>(self.intact_blocks(lsns, &chain)))?;
         self.blocks = found.into_iter().flatten().collect();
         self.searched_to = lsn.plus(count * stretch);
         Ok(())
@@ -73,12 +84,12 @@ impl<'a> VerifyAhead<'a> {
 
     /// The blocks that begin in `lsns`, up to the first problem, which is left for the scan to
     /// report.
-    fn intact_blocks(&self, lsns: &Range<Lsn>) -> Vec<VerifiedBlock> {
+    fn intact_blocks(&self, lsns: &Range<Lsn>, chain: &Chain) -> Vec<VerifiedBlock> {
         let generation = &self.segment.generation;
         let mut window = Window::new(&*self.segment.file, self.end);
         let mut blocks = Vec::new();
         let mut at = lsns.start;
-        while at < lsns.end.min(self.segment.limit()) {
+        while at < lsns.end && at.get() < chain.end.load(Ordering::Relaxed) {
             match window.block(at, generation) {
                 Ok(Some(Ok((header, digest, bytes)))) => {
                     let len = header.padded_len(generation.block_align);
@@ -91,8 +102,13 @@ impl<'a> VerifyAhead<'a> {
                     at = at.plus(len);
                 }
                 // The stretch begins inside a block.
-                Ok(Some(Err(_))) if blocks.is_empty() => at = at.plus(generation.block_align.into()),
-                Ok(Some(Err(_)) | None) | Err(_) => break,
+                Ok(Some(Err(_))) if blocks.is_empty() && at != chain.start => {
+                    at = at.plus(generation.block_align.into());
+                }
+                Ok(Some(Err(_)) | None) | Err(_) => {
+                    chain.end.fetch_min(at.get(), Ordering::Relaxed);
+                    break;
+                }
             }
         }
         blocks
