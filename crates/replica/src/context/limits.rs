@@ -18,7 +18,7 @@ pub(crate) struct Limits {
     pub(crate) send_queue_bytes: u64,
     /// Received frames that wait for the drivers. Beyond that, connections are not read.
     pub(crate) inbound_bytes: u32,
-    /// Snapshots that are sent at the same time.
+    /// Snapshots that are sent at the same time, besides one for each receiver.
     pub(crate) snapshot_transfers: usize,
     /// Snapshots for one member that are open, to be sent now or soon.
     pub(crate) snapshot_seats: usize,
