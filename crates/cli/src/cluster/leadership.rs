@@ -19,6 +19,9 @@ use seawall_replica::admin::health::why_lacking;
 /// A host needs about this long to say why it cannot hand a group over.
 const LAST_ATTEMPT: Duration = Duration::from_secs(6);
 
+/// The time that the other voters get to catch up with their new leaders.
+const SETTLING_TIME: Duration = Duration::from_secs(5);
+
 fn failed(e: AdminError) -> Failure {
     Failure::Undone(printable(&e.to_string()))
 }
@@ -49,6 +52,19 @@ async fn hand_over(client: AdminClient, host: u64, deadline: Instant) -> Result<
     }
 }
 
+/// The cluster after a handover. A voter looks silent or behind for a moment after each change of
+/// its leader, which is no reason to keep the drained host running.
+async fn settled_cluster(clients: &[AdminClient], host: u64, deadline: Instant) -> Result<Cluster, Failure> {
+    let deadline = deadline.min(Instant::now() + SETTLING_TIME);
+    loop {
+        let cluster = Cluster::ask(clients).await?;
+        if dependent_groups(&cluster, host).is_empty() || Instant::now() + POLL_INTERVAL >= deadline {
+            return Ok(cluster);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 pub(super) async fn drain(
     clients: &[AdminClient],
     host: u64,
@@ -67,7 +83,8 @@ pub(super) async fn drain(
             )));
         }
     } else {
-        let mut draining = tokio::spawn(hand_over(client.clone(), host, Instant::now() + options.timeout()));
+        let deadline = Instant::now() + options.timeout();
+        let mut draining = tokio::spawn(hand_over(client.clone(), host, deadline));
         let mut shown = None;
         let drained = loop {
             if let Ok(drained) = timeout(2 * POLL_INTERVAL, &mut draining).await {
@@ -85,7 +102,7 @@ pub(super) async fn drain(
             AdminError::Refused(_) => stays(e),
             _ => failed(e),
         })?;
-        cluster = Cluster::ask(clients).await?;
+        cluster = settled_cluster(clients, host, deadline).await?;
     }
     let leads = cluster.led_by(host).count();
     let dependent = dependent_groups(&cluster, host);

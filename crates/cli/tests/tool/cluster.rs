@@ -163,19 +163,6 @@ impl Cluster {
         }
     }
 
-    /// Repeats a drain until the host can be stopped. On a busy machine, another voter may not have
-    /// caught up with the new leader when the first one ends.
-    fn drain(&self, host: u64) -> String {
-        let begun = std::time::Instant::now();
-        loop {
-            let output = self.output(&format!("drain {host}"));
-            if output.status.code() != Some(3) || begun.elapsed() > Duration::from_secs(60) {
-                assert_eq!(output.status.code(), Some(0));
-                return text(&output);
-            }
-        }
-    }
-
     fn json(&self, arguments: &str, status: i32) -> Value {
         let text = self.run(&format!("{arguments} --json"), status);
         serde_json::Deserializer::from_str(&text).into_iter().next().unwrap().unwrap()
@@ -279,7 +266,7 @@ fn a_drain_says_whether_the_host_can_be_stopped() {
     let mut cluster = Cluster::start();
     let mut drains = vec![cluster.json("drain 2 --dry-run", 0)];
     assert!(!cluster.hosts[&2].0.is_drained());
-    assert!(cluster.drain(2).contains("and leads 0"));
+    assert!(cluster.run("drain 2", 0).contains("and leads 0"));
     assert_eq!(cluster.json("status --wait 60", 0)["hosts"][1]["state"], "drained");
     check("cluster resume", [cluster.json("resume 2", 0)], [], &[]);
     assert!(!cluster.hosts[&2].0.is_drained());
@@ -304,9 +291,9 @@ fn a_dry_run_predicts_a_refusal_and_a_dead_host_is_replaced_with_a_warning() {
     };
     is_refused(&cluster, "replace 3 1", "both vote already");
     is_refused(&cluster, "move 1 --from 3 --to 1", "both vote already");
-    cluster.drain(2);
+    cluster.run("drain 2", 0);
     is_refused(&cluster, "transfer-leader 1 2", "host 2 is drained");
-    cluster.drain(3);
+    cluster.run("drain 3", 0);
     cluster.run("status --wait 60", 0);
     assert!(cluster.run("drain 1 --dry-run", 2).contains("would still lead"));
     cluster.run("resume 2", 0);
