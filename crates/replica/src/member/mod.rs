@@ -156,6 +156,7 @@ impl Member {
         let identity = start_identity(context, &node, &mut identity_actions);
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
+            loss: ReportedLoss::at_start(&node, applied.index, context),
             is_rereading: node.status().applied < applied.index,
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.stamps()),
             identity,
@@ -184,7 +185,6 @@ impl Member {
             quiescence: Quiescence::default(),
             backoff: HeartbeatBackoff::default(),
             reads: Reads::default(),
-            loss: ReportedLoss::default(),
             digests: has_digest.then(Digests::default),
             stop_at: None,
         });
@@ -557,6 +557,9 @@ impl Member {
     }
 
     fn step(&mut self, mut message: Message) {
+        if self.loss.withholds(&message) {
+            return;
+        }
         let kind = message.get_msg_type();
         let term = message.term;
         // A read request keeps its original sender when it is forwarded, and any replica of a

@@ -36,6 +36,7 @@ impl Member {
         if let Some(metadata) = progress.metadata {
             self.set_metadata(*metadata);
         }
+        self.loss.record_replay(progress.applied);
         self.report_applied(progress.applied);
         if let Some(snapshot) = progress.unreadable {
             self.replace_snapshot(&snapshot);

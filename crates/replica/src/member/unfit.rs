@@ -84,7 +84,7 @@ impl Member {
         self.node.set_waker(&self.mailbox.wakeup().waker());
         self.pause.node_restarted();
         self.is_rereading = self.node.status().applied < applied;
-        self.loss = ReportedLoss::default();
+        self.loss = ReportedLoss::at_start(&self.node, applied, self.context());
         self.update_membership();
         self.update_bar();
         self.campaign_if_first();

@@ -95,6 +95,34 @@ async fn restored_members_elect_only_the_one_that_an_operator_has_recovered() {
     once(cluster.replica(3).clone(), 3).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_restored_member_votes_although_it_is_reported_before_it_has_replayed_its_registry() {
+    // Unlike `init`, `create` saves no snapshot, so only an entry has the registry.
+    let mut cluster = Cluster::of_three(1).await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.settle().await;
+    cluster.options = planned(4).options;
+    for id in 1..=3 {
+        cluster.restart(id).await;
+    }
+    cluster.start(4, SimDisk::new(), How::Open).await;
+    assert!(!cluster.servers[&4].host.init(GROUP, 1..=3).await.unwrap());
+    sleep(LONG).await;
+    let [reported, recovered] = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
+    cluster.servers.retain(|id, _| *id == 4);
+
+    // Host 4 tells host 2 of host 1's former directory.
+    recover(Arc::new(recovered.clone()), 2, &NewMembers::voters(1..=3).restored());
+    cluster.start(2, recovered, How::Open).await;
+    sleep(LONG).await;
+    let (host, _syncing) =
+        host_among(&cluster.mesh, 1, &reported, (cluster.options)(1), &cluster.addresses).await;
+    status_with(cluster.replica(2), TroubleReason::PeerLostData).await;
+    let replica = host.open(GROUP, Journal::default()).await.unwrap();
+    replica.within(LONG).propose(Note(2, 0)).await.unwrap();
+    assert_eq!(replica.read(|journal| journal.0.clone()).await.unwrap(), [1, 2]);
+}
+
 /// The only host of a cluster, on a real directory.
 struct Single {
     host: Host,

@@ -97,11 +97,16 @@ impl Step {
                 &voters,
             );
         }
-        world
-            .servers
-            .iter()
-            .filter(|server| is_restored(server))
-            .for_each(|server| world.start_server(server));
+        // Such a host tells the first restored one of the others' former directories.
+        if let Some(survivor) = left_out.filter(|server| server.volume().incarnations.is_empty()) {
+            report::reached("a host without replicas survives a restore");
+            world.start_server(survivor);
+        }
+        let longest_pause = self.random.one_of([1, 3000]);
+        for server in self.random.sample(world.servers.iter().filter(|it| is_restored(it)), usize::MAX) {
+            world.start_server(server);
+            sleep(self.random.millis(1..=longest_pause)).await;
+        }
         sleep(ELECTION.mul_f64(self.random.between(0..=100) as f64 / 100.0)).await;
         left_out.map(|server| world.start_server(server))
     }
