@@ -12,6 +12,8 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a follower needs a corrupt entry of its leader", "drill-corrupt-leader"),
     ("a member needs a corrupt entry that its peers have compacted", "drill-compacted-peers"),
     ("a former only voter meets its group at once", "drill-former-only-voter"),
+    ("a receiver breaks while another member needs a snapshot", "drill-stalled-receiver"),
+    ("a host without replicas survives a restore", "restore-majority"),
     ("two hosts replace one voter", "drill-replacement"),
     ("a call on a disk fails: Read", "disk-error"),
     ("a call on a disk fails: Sync", "disk-error"),
@@ -189,6 +191,7 @@ fn the_search_notices_each_missing_guard() {
             "isolate,interrupt-proposer,transfer-leader",
             &["ExplainedFailure", "StreamOffsets"],
         ),
+        ("NoPreemption", 71, "drill-stalled-receiver --mix dense", &["CatchesUp"]),
         ("NoAdmission", 23, "slow-link", &["BoundedMemory"]),
         ("NoFailureDetection", 6, "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {

@@ -86,6 +86,8 @@ pub(crate) enum ApplyError {
         "the log has grown by {0} bytes during the transfer, and must be compacted. Raise `HostOptions::max_log_bytes`"
     )]
     SlowTransfer(u64),
+    #[error("the transfer has stalled while another member waited for a snapshot, and will be repeated")]
+    Preempted,
     #[error(transparent)]
     Application(#[from] ApplicationError),
     #[error(transparent)]
@@ -145,6 +147,7 @@ impl ApplyError {
             ApplyError::Ended
             | ApplyError::ObsoleteSnapshot
             | ApplyError::SlowTransfer(_)
+            | ApplyError::Preempted
             | ApplyError::Task(_) => FailureReason::Internal,
         }
     }

@@ -6,4 +6,5 @@ pub(crate) mod log_growth;
 mod pipe;
 pub(crate) mod replicated_state;
 pub(crate) mod startup;
+mod view_contention;
 pub(crate) mod view_offer;

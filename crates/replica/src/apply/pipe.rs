@@ -17,6 +17,7 @@ pub(super) struct Pipe {
 #[derive(Default)]
 struct PipeState {
     chunk: Option<Vec<u8>>,
+    chunks_written: u64,
     /// Set after the last chunk.
     is_complete: bool,
     /// Why nothing more passes: one end has been dropped, or the transfer has been abandoned.
@@ -48,6 +49,19 @@ impl Pipe {
     pub(super) fn is_broken(&self) -> bool {
         self.state.lock().broken.is_some()
     }
+
+    /// The number of chunks so far, if the next step is the reader's.
+    pub(super) fn blocked_at(&self) -> Option<u64> {
+        let state = self.state.lock();
+        let awaits_reader = state.chunk.is_some() || state.is_complete;
+        awaits_reader.then_some(state.chunks_written)
+    }
+
+    /// Whether the reader has taken the last chunk.
+    pub(super) fn is_drained(&self) -> bool {
+        let state = self.state.lock();
+        state.is_complete && state.chunk.is_none()
+    }
 }
 
 impl PipeWriter {
@@ -58,6 +72,7 @@ impl PipeWriter {
             return Err(io::Error::other(why.clone()));
         }
         state.chunk = Some(std::mem::take(&mut self.buffer));
+        state.chunks_written += 1;
         state.is_complete = is_last;
         self.pipe.changed.notify_all();
         Ok(())

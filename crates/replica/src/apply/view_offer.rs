@@ -11,6 +11,7 @@
 //! 2. A replica has one view at a time. It syncs for nothing else meanwhile, so the entries after
 //!    the view stay in the log.
 //! 3. A receiver sees the end of the data only if the view has returned without an error.
+//! 4. A stalled receiver does not keep the view from another member: see [`ViewContention`].
 
 use std::sync::{Arc, Weak};
 
@@ -21,8 +22,10 @@ use tokio::time::timeout;
 
 use super::error::ApplyError;
 use super::pipe::{Pipe, PipeReader};
+use super::view_contention::ViewContention;
 use crate::application::snapshot_view::SnapshotView;
 use crate::mailbox::Mailbox;
+use crate::util::mutant::mutant;
 
 /// The ticks for which a view waits until Raft asks for it again.
 const OFFER_TICKS: u64 = 30;
@@ -30,6 +33,7 @@ const OFFER_TICKS: u64 = 30;
 pub(crate) struct ViewOffer {
     mailbox: Arc<Mailbox>,
     stage: Mutex<OfferStage>,
+    contention: Mutex<ViewContention>,
 }
 
 enum OfferStage {
@@ -57,7 +61,11 @@ impl SnapshotProvider for WeakOffer {
 
 impl ViewOffer {
     pub(super) fn new(mailbox: &Arc<Mailbox>) -> Arc<ViewOffer> {
-        Arc::new(ViewOffer { mailbox: Arc::clone(mailbox), stage: Mutex::new(OfferStage::Idle) })
+        Arc::new(ViewOffer {
+            mailbox: Arc::clone(mailbox),
+            stage: Mutex::new(OfferStage::Idle),
+            contention: Mutex::default(),
+        })
     }
 
     pub(crate) fn provider(self: &Arc<Self>) -> Arc<dyn SnapshotProvider> {
@@ -66,6 +74,10 @@ impl ViewOffer {
 
     pub(crate) fn is_wanted(&self) -> bool {
         matches!(*self.stage.lock(), OfferStage::Wanted(_))
+    }
+
+    pub(crate) fn record_waiting(&self, member: u64) {
+        self.contention.lock().record_request(member);
     }
 
     fn provide(&self, request: &SnapshotRequest) -> Provided {
@@ -78,10 +90,12 @@ impl ViewOffer {
             // The members have changed since. Dropping the reader ends the view.
             OfferStage::Ready { index, .. } if index < request.at_least => OfferStage::Sending,
             OfferStage::Ready { index, reader } if index <= request.at_most => {
+                self.contention.lock().begin_transfer(request.to);
                 return Provided::Snapshot { index, data: SnapshotData::of_unknown_length(reader) };
             }
             other => other,
         };
+        self.record_waiting(request.to);
         Provided::BeingMade
     }
 
@@ -126,11 +140,17 @@ impl Capture {
         let mut ticks = 0;
         loop {
             if let Ok(saved) = timeout(context.settings.tick, &mut outcome).await {
+                if pipe.is_drained() {
+                    self.offer.contention.lock().record_completion();
+                }
                 return Ok(saved.unwrap_or(Ok(()))?);
             }
             ticks += 1;
+            let is_preempted = self.offer.contention.lock().tick(pipe.blocked_at());
             if let Err(why) = check() {
                 pipe.fail(why);
+            } else if mutant!(is_preempted, NoPreemption => false) {
+                pipe.fail(ApplyError::Preempted);
             } else if ticks == OFFER_TICKS {
                 *self.offer.stage.lock() = OfferStage::Sending;
             }
@@ -140,6 +160,7 @@ impl Capture {
 
 impl Drop for Capture {
     fn drop(&mut self) {
+        self.offer.contention.lock().end_transfer();
         *self.offer.stage.lock() = OfferStage::Idle;
     }
 }

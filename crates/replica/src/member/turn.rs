@@ -13,7 +13,7 @@ use crate::util::hooks::{self, Commit, Moment, RareBranch};
 use crate::wire::frame::Body;
 use crate::wire::heartbeat::HeartbeatKind;
 use seawall::raft::raft::eraftpb::{Message, MessageType};
-use seawall::raft::{Apply, Output};
+use seawall::raft::{Apply, Output, PeerState};
 use std::time::Duration;
 
 /// Ticks without a leader for which a member that is slow to apply leaves the election to others.
@@ -263,6 +263,19 @@ impl Member {
         }
     }
 
+    /// After a change of the members, Raft asks for a view only when the database has synced, and
+    /// that waits for the end of the present view.
+    fn record_members_awaiting_view(&self) {
+        let Some(offer) = self.queue.applier().view_offer() else { return };
+        let status = self.node.status();
+        for peer in &status.peers {
+            let needs_view = peer.state == PeerState::Probe && peer.matched < status.first;
+            if needs_view && self.liveness.is_active(peer.id, self.now) {
+                offer.record_waiting(peer.id);
+            }
+        }
+    }
+
     fn act_on(&mut self, out: Output, clock: &mut DriverClock) {
         self.send_messages(out.messages, clock);
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
@@ -293,6 +306,7 @@ impl Member {
         if let Some(at_least) = out.wanted_snapshot {
             let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
             self.queue.request_snapshot(at_least, is_corrupt);
+            self.record_members_awaiting_view();
         }
         if out.removed {
             self.tell_identity(IdentityEvent::RemovalApplied);

@@ -13,7 +13,7 @@ use seawall_replica::admin::{AdminCall, AdminClient, call_directly, check_restor
 use seawall_replica::{Durable, Error, HostOptions, SnapshotView, StateMachine, TroubleReason};
 use tokio::time::sleep;
 
-use crate::cluster::{How, Journal, Note, status_when, status_with};
+use crate::cluster::{How, Journal, Note, address, status_when, status_with};
 use crate::typed_cluster::TypedCluster;
 
 /// Makes a snapshot longer than the chunks that a transfer buffers.
@@ -34,6 +34,8 @@ struct Database {
     has_broken_view: bool,
     /// `load` waits while a test holds this lock.
     load_gate: Arc<tokio::sync::Mutex<()>>,
+    /// The same for `save`, in the middle of its data.
+    save_gate: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Database {
@@ -52,6 +54,7 @@ impl StateMachine for Database {
 
     fn save(&self, to: &mut dyn Write) -> io::Result<()> {
         to.write_all(&vec![0; BALLAST])?;
+        drop(self.save_gate.blocking_lock());
         if self.has_broken_view { Err(io::Error::other("a broken view")) } else { self.open.journal.save(to) }
     }
 
@@ -135,6 +138,10 @@ impl Databases {
     }
 }
 
+fn snapshot_index(file_name: &str) -> Option<u64> {
+    u64::from_str_radix(file_name.strip_suffix(".snap")?.split('-').nth(1)?, 16).ok()
+}
+
 fn three() -> [Database; 3] {
     Default::default()
 }
@@ -182,45 +189,67 @@ async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
 #[tokio::test]
 async fn a_snapshot_that_becomes_corrupt_before_it_is_loaded_is_sent_again() {
     for is_on_demand in [false, true] {
-        // On a busy machine, a second transfer can replace the snapshot before it is loaded.
-        let mut attempts = 1;
-        while !meets_corrupt_snapshot(is_on_demand).await {
-            attempts += 1;
-            assert!(attempts <= 5, "the learner never reports its corrupt snapshot");
-        }
+        let hasty = || options(is_on_demand).tick(Duration::from_millis(10));
+        let mut cluster = Databases::new();
+        cluster.start(1, SimDisk::new(), hasty(), How::Create(1), Database::default()).await.unwrap();
+        cluster.propose(0..55).await;
+        cluster.start(2, SimDisk::new(), hasty(), How::Join, Database::default()).await.unwrap();
+        let (begun, has_begun) = tokio::sync::oneshot::channel();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let learner = cluster.replica(2).clone();
+        let runtime = tokio::runtime::Handle::current();
+        let read = tokio::task::spawn_blocking(move || {
+            runtime.block_on(
+                learner
+                    .read_within(Duration::MAX, move |_| begun.send(()).is_ok() && released.recv().is_ok()),
+            )
+        });
+        has_begun.await.unwrap();
+        let without_learner = cluster.replica(1).status().await.unwrap().node.last;
+        cluster.replica(1).add_learner(2).await.unwrap();
+        // The leader may first send an older snapshot, which Raft discards without loading it.
+        let lists_learner = |name: &String| snapshot_index(name) > Some(without_learner);
+        let disk = &cluster.members[&2].disk;
+        let received = || disk.files().into_iter().find(lists_learner);
+        let size = || received().and_then(|name| disk.contents(&name)).map(|bytes| bytes.len());
+        status_when(cluster.replica(2), |_| size() > Some(BALLAST)).await;
+        let name = received().unwrap();
+        disk.open(&name, Access::ReadWrite).unwrap().write_at(&[1], BALLAST as u64 / 2).unwrap();
+        cluster.propose(55..58).await;
+        release.send(()).unwrap();
+        assert!(read.await.unwrap().unwrap());
+        cluster.propose(58..60).await;
+        cluster.assert_has(2, 60).await;
+        let troubles = cluster.replica(2).status().await.unwrap().troubles;
+        assert!(troubles.iter().any(|it| it.contains("a received snapshot is corrupt")), "{troubles:?}");
     }
 }
 
-/// Checks that a learner catches up although its snapshot was corrupted. Returns whether it has
-/// reported that.
-async fn meets_corrupt_snapshot(is_on_demand: bool) -> bool {
-    let hasty = || options(is_on_demand).tick(Duration::from_millis(10));
+#[tokio::test]
+async fn a_receiver_that_has_stalled_does_not_keep_the_view_from_another() {
+    // Less than the minute after which the stalled transfer times out.
+    let patience = Duration::from_secs(40);
+    let hasty = || options(true).tick(Duration::from_millis(10)).timeout(patience);
+    let database = Database::default();
     let mut cluster = Databases::new();
-    cluster.start(1, SimDisk::new(), hasty(), How::Create(1), Database::default()).await.unwrap();
+    cluster.start(1, SimDisk::new(), hasty(), How::Create(1), database.clone()).await.unwrap();
     cluster.propose(0..55).await;
-    cluster.start(2, SimDisk::new(), hasty(), How::Join, Database::default()).await.unwrap();
-    let (begun, has_begun) = tokio::sync::oneshot::channel();
-    let (release, released) = std::sync::mpsc::channel::<()>();
-    let learner = cluster.replica(2).clone();
-    let runtime = tokio::runtime::Handle::current();
-    let read = tokio::task::spawn_blocking(move || {
-        runtime.block_on(
-            learner.read_within(Duration::MAX, move |_| begun.send(()).is_ok() && released.recv().is_ok()),
-        )
-    });
-    has_begun.await.unwrap();
+    for id in [2, 3] {
+        cluster.start(id, SimDisk::new(), hasty(), How::Join, Database::default()).await.unwrap();
+    }
+    let saving = database.save_gate.lock().await;
     cluster.replica(1).add_learner(2).await.unwrap();
-    let disk = &cluster.members[&2].disk;
-    status_when(cluster.replica(2), |_| cluster.file_bytes(2, ".snap") > BALLAST).await;
-    let name = disk.files().into_iter().find(|name| name.ends_with(".snap")).unwrap();
-    disk.open(&name, Access::ReadWrite).unwrap().write_at(&[1], BALLAST as u64 / 2).unwrap();
-    cluster.propose(55..58).await;
-    release.send(()).unwrap();
-    assert!(read.await.unwrap().unwrap());
-    cluster.propose(58..60).await;
-    cluster.assert_has(2, 60).await;
-    let troubles = cluster.replica(2).status().await.unwrap().troubles;
-    troubles.iter().any(|it| it.contains("a received snapshot is corrupt"))
+    let is_receiving = || cluster.members[&2].disk.files().iter().any(|name| name.contains(".snap"));
+    status_when(cluster.replica(2), |_| is_receiving()).await;
+    cluster.mesh.cut(&address(2));
+    drop(saving);
+
+    cluster.replica(1).add_learner(3).await.unwrap();
+    cluster.assert_has(3, 55).await;
+
+    cluster.mesh.heal();
+    cluster.mesh.disconnect_all();
+    cluster.assert_has(2, 55).await;
 }
 
 #[tokio::test(start_paused = true)]

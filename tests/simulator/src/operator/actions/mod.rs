@@ -158,6 +158,8 @@ pub enum Action {
     DrillFormerOnlyVoter,
     /// Fills the disk of one follower of a stream, and then trims the stream.
     DrillFullFollower,
+    /// Breaks a member while it receives a snapshot, and then lets another member need one.
+    DrillStalledReceiver,
     /// Corrupts an entry that a member needs at its start, and that its peers have compacted.
     DrillCompactedPeers,
     /// Joins a group with a database that is ahead of the empty log.
@@ -312,6 +314,7 @@ impl Action {
             Action::DrillReplacement => step.drill_replacement().await,
             Action::DrillOverload => step.drill_overload().await,
             Action::DrillFullFollower => step.drill_full_follower().await,
+            Action::DrillStalledReceiver => step.drill_stalled_receiver().await,
             Action::DrillRebuild => step.drill_rebuild().await,
             Action::DrillKeptDatabase => step.drill_kept_database().await,
             Action::DrillCorruptLeader => step.drill_corrupt_leader().await,

@@ -9,6 +9,7 @@ mod former_only_voter;
 mod full_follower;
 mod overload;
 mod replacement;
+mod stalled_receiver;
 
 use std::collections::BTreeSet;
 
