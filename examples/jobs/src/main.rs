@@ -127,7 +127,8 @@ async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
     }
     let database = Database::open(&format!("{dir}.sqlite"))?;
     let queue = host.open(GROUP, database).await?;
-    let is_founder = id <= 3 && args.is_first_start.unwrap_or(!has_run);
+    // A restart continues a first start that ended before the group was founded.
+    let is_founder = id <= 3 && queue.status().await?.awaits_init;
     let founding = host.clone();
     tokio::spawn(async move {
         // All listed hosts must answer, so the spare addresses follow afterwards.

@@ -108,6 +108,18 @@ fn jobs_survive_the_loss_of_the_leader() {
     assert!(ask(4, "GET /jobs", "").contains(r#""done":true"#));
 }
 
+#[test]
+fn members_that_restart_before_they_have_met_still_found_their_group() {
+    let _port_lock = port_lock();
+    let dir = tempfile::tempdir().unwrap();
+    for id in 1..=3 {
+        let _alone = start(id, dir.path(), &["--first-start"]);
+        assert!(ask(id, "GET /status", "").contains(r#""awaits_init":true"#));
+    }
+    let _members: Vec<_> = (1..=3).map(|id| start(id, dir.path(), &["--restart"])).collect();
+    change(2, "POST /jobs", "sweep", "sweep");
+}
+
 /// Writes an authority and the certificates of three members.
 fn write_certificates(dir: &Path) {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
