@@ -39,7 +39,8 @@ pub(crate) enum Refusal {
     #[error(
         "member {peer} belongs to another cluster than member {own}: they know different directories under the same \
          member ids. Check the addresses. If these are right, members were started again with empty directories and \
-         have formed a new cluster"
+         have formed a new cluster, or were restored from backups. Stop the hosts whose data you do not want, move \
+         their directories and databases away, and start them again"
     )]
     OtherDirectories { own: u64, peer: u64 },
     #[error(

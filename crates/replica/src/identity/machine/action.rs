@@ -60,7 +60,7 @@ pub(crate) enum Action {
 pub(crate) enum IdentityTrouble {
     #[error(
         "this replica is not the one that its peers know: it has lost its data, and does not vote until a leader \
-         has registered it"
+         has registered it. A new replica that restarts before it has any data reports this too, and has lost nothing"
     )]
     Displaced,
     #[error(
