@@ -106,6 +106,10 @@ async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_n
 async fn a_deletion_is_accepted_on_nearly_full_disks_and_frees_their_space() {
     let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
     exhaust(&brokers[0].topic).await;
+    // Two nearly full disks end the flood. The third may be a block short of that, and would then
+    // keep the usual 8 MiB of entries below its snapshot.
+    brokers.iter().for_each(|broker| broker.disk.set_space(Some(DISK - (512 << 10))));
+    sleep(Duration::from_secs(1)).await;
     brokers[1].topic.freeing_space().propose(Vec::new()).await.unwrap();
     sleep(Duration::from_secs(8)).await;
     for broker in &brokers {
