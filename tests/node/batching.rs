@@ -117,3 +117,26 @@ fn a_starting_node_waits_only_for_the_writes_of_its_own_group() {
         assert!(ticket.is_durable());
     });
 }
+
+#[test]
+fn a_follower_catches_up_on_more_entries_than_one_batch_takes() {
+    const SEGMENT: u64 = 64 << 10;
+    let empty_entries = (SEGMENT, 0, 3000);
+    let tiny_entries = (SEGMENT, 1, 3000);
+    let larger_segments = (16 * SEGMENT, 1000, 200);
+    for (leaders_segment, length, count) in [empty_entries, tiny_entries, larger_segments] {
+        let mut group = Group::with_learners(&[1], &[2]);
+        group.members.insert(1, Member::with_segments(1, &[1], &[2], leaders_segment));
+        group.members.insert(2, Member::with_segments(2, &[1], &[2], SEGMENT));
+        group.elect(1);
+        group.cut = [2].into();
+        for _ in 0..count / 100 {
+            (0..100).for_each(|_| _ = group.node(1).propose_untracked(vec![7; length]).unwrap());
+            group.settle();
+        }
+        group.cut.clear();
+        group.tick_until_equal();
+        assert!(group.node(2).status().durable > count, "{}", group.node(2).status());
+        assert_eq!(group.commands(2), group.commands(1));
+    }
+}

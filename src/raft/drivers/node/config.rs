@@ -12,7 +12,7 @@ use crate::raft::drivers::driving::transfers::HoldLimits;
 
 /// Bytes that a batch needs in addition to one entry: the entry's record header, and the records
 /// for a HardState, an applied index and a ConfState with a hundred members.
-const BATCH_OVERHEAD: u64 = 1024;
+pub(super) const BATCH_OVERHEAD: u64 = 1024;
 
 /// Size of the length field that precedes an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;

@@ -77,6 +77,7 @@ mod snapshot;
 mod startup_checks;
 mod status;
 mod trace;
+mod unwritten;
 mod validate_message;
 mod written_entries;
 
@@ -99,7 +100,7 @@ use self::snapshot::outgoing::Outgoing;
 use super::driving::configurations::Configurations;
 use super::driving::guards;
 use super::driving::install::Install;
-use super::driving::pending_writes::{Persists, RECORD_OVERHEAD};
+use super::driving::pending_writes::Persists;
 use crate::Wal;
 use crate::groups::Position;
 use crate::raft::GroupStorage;
@@ -333,9 +334,10 @@ impl Node {
         self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
         let Some(message) = self.filter_while_healing(message)? else { return Ok(()) };
         let proof = self.detect_data_loss(&message);
-        let Some(message) = self.filter_after_data_loss(message)? else { return proof };
+        let Some(mut message) = self.filter_after_data_loss(message)? else { return proof };
         let bytes: u64 = message.entries.iter().map(|e| e.data.len() as u64).sum();
         self.check_unwritten_limit(bytes, message.entries.len())?;
+        self.truncate_to_one_batch(&mut message);
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return Err(self.not_now());
         }
@@ -495,21 +497,6 @@ impl Node {
             Some(_) if peer != self.config.id => Ok(()),
             _ => Err(NodeError::UnknownPeer { group: self.group, peer }),
         }
-    }
-
-    /// Returns `Busy` if `entries` more entries with `more` bytes would exceed the limits on
-    /// unwritten data.
-    fn check_unwritten_limit(&self, more: u64, entries: usize) -> NodeResult<()> {
-        let waiting = self.raft.raft_log.unstable();
-        let unwritten = waiting.entries_size as u64;
-        let bytes = unwritten.saturating_add(more);
-        let in_log =
-            bytes.saturating_add(RECORD_OVERHEAD.saturating_mul((waiting.entries.len() + entries) as u64));
-        let too_much = bytes > self.config.max_unwritten_size || in_log > self.config.max_unwritten_encoded;
-        if more > 0 && unwritten > 0 && too_much {
-            return Err(NodeError::Busy { group: self.group, bytes: unwritten });
-        }
-        Ok(())
     }
 
     fn raft_error(&self, e: &::raft::Error) -> NodeError {
