@@ -12,7 +12,7 @@ use super::assessment::observe;
 use super::recovery::{POLL, SOON, follow_advice, retry};
 use super::server::Server;
 use super::world::{World, with_replica};
-use crate::application::{Process, clients, stream_clients};
+use crate::application::{Cause, Process, clients, stream_clients};
 use crate::kernel;
 use crate::oracle::{Incarnation, TrimRequest};
 use crate::random::Random;
@@ -157,6 +157,9 @@ async fn check_strays(world: &'static World) {
 
 /// Whether the guide leaves it to the operator to delete a replica that is no member's.
 fn needs_operator(world: &World, server: &Server, group: &Incarnation) -> bool {
+    if server.process().is_some_and(|process| is_left_behind(process, group)) {
+        return true;
+    }
     if world.scenario.requires_init {
         return false;
     }
@@ -164,6 +167,14 @@ fn needs_operator(world: &World, server: &Server, group: &Incarnation) -> bool {
     let has_one_voter = group.membership().newest().voters.len() == 1;
     let history = group.history();
     (has_one_voter && history.is_stranded(server.id)) || history.is_settled_stray(server.id)
+}
+
+/// Whether a replica has failed because a recovery has abandoned its history. It may be the only
+/// copy of some commands, so its error asks the operator to save it and then to delete it.
+fn is_left_behind(process: &Process, group: &Incarnation) -> bool {
+    let ending = process.replicas.ending(group.group);
+    let cause = ending.and_then(|ending| Cause::of(&process.boot, group, &ending));
+    matches!(cause, Some(Cause::Stranded)) && group.history().is_stranded(process.id())
 }
 
 /// Describes the replica of a host that is no member of its group.
