@@ -35,7 +35,8 @@ pub(super) fn sector_of(bytes: &[u8]) -> Sector {
         return None;
     }
     let mut all = [0; SECTOR];
-    all.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+    let len = bytes.len().min(SECTOR);
+    all.split_at_mut(len).0.copy_from_slice(bytes.split_at(len).0);
     Some(Arc::new(Bytes { bytes: all, digest: OnceLock::new() }))
 }
 
