@@ -40,7 +40,7 @@ pub(super) struct VerifyAhead<'a> {
     searched_to: Lsn,
 }
 
-/// What the cores know of the chain of blocks while they search one round.
+/// The bounds of the chain of blocks, which the cores share during one round.
 struct Chain {
     /// The scan's position. If no block begins here, the chain has ended.
     start: Lsn,
