@@ -80,7 +80,7 @@ fn search(mix: Mix, known: Range<u64>, reached: fn(&Tally) -> Vec<u64>) {
 
 #[test]
 fn a_ready_loop_survives_faults_and_mistakes() {
-    search(Mix::Wide(DriverKind::ReadyLoop), 0..sized(10, 30), |tally| {
+    search(Mix::Wide(DriverKind::ReadyLoop), 0..sized(3, 30), |tally| {
         vec![
             tally.splits,
             tally.full_disks,
@@ -94,7 +94,7 @@ fn a_ready_loop_survives_faults_and_mistakes() {
 
 #[test]
 fn a_node_survives_faults_and_mistakes() {
-    search(Mix::Wide(DriverKind::Node), 0..sized(4, 12), |tally| {
+    search(Mix::Wide(DriverKind::Node), 0..sized(2, 12), |tally| {
         vec![tally.splits, tally.reads_answered, tally.drills]
     });
 }
@@ -133,28 +133,29 @@ fn a_corrupt_entry_just_past_a_size_limit_fails_no_node() {
 #[test]
 fn interrupted_install_is_finished_at_start() {
     let completes = |seed: &u64| run(*seed..seed + 1, 10_000, Checks::ALL).installations_completed > 0;
-    let seed = (952..1052).find(completes).expect("no installation was completed at a start");
+    let seed = (978..1078).find(completes).expect("no installation was completed at a start");
     println!("seed {seed} has one");
 }
 
 #[test]
 fn every_output_survives_immediate_crash() {
-    let tally = run(seeds(500..502), 2000, Checks::paranoid());
+    let tally = run(seeds(500..sized(501, 502)), 2000, Checks::paranoid());
     assert_eq!(tally.promises_checked, tally.promises_checked_by_crash);
-    assert!(tally.promises_checked > 300, "{tally:?}");
+    assert!(tally.promises_checked > sized(100, 300), "{tally:?}");
 }
 
 #[test]
 fn episode_is_deterministic() {
+    let steps = sized(900, 3000);
     for seed in 3..sized(4, 7) {
-        let [one, two] = [0; 2].map(|_| episode(seed, 3000, Checks::ALL, Sabotage::None));
+        let [one, two] = [0; 2].map(|_| episode(seed, steps, Checks::ALL, Sabotage::None));
         assert_eq!((one.digest, one.tally), (two.digest, two.tally), "seed {seed}");
-        let with_other_checks = episode(seed, 3000, Checks::NONE, Sabotage::None);
+        let with_other_checks = episode(seed, steps, Checks::NONE, Sabotage::None);
         assert_eq!(one.digest, with_other_checks.digest, "seed {seed}");
         let wide = Mix::Wide(DriverKind::ReadyLoop);
-        let [first, second] = [0; 2].map(|_| episode_of(wide, seed, 1000, Checks::ALL).digest);
+        let [first, second] = [0; 2].map(|_| episode_of(wide, seed, steps / 3, Checks::ALL).digest);
         assert_eq!(first, second, "seed {seed}");
-        let other = episode(seed + 100, 3000, Checks::ALL, Sabotage::None);
+        let other = episode(seed + 100, steps, Checks::ALL, Sabotage::None);
         assert_ne!(one.digest, other.digest);
     }
 }
@@ -178,9 +179,12 @@ fn lost_tail_is_detected_at_restart() {
 #[test]
 fn rollback_violates_safety() {
     // A change to the code can move a violation to a later seed.
-    for (kind, known) in [(Kind::ElectionSafety, 12), (Kind::LogMatching, 2), (Kind::LeaderCompleteness, 8)] {
-        let violates = |seed| found(seed..seed + 1, Sabotage::Rollback, Checks::NONE).contains_key(&kind);
-        assert!((known..known + 100).any(violates), "{kind:?} is not violated");
+    for (kind, known) in [(Kind::ElectionSafety, 12), (Kind::LogMatching, 10), (Kind::LeaderCompleteness, 8)]
+    {
+        let violates =
+            |seed: &u64| found(*seed..seed + 1, Sabotage::Rollback, Checks::NONE).contains_key(&kind);
+        let seed = (known..known + 100).find(violates).unwrap_or_else(|| panic!("{kind:?} is not violated"));
+        println!("seed {seed} violates {kind:?}");
     }
 }
 

@@ -16,13 +16,7 @@ static ALLOCATOR: seawall_test_support::counting_allocator::Counting =
 
 const CHUNK: usize = 256 << 10;
 const PIECES: u32 = 1024;
-
-/// Piece number `n`, of 64 KiB.
-fn fill(piece: &mut [u8], n: u32) {
-    for (at, word) in (0u32..).zip(piece.chunks_exact_mut(4)) {
-        word.copy_from_slice(&(n.wrapping_mul(0x9e37_79b9) ^ at).to_le_bytes());
-    }
-}
+const PIECE: usize = 64 << 10;
 
 #[test]
 fn memory_is_bounded_by_chunk_size() {
@@ -36,25 +30,25 @@ fn memory_is_bounded_by_chunk_size() {
     batch.set_applied(1, 1, 1).unwrap();
     log.commit(batch).unwrap();
 
-    let mut piece = vec![0; 64 << 10];
-    let len = u64::from(PIECES) * piece.len() as u64;
+    // The words of piece `n` count up from `n`.
+    let words: Vec<u8> = (0u32..).flat_map(u32::to_le_bytes).take(2 * PIECE).collect();
+    let piece = |n: u32| &words[4 * n as usize..][..PIECE];
+    let len = u64::from(PIECES) * PIECE as u64;
     let write = peak_of(|| {
         let mut sink = group.snapshot_sink(1, &conf(&[1])).unwrap();
         for n in 0..PIECES {
-            fill(&mut piece, n);
-            sink.write_all(&piece).unwrap();
+            sink.write_all(piece(n)).unwrap();
         }
         assert_eq!(sink.written(), len);
         sink.finish().unwrap();
     });
-    let mut seen = vec![0; 64 << 10];
+    let mut seen = vec![0; PIECE];
     let read = peak_of(|| {
         let mut source = group.snapshot_source().unwrap().unwrap();
         assert_eq!(source.len(), len);
         for n in 0..PIECES {
             source.read_exact(&mut seen).unwrap();
-            fill(&mut piece, n);
-            assert!(seen == piece, "piece {n}");
+            assert!(seen == piece(n), "piece {n}");
         }
         assert_eq!((source.position(), source.remaining(), source.read(&mut seen).unwrap()), (len, 0, 0));
     });

@@ -152,6 +152,7 @@ fn file_size_limit() {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc, and a limit on the address space")]
 fn oversized_input_is_rejected_without_being_copied() {
     use seawall::groups::{Field, Position, State};
+    use seawall_test_support::search::sized;
 
     if !alone("limits::oversized_input_is_rejected_without_being_copied") {
         return;
@@ -163,7 +164,8 @@ fn oversized_input_is_rejected_without_being_copied() {
     let stream = streams.stream("s").unwrap();
     let group = log.create_group(9, None).unwrap();
     let huge = vec![0; 200 << 20];
-    let state = State::new().with(Field::ALL[0], Position::default(), &huge);
+    // Unoptimized, a state takes seconds to copy that much.
+    let state = State::new().with(Field::ALL[0], Position::default(), &huge[..sized(2 << 20, huge.len())]);
     let pieces = vec![&huge[..100_000]; 3000];
     Limit::AddressSpace.set(address_space() + (100 << 20));
 
@@ -173,7 +175,7 @@ fn oversized_input_is_rejected_without_being_copied() {
     has_size(&group.append(&[&huge]).unwrap_err(), "209715200");
     has_size(&stream.append(&huge).unwrap_err(), "209715200");
     has_size(&group.append(&pieces).unwrap_err(), "300120000");
-    has_size(&log.create_group_with(10, None, state).unwrap_err(), "2097152");
+    has_size(&log.create_group_with(10, None, state).unwrap_err(), sized("20971", "2097152"));
     // That has freed the state's memory.
     Limit::AddressSpace.set(address_space() + (50 << 20));
     let mut batch = log.batch();
@@ -219,7 +221,7 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
     let mut entry = raft::eraftpb::Entry::default();
     entry.index = next;
     entry.term = 9;
-    entry.data = std::iter::repeat_n(0, 200 << 20).collect();
+    entry.data = vec![0; 200 << 20].into();
     Limit::AddressSpace.set(address_space() + (100 << 20));
     let mut batch = log.batch();
     batch.append(1, std::slice::from_ref(&entry)).unwrap();

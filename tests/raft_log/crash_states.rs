@@ -21,7 +21,7 @@ const FORM: Form = Form { steps: 30, faults: 4, ..Form::QUICK };
 
 #[test]
 fn fault_at_every_call() {
-    let tally = search(&Groups::new(), &Form { calls: sized(23, 1), ..FORM }, [1]);
+    let tally = search(&Groups::new(), &Form { calls: sized(41, 1), ..FORM }, [1]);
     for n in [tally.cut, tally.rewritten, tally.double_crashes, tally.written_on, tally.failures] {
         assert!(n > sized(0, 40), "{tally:?}");
     }
@@ -35,13 +35,13 @@ fn w19_crash_during_disk_stall_or_failure() {
 
 #[test]
 fn fault_at_every_call_with_encryption_and_key_rotation() {
-    search(&EncryptedGroups::new(), &Form { calls: sized(47, 3), ..FORM }, [1]);
+    search(&EncryptedGroups::new(), &Form { calls: sized(97, 3), ..FORM }, [1]);
 }
 
 #[test]
 fn sweep_is_deterministic() {
     let groups = Groups::new();
-    let form = Form { steps: 10, calls: 19, ..FORM };
+    let form = Form { steps: 10, calls: sized(41, 19), ..FORM };
     let tallies = [(); 2].map(|()| sweep_seed(&groups, &form, 3));
     assert_eq!(tallies[0].0, tallies[1].0);
 }

@@ -105,7 +105,7 @@ fn open_and_compact_after_kill_or_crash() {
 #[test]
 fn compact_with_shared_extents() {
     for copies_on_write in [false, true] {
-        for space in (500..1000).step_by(41) {
+        for space in (500..1000).step_by(sized(251, 41)) {
             let disk = SimDisk::new();
             if copies_on_write {
                 disk.copy_on_write();

@@ -36,7 +36,7 @@ fn w4_w7_w9_corruption_is_detected_or_truncated() {
             let mut damages = way(&sample);
             // The other large generators take their own sample.
             if what.starts_with("every sector") && one_in() > 1 {
-                damages = damages.into_iter().step_by(sized(29, 1)).collect();
+                damages = damages.into_iter().step_by(sized(59, 1)).collect();
             }
             let counts = tally(&base, &damages, |disk| examine(&tight(), disk, &sample.records));
             print_row(what, &format!("{left:?}"), counts);

@@ -20,7 +20,7 @@ use seawall_test_support::crash::{Kind, Subject};
 use seawall_test_support::search::sized;
 
 fn form() -> Form {
-    Form { calls: sized(7, 1), ..Form::QUICK }
+    Form { calls: sized(11, 1), ..Form::QUICK }
 }
 
 /// For blocks that share sectors.
@@ -72,7 +72,7 @@ fn w1_to_w6_compression() {
 
 #[test]
 fn w19_crash_during_disk_stall_or_failure() {
-    let form = Form { calls: sized(37, 1), ..form() };
+    let form = Form { calls: sized(73, 1), ..form() };
     search(&OnTwoDisks(Core::new()), &form, [1]);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
     search(&early, &form, [74]);
@@ -148,7 +148,7 @@ fn w19_replaced_segment_is_removed_first() {
 #[test]
 fn sweep_is_deterministic() {
     let core = Core::new();
-    let form = Form { calls: 19, ..Form::QUICK };
+    let form = Form { calls: sized(41, 19), ..Form::QUICK };
     let tallies = [(); 2].map(|()| sweep_seed(&core, &form, 7));
     assert_eq!(tallies[0].0, tallies[1].0);
     assert_ne!(tallies[0].0, sweep_seed(&core, &form, 8).0);

@@ -51,9 +51,8 @@ fn keys_that_fill_a_disk_can_be_deleted_one_by_one() {
     let few_keys_left = [5295, 6783];
     let many_restarts = [416, 6711, 7845, 12851, 13811, 16453, 1_332_704_688_000_039];
     let freed_during_the_purge = 6235;
-    for seed in
-        seeds((0..sized(3, 6)).chain(few_keys_left).chain(many_restarts).chain([freed_during_the_purge]))
-    {
+    let known = (0..6).chain(few_keys_left).chain(many_restarts).chain([freed_during_the_purge]);
+    for seed in seeds(known.step_by(sized(7, 1))) {
         let mut rng = Rng::new(seed);
         let mut disk = small_disk(&mut rng, 1);
         let mut log = open(&disk, SMALL);
@@ -82,7 +81,7 @@ fn keys_that_fill_a_disk_can_be_deleted_one_by_one() {
 
 #[test]
 fn entries_that_fill_a_disk_can_be_dropped_a_few_at_a_time() {
-    for seed in seeds((0..sized(4, 8)).chain([107, 395, 415, 856, 1099, 3307])) {
+    for seed in seeds((0..8).chain([107, 395, 415, 856, 1099, 3307]).step_by(sized(4, 1))) {
         let mut rng = Rng::new(seed);
         // Only a large reserve keeps a piece for a restart.
         let has_restarts = seed % 4 == 3;

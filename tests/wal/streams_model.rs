@@ -636,7 +636,7 @@ const ACTIONS: &[Action] = &[
 
 #[test]
 fn streams_match_the_model() {
-    for seed in seeds(0..sized(5, 12)) {
+    for seed in seeds(0..sized(3, 12)) {
         let mut run = Run::new(seed);
         let others = ACTIONS[1..].iter().filter(|_| run.rng.below(3) > 0);
         let subset = ACTIONS[..1].iter().chain(others);

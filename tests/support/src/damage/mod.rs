@@ -140,7 +140,7 @@ pub fn one_in() -> usize {
     if std::env::var("SEAWALL_DAMAGE").is_ok_and(|which| which == "all") {
         1
     } else {
-        crate::search::sized(101, 5)
+        crate::search::sized(211, 5)
     }
 }
 
