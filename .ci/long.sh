@@ -2,12 +2,19 @@
 # A check belongs here only if its subject rarely changes, or if it is the long form of a default step.
 # shellcheck shell=bash disable=SC2154 # `.ci/run` defines the variables.
 
+require_releases() {
+    local release
+    for release in "${releases[@]}"; do
+        git cat-file -e "$release" 2>/dev/null || refuse "this clone has no commit $release; run \`git fetch --unshallow\`"
+    done
+}
+
 # Each mutant of the library must fail its tests at their full size, on the known seeds alone.
 long+=(mutations)
 mutations() {
     use_shared_build
     cargo build --package seawall-checks --bins --tests
-    SEAWALL_SEEDS=0 "$programs/mutations"
+    SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} "$programs/mutations"
 }
 
 # The newest release's searches, which the step `release-tests` leaves out.
@@ -90,6 +97,7 @@ dependents() {
 # programs in `tests/released`, which also notice a changed type.
 long+=(compatibility)
 compatibility() {
+    require_releases
     cargo semver-checks --version >/dev/null 2>&1 || ! may_install || cargo install --locked cargo-semver-checks || true
     cargo semver-checks --version >/dev/null 2>&1 || { skip compatibility "cargo-semver-checks is not installed"; return; }
     .ci/compatibility "${releases[@]}"
@@ -98,6 +106,7 @@ compatibility() {
 # A rolling upgrade of a replicated service from the earlier releases. Needs the git history.
 long+=(replica-upgrade)
 replica-upgrade() {
+    require_releases
     local release
     # The first release had no replica.
     for release in "${releases[@]:1}"; do
@@ -117,7 +126,7 @@ simulator-long() {
     local mix optimized=(--profile simulation --package seawall-simulator)
     cargo test "${optimized[@]}" -- --ignored reach
     for mix in broad dense; do
-        cargo run "${optimized[@]}" -- search --mix "$mix" --first-seed "$(date +%s)000000" --seeds 1000000 \
+        cargo run "${optimized[@]}" -- search --mix "$mix" --first-seed "$SEAWALL_FIRST_SEED" --seeds 1000000 \
             --minutes "${SEAWALL_MINUTES:-10}"
     done
 }
@@ -127,11 +136,12 @@ long+=(sweeps)
 sweeps() {
     (
         use_shared_build
-        SEAWALL_SECONDS=60 SEAWALL_SEEDS=300 SEAWALL_GROUPS=10000 SEAWALL_KILLS=300 SEAWALL_REOPENS=1000 \
+        SEAWALL_SECONDS=${SEAWALL_SECONDS:-60} SEAWALL_SEEDS=${SEAWALL_SEEDS:-300} \
+            SEAWALL_GROUPS=10000 SEAWALL_KILLS=300 SEAWALL_REOPENS=1000 \
             SEAWALL_REPAIR_CRASHES=50 SEAWALL_COMBINATIONS=all SEAWALL_DAMAGE=all \
             cargo nextest run --profile long "${tested[@]}" --tests
     )
-    SEAWALL_SECONDS=600 cargo test --release --package seawall-archive --test model
+    SEAWALL_SECONDS=${SEAWALL_SECONDS:-600} cargo test --release --package seawall-archive --test model
     cargo test --release --package seawall-checks --bin soak
     cargo build --release --package seawall-checks
     local release=$target/release
