@@ -146,3 +146,20 @@ fn open_waits_for_lock() {
     assert_eq!(wal.iter().count(), 1);
     ending.join().unwrap();
 }
+
+/// Volumes of containers often have such modes.
+#[test]
+#[cfg(unix)]
+fn a_directory_that_others_may_write_is_locked_and_keeps_its_mode() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    for mode in [0o775, 0o777, 0o1777] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(&dir, fs::Permissions::from_mode(mode)).unwrap();
+        let lsn = options().open(&dir).unwrap().append(b"record").unwrap();
+        let wal = options().open(&dir).unwrap();
+        assert_eq!(wal.read(lsn).unwrap().payload(), b"record");
+        locked(options().open(&dir));
+        assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o7777, mode);
+    }
+}

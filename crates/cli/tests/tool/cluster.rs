@@ -146,6 +146,7 @@ impl Cluster {
     pub(crate) fn run(&self, arguments: &str, status: i32) -> String {
         let output = self.output(arguments);
         assert_eq!(output.status.code(), Some(status));
+        assert!(status != 0 || !output.stdout.is_empty(), "a result belongs on the standard output");
         text(&output)
     }
 

@@ -147,6 +147,23 @@ async fn the_preferred_leader_leads_whenever_it_can() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_tries_another_voter_after_a_transfer_has_failed() {
+    let hosts = Hosts::new(1, HostOptions::new).await;
+    let replica = hosts.replica(1, 1);
+    // The preferred leader is the first choice of a drain.
+    replica.transfer_leader(1).await.unwrap();
+    replica.prefer_leader(Some(3)).await.unwrap();
+    replica.transfer_leader(1).await.unwrap();
+    sleep(Duration::from_secs(4)).await;
+    once(replica.clone(), 1).await.unwrap();
+    assert_eq!(hosts.leaders(), [1, 0, 0]);
+
+    hosts.mesh.cut(&address(3));
+    hosts.host(1).drain().await.unwrap();
+    status_when(replica, |status| status.leader == Some(2)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drained_host_leads_nothing_while_another_can() {
     let mut hosts = Hosts::new(12, HostOptions::new).await;
     hosts.replica(1, 1).transfer_leader(1).await.unwrap();

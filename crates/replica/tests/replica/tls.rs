@@ -100,6 +100,24 @@ async fn commands_and_snapshots_cross_tls_despite_silent_connections() {
 }
 
 #[tokio::test]
+async fn members_may_have_certificates_of_an_intermediate_authority() {
+    let root = Authority::new();
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, "intermediate");
+    let key = KeyPair::generate().unwrap();
+    let intermediate = Authority(CertifiedIssuer::signed_by(params, key, &root.0).unwrap());
+    let tls = |id| {
+        let (certificate, key) = intermediate.issue(id);
+        let chain = certificate.pem() + &intermediate.0.pem();
+        Tls::from_pem(root.0.pem().as_bytes(), chain.as_bytes(), key.serialize_pem().as_bytes()).unwrap()
+    };
+    let members = start([1, 2].map(|id| Some(tls(id)))).await;
+    members[0].replica.propose(Note(7, 0)).await.unwrap();
+    assert_eq!(members[1].replica.read(|journal| journal.0.clone()).await.unwrap(), [7]);
+}
+
+#[tokio::test]
 async fn a_peer_without_a_trusted_certificate_is_refused() {
     let authority = Authority::new();
     let stranger = Authority::new();
