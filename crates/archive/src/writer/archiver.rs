@@ -9,7 +9,7 @@ use std::time::Duration;
 use seawall::{Lsn, RecentBatches, Source};
 
 use super::attach::{Expectation, attach};
-use super::continuity::{Linked, Previous, link, segments_of};
+use super::continuity::{Linked, Previous, link, segments_of, time_of};
 use super::expiry::{Expiry, Pass, Trigger};
 use super::holds::Holds;
 use super::inventory::{Depth, Survey};
@@ -333,9 +333,10 @@ impl Archiver {
     }
 
     fn capture(&mut self) -> Result<Captured> {
+        let before = Millis::from(self.log.wal().precise_time());
         let (capture, side_files) = self.log.moment()?;
-        // Read the clock after capturing the log's state, so that no block in it is newer.
-        let now_ms = Millis::from(self.log.wal().precise_time());
+        let after = Millis::from(self.log.wal().precise_time());
+        let now_ms = time_of(&capture, before, after);
         let has_side_files = side_files.is_some();
         if !has_side_files {
             self.look_for_snapshots()?;

@@ -10,7 +10,7 @@ use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
 use crate::mutant::mutant;
 use crate::restorable_times::LONGEST_INTERVAL;
-use crate::time::Seconds;
+use crate::time::{Millis, Seconds};
 
 /// A block is timestamped before its fsync, so it can be this much older than a restore
 /// point that does not contain it.
@@ -45,6 +45,24 @@ pub(super) fn segments_of(capture: &Capture) -> Vec<FileRef> {
         .segments()
         .map(|segment| FileRef::segment(segment.name(), segment.salt(), segment.len()))
         .collect()
+}
+
+/// The time of a capture, given the clock's readings before and after it.
+///
+/// A restore point must hold every record that was durable before its second, and no block of a
+/// later second. If a second ended between the readings, neither of them is sure to satisfy both.
+pub(super) fn time_of(capture: &Capture, before: Millis, after: Millis) -> Millis {
+    if after.to_seconds() <= before.to_seconds() {
+        return after;
+    }
+    let segments = segments_of(capture);
+    let Some(last) = segments.iter().rfind(|segment| segment.len > DATA_START) else { return before };
+    let mut newest = Seconds::ZERO;
+    match capture.for_each_block(last.first_lsn(), |block| newest = Seconds::new(block.time.into())) {
+        Ok(()) => newest.to_millis().max(before).min(after),
+        // The run must go on despite a corrupt block, and no block is newer than this reading.
+        Err(_) => after,
+    }
 }
 
 fn first_pages(capture: &Capture) -> Result<Vec<u8>> {

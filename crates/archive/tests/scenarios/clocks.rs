@@ -1,10 +1,13 @@
 //! A wrong clock neither changes nor costs history.
 
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use seawall::Wal;
 use seawall_archive::{Error, Moment, moments};
 
-use crate::world::{TEN_YEARS, World, all};
+use crate::world::{TEN_YEARS, World, all, at};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -60,4 +63,53 @@ fn seconds_that_the_clock_showed_twice_are_refused() {
     assert_eq!(world.ranges(), [(10, 24), (41, 55)]);
     assert!(matches!(world.as_of(30), Err(Error::NotCovered { .. })));
     assert_eq!(world.as_of(50).unwrap(), [10, 20, 30, 40, 25, 35, 45]);
+}
+
+/// The archiver's thread pauses just before or after one of its readings of the clock. Meanwhile
+/// the log is written in the seconds 2 and 3, and second 4 begins.
+#[test]
+fn a_run_that_pauses_hides_no_record_from_its_second() {
+    for pauses_before_reading in [true, false] {
+        let paused = (0..).take_while(|reading| check_paused_run(*reading, pauses_before_reading)).count();
+        assert!(paused >= 2, "{paused}");
+    }
+}
+
+/// Returns `false` if a run has no such reading.
+fn check_paused_run(reading: i64, pauses_before_reading: bool) -> bool {
+    #[derive(Default)]
+    struct Clock {
+        second: AtomicI64,
+        readings: AtomicI64,
+        log_to_write: Mutex<Option<Wal>>,
+    }
+
+    let world = World::new();
+    let clock = Arc::new(Clock { second: 1.into(), ..Clock::default() });
+    let shared = Arc::clone(&clock);
+    let options = world.options().clock(move || {
+        let before = shared.second.load(Ordering::Relaxed);
+        let is_due = |_: &mut Wal| shared.readings.fetch_add(1, Ordering::Relaxed) == reading;
+        let Some(wal) = shared.log_to_write.lock().unwrap().take_if(is_due) else { return at(before) };
+        for second in [2, 3] {
+            shared.second.store(second, Ordering::Relaxed);
+            wal.append(second.to_le_bytes()).unwrap();
+        }
+        shared.second.store(4, Ordering::Relaxed);
+        at(if pauses_before_reading { 4 } else { before })
+    });
+    let wal = options.open(world.dir("log")).unwrap();
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, [1]);
+
+    *clock.log_to_write.lock().unwrap() = Some(wal.clone());
+    archiver.save().unwrap();
+    if clock.log_to_write.lock().unwrap().take().is_some() {
+        return false;
+    }
+    archiver.save().unwrap();
+    for second in 1..=4 {
+        assert_eq!(world.as_of(second).unwrap(), all(1..=second.min(3)), "reading {reading}");
+    }
+    true
 }
