@@ -17,7 +17,6 @@ use std::time::Duration;
 use seawall::format::encrypted::Envelope;
 use seawall::{Batch, Error, Lsn, Options, TrySubmitError, Wal, verify};
 use seawall_test_support::process::{alone, fork_and, in_forked_child, is_alive, kill, process_for};
-use seawall_test_support::search::sized;
 
 const DIR: &str = "SEAWALL_TEST_FORKED_DIR";
 
@@ -272,7 +271,7 @@ fn w13_death_releases_lock_despite_child() {
 /// closed, nearly every open would be refused.
 #[test]
 fn w13_reopen_while_spawning_processes() {
-    let reopens: usize = std::env::var("SEAWALL_REOPENS").map_or(sized(20, 60), |n| n.parse().unwrap());
+    let reopens: usize = std::env::var("SEAWALL_REOPENS").map_or(60, |n| n.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
     let stop = AtomicBool::new(false);
     let started = AtomicUsize::new(0);

@@ -71,7 +71,7 @@ fn run_and_kill(dir: &Path, cycle: u64, ack_early: bool, known: &mut Known) {
 #[test]
 fn acknowledged_state_survives_kill() {
     let dir = tempfile::tempdir().unwrap();
-    let cycles = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(sized(20, 100));
+    let cycles = std::env::var("SEAWALL_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(sized(40, 100));
     // Create the log first, so that there is always one to verify.
     drop(options().open(dir.path()).unwrap());
     let mut known = Known::default();
