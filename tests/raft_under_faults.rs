@@ -139,9 +139,9 @@ fn interrupted_install_is_finished_at_start() {
 
 #[test]
 fn every_output_survives_immediate_crash() {
-    let tally = run(seeds(500..sized(501, 502)), 2000, Checks::paranoid());
+    let tally = run(seeds(500..502), 2000, Checks::paranoid());
     assert_eq!(tally.promises_checked, tally.promises_checked_by_crash);
-    assert!(tally.promises_checked > sized(100, 300), "{tally:?}");
+    assert!(tally.promises_checked > 300, "{tally:?}");
 }
 
 #[test]
