@@ -230,6 +230,12 @@ peers() {
     RUSTFLAGS="--cfg peers" cargo check --package seawall-replica --bench cluster --target-dir "$target/peers"
 }
 
+# The fuzz targets build. They are a workspace of their own, and the step `tests` runs only their bodies.
+long+=(fuzz-targets)
+fuzz-targets() {
+    cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz"
+}
+
 # The oldest Rust that Cargo.toml promises.
 long+=(oldest-rust)
 oldest-rust() {
