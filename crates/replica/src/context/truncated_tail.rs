@@ -15,14 +15,13 @@ impl Context {
         let cuts = &log.wal().recovery().cut;
         let Some(first) = cuts.first() else { return };
         if !mutant!(cuts.iter().any(|cut| cut.has_flipped_bit), AnyTail => false) {
-            let problem =
-                format_args!("the last write before a crash was incomplete, and was dropped: {first}");
+            let problem = format!("the last write before a crash was incomplete, and was dropped: {first}");
             return self.troubles.record(TroubleReason::TruncatedTail, problem);
         }
         for group in log.groups().into_iter().filter(|group| self.has_majority_elsewhere(log, *group)) {
             self.incarnations.mark_outdated(group);
         }
-        let problem = format_args!(
+        let problem = format!(
             "the last block of the log was corrupt, so this member may have lost acknowledged data. Check the \
              disk. In groups of three or more voters, it does not vote until a leader has registered it: {first}"
         );

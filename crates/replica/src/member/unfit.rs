@@ -73,7 +73,7 @@ impl Member {
             }
             return;
         }
-        let trouble = format_args!("a received snapshot is corrupt, and a peer sends another: {why}");
+        let trouble = format!("a received snapshot is corrupt, and a peer sends another: {why}");
         self.mailbox.troubles().record(TroubleReason::SnapshotTransfer, trouble);
         self.restart_at = None;
         self.queue.rewind(*state);
