@@ -200,6 +200,7 @@ cli-cloud() {
 long+=(seaweedfs)
 seaweedfs() {
     use_shared_build
+    has weed || from_conda seaweedfs 4
     if has weed; then
         SEAWALL_WEED=$(command -v weed) cargo test --package seawall-archive --all-features --test bucket seaweedfs:: -- --ignored
     else
@@ -236,18 +237,19 @@ fuzz-targets() {
     cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz"
 }
 
-# The oldest Rust that Cargo.toml promises.
+# All code compiles with the oldest Rust that Cargo.toml promises.
 long+=(oldest-rust)
 oldest-rust() {
     local oldest
     oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
     ! may_install || rustup toolchain install "$oldest" --profile minimal --no-self-update >/dev/null 2>&1 || true
-    if rustup toolchain list | grep -q "^${oldest}[-.]"; then
-        # The packages that users build.
-        cargo "+$oldest" check --package seawall --package seawall-cli --package seawall-openraft --target-dir "$target/oldest"
+    if rustup toolchain list | grep -q "^$oldest-"; then
+        export RUSTUP_TOOLCHAIN=$oldest
     else
-        skip "Rust $oldest" "it is not installed"
+        from_conda rust "$oldest"
     fi
+    rustc --version | grep -F "rustc $oldest" || { skip "Rust $oldest" "it is not installed"; return; }
+    cargo check "${workspace[@]}" --all-targets --keep-going --target-dir "$target/oldest"
 }
 
 # Cross-checks that everything compiles for macOS and Windows, and the log, CLI and archive for FreeBSD.
