@@ -25,6 +25,9 @@ const RESTART: Duration = Duration::from_secs(8);
 /// The time within which a healthy host must shut down.
 const SHUTDOWN: Duration = Duration::from_secs(10);
 
+/// The time for which a leader keeps the entries after a snapshot whose transfer makes no progress.
+const SNAPSHOT_HOLD: Duration = Duration::from_secs(100);
+
 /// The bytes of commands since its last snapshot, and below it, that a group may keep in its log.
 const LOG_ALLOWANCE: u64 = 16 << 20;
 
@@ -44,11 +47,11 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
                 || status.cluster_id.is_none()
                 || (status.leader == Some(status.id) && lacks_replica(status))
         };
-        await_members(world, group, Property::Quiesces, is_at_rest).await;
+        await_members(world, group, Property::Quiesces, SOON, is_at_rest).await;
         // Most faults that destroy data wait for this, so a run without it would pass unharmed.
         if world.processes().all(|process| process.boot.release.old_protocol.is_none()) {
             let is_protected = |status: &Status| status.is_protected || lacks_replica(status);
-            await_members(world, group, Property::BecomesProtected, is_protected).await;
+            await_members(world, group, Property::BecomesProtected, SOON, is_protected).await;
         }
     }
     check_restart(world, random).await;
@@ -74,7 +77,7 @@ async fn check_stream(world: &'static World, stream: &'static Incarnation) -> Op
     with_replica(leader, stream, move |handle| async move { stream_clients::trim(&handle, request).await })
         .await?
         .ok()?;
-    await_members(world, stream, Property::Compacts, |status| status.node.first > last).await;
+    await_compaction(world, stream, last).await;
     Some(())
 }
 
@@ -194,9 +197,10 @@ async fn await_members(
     world: &'static World,
     group: &'static Incarnation,
     property: Property,
+    within: Duration,
     holds: impl Fn(&Status) -> bool,
 ) {
-    let deadline = kernel::now() + SOON;
+    let deadline = kernel::now() + within;
     let members = group.membership().newest().clone();
     let running: BTreeSet<u64> = members.members().filter(|id| group.is_placed_on(*id)).collect();
     loop {
@@ -208,6 +212,15 @@ async fn await_members(
         }
         sleep(POLL).await;
     }
+}
+
+/// Waits until no running member of a group has the entry at this index any more.
+async fn await_compaction(world: &'static World, group: &'static Incarnation, index: u64) {
+    let members = group.membership().newest().clone();
+    // A replica may have been deleted while it received a snapshot, and its leader awaits a retry.
+    let lacks_replica = members.members().any(|id| !group.is_placed_on(id));
+    let within = if lacks_replica { SNAPSHOT_HOLD + SOON } else { SOON };
+    await_members(world, group, Property::Compacts, within, |status| status.node.first > index).await;
 }
 
 async fn check_compaction(world: &'static World, group: &'static Incarnation) -> Option<()> {
@@ -226,7 +239,7 @@ async fn check_compaction(world: &'static World, group: &'static Incarnation) ->
         None
     });
     let last = proposing.await??;
-    await_members(world, group, Property::Compacts, |status| status.node.first > last).await;
+    await_compaction(world, group, last).await;
     Some(())
 }
 
