@@ -21,7 +21,8 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a fault is aimed at SnapshotBegins", "aim-at-snapshot"),
     ("a fault is aimed at Vote", "aim-at-election"),
     ("a forced recovery keeps entries beyond the commit index", "replace-disk,blackout,aim-at-commit"),
-    ("a former only voter is emptied", "stray"),
+    // Only one seed in hundreds reaches it, so the search starts near a known one.
+    ("a former only voter is emptied", "stray --founding init --first-seed 270"),
     ("a former only voter is restored", "stray"),
     ("a host is stopped on a healthy verdict", "kill"),
     ("a host starts on a copy of its files", "restore-backup,roll-back-image"),

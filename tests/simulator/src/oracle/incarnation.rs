@@ -38,6 +38,8 @@ pub struct Placement {
     pub init_witnesses: Vec<u64>,
     /// The group is being deleted everywhere, and no promise holds for it any more.
     pub is_retired: bool,
+    /// A step `Stray` is shrinking or growing the group.
+    pub is_preparing_stray: bool,
     /// A command was proposed on which every state machine panics.
     pub is_poisoned: bool,
     /// The member whose state machine is to get a command wrong.

@@ -19,9 +19,14 @@ impl Step {
     pub(super) async fn stray(&mut self) -> Option<()> {
         let group = self.world.pick_group(&mut self.random)?;
         let new_voters = self.random.one_of([1, 2, 2]);
-        let server = self.start_stray(group, new_voters).await?;
+        // Each of two such steps would remove the voters that the other one adds.
+        if std::mem::replace(&mut group.placement().is_preparing_stray, true) {
+            return None;
+        }
+        let server = self.start_stray(group, new_voters).await;
+        group.placement().is_preparing_stray = false;
         // Its network may come up late.
-        let links = self.links_of(server.site);
+        let links = self.links_of(server?.site);
         self.random.one_in(2).then_some(())?;
         self.block(links).await
     }
