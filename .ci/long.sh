@@ -202,7 +202,8 @@ seaweedfs() {
     use_shared_build
     has weed || from_conda seaweedfs 4
     if has weed; then
-        SEAWALL_WEED=$(command -v weed) cargo test --package seawall-archive --all-features --test bucket seaweedfs:: -- --ignored
+        SEAWALL_WEED=$(command -v weed) cargo test --package seawall-archive --features seawall-archive/object-store \
+            --test bucket seaweedfs:: -- --ignored
     else
         skip SeaweedFS "the program weed is not installed"
     fi
