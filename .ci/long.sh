@@ -9,7 +9,8 @@ require_releases() {
     done
 }
 
-# Each mutant of the library must fail its tests at their full size, on the known seeds alone.
+# Each mutant of the library must fail its tests at their full size. The searches run only their known
+# seeds. The property tests draw their cases from `PROPTEST_RNG_SEED` as in every step.
 long+=(mutations)
 mutations() {
     use_shared_build
