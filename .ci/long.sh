@@ -172,6 +172,9 @@ clients() {
 long+=(partitions)
 partitions() {
     use_shared_build
+    build
+    # The tests would otherwise build a CLI of their own, after which Cargo repeats the shared build.
+    export SEAWALL_CLI=$programs/seawall
     local probe with_disk=()
     probe=$(mktemp -d)
     if mount -t tmpfs tmpfs "$probe" 2>/dev/null && umount "$probe"; then
