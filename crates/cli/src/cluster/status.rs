@@ -1,5 +1,6 @@
 //! `seawall cluster status`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
@@ -11,10 +12,13 @@ use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{Format, say};
 use crate::style;
-use seawall_replica::admin::cluster::{Cluster, printable};
+use seawall_replica::admin::cluster::{Cluster, Group, printable};
 use seawall_replica::admin::health::{Finding, Lag, Summary, Verdict, summarize};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most times that the hosts are asked again because a group seems to have no leader.
+const MAX_CONFIRMATIONS: usize = 4;
 
 const DETAIL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,7 +42,7 @@ pub(super) async fn run(
         sleep(POLL_INTERVAL).await;
         cluster = Cluster::ask(clients).await;
     }
-    let cluster = cluster?;
+    let cluster = confirm_missing_leaders(cluster?, clients, group).await?;
     let summary = summarize(&cluster, group);
     match group {
         Some(id) => show_group(&cluster, id, &summary, format).await?,
@@ -50,6 +54,38 @@ pub(super) async fn run(
         Verdict::Degraded => Health::Degraded,
         Verdict::Unavailable => Health::Unavailable,
     })
+}
+
+/// Asks the hosts again until all groups have a leader, or one group has had none twice in a row.
+///
+/// The hosts answer at different moments, and a transfer of leadership includes an election. So a
+/// healthy group can seem to have no leader whenever leaders are balanced or a host is drained.
+async fn confirm_missing_leaders(
+    mut cluster: Cluster,
+    clients: &[AdminClient],
+    group: Option<u64>,
+) -> Result<Cluster, Failure> {
+    let mut leaderless_before = BTreeSet::new();
+    for _ in 0..MAX_CONFIRMATIONS {
+        let leaderless = summarize(&cluster, group).without_leader;
+        let is_certain = |id: &u64| {
+            let could_elect = cluster.groups.get(id).is_some_and(has_answering_majority);
+            leaderless_before.contains(id) || !could_elect
+        };
+        if leaderless.is_empty() || leaderless.iter().any(is_certain) {
+            break;
+        }
+        leaderless_before = BTreeSet::from_iter(leaderless);
+        sleep(POLL_INTERVAL).await;
+        cluster = Cluster::ask(clients).await?;
+    }
+    Ok(cluster)
+}
+
+fn has_answering_majority(group: &Group) -> bool {
+    let voters = &group.view.voters;
+    let answering = voters.iter().filter(|voter| group.replicas.contains_key(voter)).count();
+    2 * answering > voters.len()
 }
 
 pub(super) fn list_groups(groups: &[u64]) -> String {

@@ -2,6 +2,7 @@
 //! test with TLS, processes and load.
 
 use std::collections::BTreeMap;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -208,6 +209,37 @@ fn the_status_tells_healthy_from_degraded_and_unavailable() {
         (".free_bytes", Value::Null),
     ];
     check("cluster status", statuses, possible, &[]);
+}
+
+/// Connects a caller to an endpoint, until the endpoint closes the connection.
+fn forward(caller: &TcpStream, endpoint: &str) {
+    let host = TcpStream::connect(endpoint).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| std::io::copy(&mut &*caller, &mut &host).and(host.shutdown(Shutdown::Write)));
+        drop(std::io::copy(&mut &host, &mut &*caller).and(caller.shutdown(Shutdown::Both)));
+    });
+}
+
+/// The new leader answers before the transfer, and the old one after it, so neither says that it leads.
+#[test]
+fn a_transfer_of_leadership_during_the_status_is_no_outage() {
+    let mut cluster = Cluster::start();
+    cluster.run("transfer-leader 5 1", 0);
+    let proxy = TcpListener::bind(ANY_PORT).unwrap();
+    let endpoint = std::mem::replace(&mut cluster.endpoints[0], proxy.local_addr().unwrap().to_string());
+    let leader = cluster.hosts[&1].1.get(5).unwrap().within(Duration::from_secs(60));
+    let runtime = cluster.runtime.handle().clone();
+    std::thread::spawn(move || {
+        let (first_caller, _) = proxy.accept().unwrap();
+        // The other hosts answer in this time.
+        std::thread::sleep(Duration::from_millis(500));
+        runtime.block_on(leader.transfer_leader(2)).unwrap();
+        forward(&first_caller, &endpoint);
+        proxy.incoming().for_each(|caller| forward(&caller.unwrap(), &endpoint));
+    });
+    // On a busy machine, a slow host makes the cluster degraded.
+    let output = cluster.output("status --group 5");
+    assert!(matches!(output.status.code(), Some(0 | 3)), "{}", output.status);
 }
 
 #[test]
