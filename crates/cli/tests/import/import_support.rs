@@ -66,6 +66,8 @@ impl Source {
             target_file_size: ReadableSize::kb(64),
             batch_compression_threshold: ReadableSize(self.compress_from),
             purge_threshold: ReadableSize::kb(128),
+            // raft-engine's parallel replay panics on some valid histories: "memtable has a hole".
+            recovery_threads: 1,
             ..Config::default()
         };
         // A child of another test holds the lock until it calls exec.
