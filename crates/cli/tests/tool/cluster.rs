@@ -220,7 +220,8 @@ fn forward(caller: &TcpStream, endpoint: &str) {
     });
 }
 
-/// The new leader answers before the transfer, and the old one after it, so neither says that it leads.
+/// The new leader answers before the transfer, and the old one after it. So neither of them says
+/// that it leads.
 #[test]
 fn a_transfer_of_leadership_during_the_status_is_no_outage() {
     let mut cluster = Cluster::start();
