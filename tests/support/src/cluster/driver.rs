@@ -25,6 +25,8 @@ pub struct Status {
     pub is_leader: bool,
     /// The commit index, as far as the stored log has its entries.
     pub commit: u64,
+    /// The commit index in raft's memory.
+    pub raft_commit: u64,
     pub first: u64,
     pub last: u64,
     pub handed_out: u64,

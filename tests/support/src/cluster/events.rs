@@ -119,6 +119,8 @@ pub enum Kind {
     SentBeforeDurable,
     /// Data that was promised before a restart is missing after it.
     Forgotten,
+    /// A log has a state that no prefix of raft's Readys leaves.
+    ReorderedWrites,
     /// A node that lost acknowledged data took part in an election.
     VoteAfterDataLoss,
     /// A read was answered with a state older than its request.
@@ -142,13 +144,14 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 16] = [
+    pub const ALL: [Kind; 17] = [
         Kind::ElectionSafety,
         Kind::LogMatching,
         Kind::LeaderCompleteness,
         Kind::StateMachineSafety,
         Kind::SentBeforeDurable,
         Kind::Forgotten,
+        Kind::ReorderedWrites,
         Kind::VoteAfterDataLoss,
         Kind::StaleRead,
         Kind::WrongOutcome,
@@ -169,6 +172,7 @@ impl Kind {
             Kind::StateMachineSafety => "state-machine safety",
             Kind::SentBeforeDurable => "sent before it was durable",
             Kind::Forgotten => "data lost at a restart",
+            Kind::ReorderedWrites => "order of writes",
             Kind::VoteAfterDataLoss => "vote after data loss",
             Kind::StaleRead => "stale read",
             Kind::WrongOutcome => "wrong outcome of a proposal",

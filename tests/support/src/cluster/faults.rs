@@ -200,6 +200,11 @@ impl Cluster {
                 process.disk.kill()
             }
         };
+        if self.mix.has_threads() {
+            // The log's threads must end. They write to a disk that nobody reads again.
+            process.gate.open();
+            self.hangs.end_of(id);
+        }
         drop(running);
         disk.set_space(None);
         process.disk = match (end, self.sabotage, self.faulty.births.get(&id)) {

@@ -62,6 +62,7 @@ impl Driver for Node {
             term: status.term,
             is_leader: status.role == Role::Leader && !status.failed,
             commit: status.commit,
+            raft_commit: status.commit,
             first: status.first,
             last: status.last,
             handed_out: status.handed_out,

@@ -5,6 +5,7 @@
 //!   every leader                         term -> node                                 election safety
 //!   every committed entry                index -> term, hash of the state after it    state-machine safety
 //!                                        and the term in which that was first seen    leader completeness
+//!   every proposal                       (index, term) -> the leader's commit index    writes keep their order
 //!   every configuration                  index -> members                             they follow from the log, too
 //! ```
 //!
@@ -46,6 +47,8 @@ pub struct Facts {
     /// The configuration changes among `entries`.
     changes: HashMap<(u64, u64), Entry>,
     members: Option<MemberHistory>,
+    /// The commit index of the leader that accepted each proposal.
+    commit_before: HashMap<(u64, u64), u64>,
 }
 
 /// The last seen content of one node's log.
@@ -95,6 +98,7 @@ impl Oracle {
     pub fn check_log(&mut self, node: u64, storage: &GroupStorage) -> Checked {
         let group = storage.id();
         let facts = self.groups.entry(group).or_default();
+        facts.check_order_of_writes(node, storage)?;
         let mirror = self.mirrors.entry((node, group)).or_default();
         let unreadable =
             |e: raft::Error| Violation::new(Kind::Unexplained, format!("node {node}, group {group}: {e}"));
@@ -225,7 +229,31 @@ impl Facts {
         let is_lost = |term: u64| term > durable_term && self.leaders.get(&term) == Some(&node);
         self.entries.retain(|(_, term), _| !is_lost(*term));
         self.changes.retain(|(_, term), _| !is_lost(*term));
+        self.commit_before.retain(|(_, term), _| !is_lost(*term));
         self.leaders.retain(|term, leader| *term <= durable_term || *leader != node);
+    }
+
+    /// Records that a leader has appended a proposal at `index`.
+    pub fn proposed(&mut self, leader: &Status, index: u64) {
+        self.commit_before.insert((index, leader.term), leader.raft_commit);
+    }
+
+    /// Checks that a stored state, which a crash may leave, is that of some prefix of raft's
+    /// Readys. Raft learns a leader's commit index no later than the leader's next entry, and
+    /// relies on that: it is how a restarted member knows of all but the last change of the
+    /// members.
+    pub fn check_order_of_writes(&self, node: u64, storage: &GroupStorage) -> Checked {
+        let stored = storage.recovered();
+        match self.commit_before.get(&(stored.last_index, stored.last_term)) {
+            Some(commit) if stored.commit < *commit => {
+                let group = storage.id();
+                let what = format!(
+                    "node {node}, group {group}: the last entry was proposed after the commit of {commit}: {stored:?}"
+                );
+                Err(Violation::new(Kind::ReorderedWrites, what))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Records that a node leads; returns whether that is new.

@@ -23,8 +23,8 @@ pub enum Mix {
     /// A random subset of those faults, and of everything else that an application does, its
     /// mistakes included. The groups have any size, and new members join without a configuration.
     Wide(DriverKind),
-    /// Logs with threads and a small buffer, whose disks stall for real. A seed does not determine
-    /// such a run.
+    /// Logs with threads and a small buffer, whose disks stall for real and lose power, while the
+    /// members change. A seed does not determine such a run.
     Stalls(DriverKind),
 }
 

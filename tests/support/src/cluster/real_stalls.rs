@@ -7,13 +7,21 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::task::Wake;
 use std::time::{Duration, Instant};
 
+use seawall::Batch;
+use seawall::io::sim::CrashStyle;
+
 use super::driver::Pace;
 use super::events::{Checked, Kind, Violation};
 use super::nodes::{Cluster, Drive};
+use super::plan::flip;
 use super::process::Process;
+use super::ready_loop::LoopDriver;
 
 /// A step that takes this long is blocked, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(30);
+
+/// The calls after a stall at which a power failure is checked.
+const CRASH_POINTS: usize = 6;
 
 /// Whether a driver's waker was woken.
 #[derive(Debug, Default)]
@@ -69,11 +77,30 @@ impl Cluster {
     pub(super) fn stall_for_real(&mut self, id: u64) -> Checked {
         // Both drivers wait for the disk while they store a snapshot.
         self.drive(id, Drive::All(Pace::Wait))?;
-        let replicas = &self.processes[&id].running.as_ref().unwrap().replicas;
-        if replicas.values().all(|replica| !replica.driver.status().is_installing) && !self.is_hung(id) {
-            self.hang(id);
+        let Some(running) = &self.processes[&id].running else { return Ok(()) };
+        if running.replicas.values().any(|replica| replica.driver.status().is_installing) || self.is_hung(id) {
+            return Ok(());
+        }
+        self.hang(id);
+        if flip(&mut self.rng) {
+            self.fill_buffer(id);
         }
         Ok(())
+    }
+
+    /// Lets other records take the buffer of a stalled log, so that not even a commit index fits.
+    fn fill_buffer(&self, id: u64) {
+        let running = self.processes[&id].running.as_ref().unwrap();
+        // A log with records and no group is another program's.
+        if running.replicas.is_empty() {
+            return;
+        }
+        let wal = running.log.wal();
+        for bytes in [1000, 1] {
+            let mut filler = Batch::new();
+            filler.push(vec![0; bytes]);
+            while wal.try_submit(filler.clone()).is_ok() {}
+        }
     }
 
     /// Lets the logs of an episode that has ended close.
@@ -92,6 +119,7 @@ impl Cluster {
             self.replica(id, group).unwrap().woken.0.store(true, Ordering::SeqCst);
         }
         self.drive_woken(id, &groups)?;
+        self.processes[&id].disk.keep_history();
         self.processes[&id].gate.open();
         let deadline = Instant::now() + LIMIT / 2;
         while let Some(group) =
@@ -103,6 +131,20 @@ impl Cluster {
             std::thread::sleep(Duration::from_micros(200));
             self.drive_woken(id, &groups)?;
         }
+        self.check_power_failures(id)
+    }
+
+    /// Checks what a power failure would have left while the postponed writes were made.
+    fn check_power_failures(&mut self, id: u64) -> Checked {
+        let process = &self.processes[&id];
+        for call in process.disk.history().into_iter().take(CRASH_POINTS) {
+            let left = process.disk.before(call).unwrap().crash(CrashStyle::KeepAll);
+            let unreadable = |e| Violation::new(Kind::Forgotten, format!("node {id}, call {call}: {e}"));
+            let log = process.setup.open(id, &left).map_err(unreadable)?;
+            for group in log.groups() {
+                self.oracle.facts(group).check_order_of_writes(id, &log.group(group).unwrap())?;
+            }
+        }
         Ok(())
     }
 
@@ -110,6 +152,11 @@ impl Cluster {
         for &group in groups {
             let replica = self.replica(id, group).unwrap();
             if replica.woken.0.swap(false, Ordering::SeqCst) {
+                // The power can fail after any batch, if the next one does not fit into its block.
+                replica.driver.as_loop().into_iter().for_each(LoopDriver::submit_once);
+                let storage = replica.driver.storage().clone();
+                self.oracle.facts(group).check_order_of_writes(id, &storage)?;
+                let replica = self.replica(id, group).unwrap();
                 let handout = match replica.driver.as_loop() {
                     Some(driver) => driver.take_all_without_waiting(),
                     None => replica.driver.drive(Pace::NeverWait),

@@ -201,8 +201,10 @@ impl Cluster {
         let mut data = number.to_le_bytes().to_vec();
         data.resize(bytes, 0x5a);
         let Some(replica) = self.replica(id, group) else { return Ok(None) };
+        let leader = replica.driver.status();
         let done = replica.driver.propose(data);
         let Some(proposed) = self.asked(id, done)?.flatten() else { return Ok(None) };
+        self.oracle.facts(group).proposed(&leader, proposed.index);
         self.note(Event::Proposed { group, node: id, index: proposed.index, bytes });
         if let Some(handle) = proposed.handle {
             self.requests.proposed(id, group, false, handle);
@@ -303,8 +305,10 @@ impl Cluster {
         let singles = change.changes.iter().map(|s| format!("{:?} {}", s.get_change_type(), s.node_id));
         let what = singles.collect::<Vec<_>>().join(", ");
         let Some(replica) = self.replica(id, group) else { return Ok(()) };
+        let leader = replica.driver.status();
         let done = replica.driver.propose_change(change);
         if let Some(proposed) = self.asked(id, done)?.flatten() {
+            self.oracle.facts(group).proposed(&leader, proposed.index);
             self.note(Event::ChangesConf { group, node: id, what });
             if let Some(handle) = proposed.handle {
                 self.requests.proposed(id, group, true, handle);

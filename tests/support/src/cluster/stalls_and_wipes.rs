@@ -49,6 +49,10 @@ impl Hangs {
         ended
     }
 
+    pub fn end_of(&mut self, id: u64) {
+        self.0.remove(&id);
+    }
+
     pub fn end(&mut self) {
         self.0.clear();
     }

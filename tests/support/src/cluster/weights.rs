@@ -51,7 +51,7 @@ pub enum Action {
 pub struct Weights {
     of: Vec<(Action, u64)>,
     sum: u64,
-    /// Whether there are faults at all.
+    /// Whether a process may fail again while it starts.
     pub faults: bool,
 }
 
@@ -93,7 +93,7 @@ impl Weights {
             Mix::Stalls(_) => keep_to_stalls(&mut of),
         }
         let sum = of.iter().map(|(_, weight)| weight).sum();
-        Weights { of, sum, faults: true }
+        Weights { of, sum, faults: !mix.has_threads() }
     }
 
     pub fn pick(&self, rng: &mut Rng) -> Action {
@@ -137,5 +137,12 @@ fn keep_to_stalls(weights: &mut Vec<(Action, u64)>) {
             Deliver | DriveAll | DriveOne | Wait | Tick | Propose | Apply | Snapshot | Read | ChangeConf
         )
     });
-    weights.extend([(Action::Round, 400), (Action::Burst, 150), (Action::Hang, 30), (Action::WriteKey, 80)]);
+    weights.extend([
+        (Action::Round, 400),
+        (Action::Burst, 150),
+        (Action::Hang, 30),
+        (Action::WriteKey, 80),
+        (Action::Crash, 10),
+        (Action::Restart, 300),
+    ]);
 }

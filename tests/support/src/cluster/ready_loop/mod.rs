@@ -108,6 +108,11 @@ impl LoopDriver {
         }
     }
 
+    pub fn submit_once(&mut self) {
+        let Parts { raw, ready_loop, .. } = self.member.parts();
+        ReadyLoop::submit_all([(ready_loop, raw)]);
+    }
+
     pub fn take_all_without_waiting(&mut self) -> Handout {
         self.take_pieces(u64::MAX, Pace::NeverWait);
         self.take_handout()
@@ -363,6 +368,7 @@ impl Driver for LoopDriver {
             term: raft.term,
             is_leader: raft.state == StateRole::Leader && !self.has_failed,
             commit: stored.commit,
+            raft_commit: raft.raft_log.committed,
             first: stored.first_index,
             last: stored.last_index,
             handed_out: self.member.ready_loop().applied(),
