@@ -86,12 +86,18 @@ impl Positions {
         *self == Positions::default()
     }
 
+    /// Stages a postponed commit index, unless a later write has passed it.
+    pub(super) fn stage_commit(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
+        if self.commit > 0 && self.commit > storage.hard_state().commit {
+            batch.set_commit(storage.id(), self.commit)?;
+        }
+        Ok(())
+    }
+
     /// Stages those that a later write has not passed meanwhile.
     pub(super) fn stage(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
         let group = storage.id();
-        if self.commit > storage.hard_state().commit {
-            batch.set_commit(group, self.commit)?;
-        }
+        self.stage_commit(batch, storage)?;
         let Position { index, term } = self.durably_applied;
         if storage.durably_applied().is_some_and(|(stored, _)| stored < index) {
             batch.set_durably_applied(group, index, term)?;

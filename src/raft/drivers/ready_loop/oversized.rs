@@ -4,7 +4,7 @@
 //! Each part has the Ready's term and vote, and commits no entry beyond its own. A crash between
 //! two parts therefore leaves the state of a member that had received fewer entries.
 
-use ::raft::eraftpb::Entry;
+use ::raft::eraftpb::{Entry, HardState};
 use ::raft::util::entry_approximate_size;
 use ::raft::{Raft, Ready};
 
@@ -34,6 +34,7 @@ pub(super) fn stage_part(
     ready: &Ready,
     part: &[Entry],
     received: Option<&ReceivedSnapshot>,
+    mut hard_state: HardState,
 ) -> Result<()> {
     let group = storage.id();
     let index = |entries: &[Entry]| entries.first().map(|entry| entry.index);
@@ -41,7 +42,6 @@ pub(super) fn stage_part(
         batch.install(group, ready.snapshot(), received.cloned())?;
     }
     batch.append(group, part)?;
-    let mut hard_state = ready.hs().cloned().unwrap_or_else(|| storage.hard_state());
     hard_state.commit = part.last().map_or(hard_state.commit, |last| hard_state.commit.min(last.index));
     batch.set_hard_state(group, &hard_state)
 }

@@ -4,6 +4,9 @@
 //!
 //! * Taking a Ready, submitting it and advancing raft happen in one call, so the application can
 //!   call raft between any two calls of the writer.
+//! * The log holds what some prefix of raft's Readys leaves. A commit index that finds no buffer
+//!   space is postponed, but only until the group's next write. Raft relies on that order: a member
+//!   that has stored a change of the members must know that the previous one is committed.
 //! * A ConfState is submitted before its entry is handed out, so it precedes in the log whatever
 //!   the application writes about that entry.
 //! * Raft panics if it starts an election while a snapshot is being written, or if the only voter
@@ -311,7 +314,14 @@ impl ReadyWriter {
             let submitted = self.submit(Flush::Now, may_block, |writer, batch| {
                 let received = writer.received_for(ready.snapshot());
                 let stage = |batch: &mut WriteBatch| {
-                    oversized::stage_part(batch, &writer.storage, &ready, part, received)
+                    oversized::stage_part(
+                        batch,
+                        &writer.storage,
+                        &ready,
+                        part,
+                        received,
+                        raw.raft.hard_state(),
+                    )
                 };
                 writer.keys.stage_with(batch, &writer.storage, stage)
             })?;
@@ -557,6 +567,7 @@ impl GroupWrite for Taken<'_> {
     fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
         let writer = &*self.writer;
         let group = writer.storage.id();
+        writer.positions.stage_commit(batch, &writer.storage)?;
         writer.keys.stage_with(batch, &writer.storage, |batch| match &self.content {
             Content::Ready(ready) => {
                 readys::stage(batch, group, ready, writer.received_for(ready.snapshot())).map(drop)
@@ -592,7 +603,7 @@ impl GroupWrite for Taken<'_> {
             writer.readys.give_back(raw, ready);
             return writer.persists.await_buffer_space(writer.storage.shared().wal(), bytes);
         }
-        // Nothing depends on a stored commit index, so heartbeats and entries need not wait for it.
+        // Heartbeats and committed entries need not wait for the commit index. The next write has it.
         writer.positions.commit = ready.hs().map_or(writer.positions.commit, |hard_state| hard_state.commit);
         if let Err(e) = writer.advance(raw, ready, None) {
             writer.fail(e);
