@@ -17,8 +17,6 @@
 //! This module is independent of the on-disk format.
 
 pub(crate) mod file_cache;
-#[cfg(target_os = "linux")]
-mod file_system;
 mod journal_probe;
 pub(crate) mod mapping;
 pub(crate) mod patched;
@@ -231,17 +229,6 @@ pub trait File: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// As [`File::sync_data`].
     fn sync_all(&self) -> io::Result<()>;
-
-    /// Does what [`File::sync_all`] does for this file, and for all files of its directory that
-    /// were opened after it, with one call (`syncfs`). Returns `false`, and does nothing, if the OS
-    /// or the file system cannot do that reliably.
-    ///
-    /// # Errors
-    /// As [`File::sync_data`], for any of those files.
-    #[doc(hidden)]
-    fn sync_file_system(&self) -> io::Result<bool> {
-        Ok(false)
-    }
 
     /// The file's size in bytes.
     ///

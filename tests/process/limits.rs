@@ -242,3 +242,28 @@ fn an_oversized_raft_entry_is_rejected_without_being_copied() {
     }
     assert!(matches!(log.commit(batch), Err(RaftError::Log(Error::BatchTooLarge { .. }))));
 }
+
+#[test]
+#[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
+#[cfg_attr(windows, ignore = "Windows has no limit on descriptors")]
+fn a_batch_of_checkpoints_needs_few_descriptors() {
+    use seawall::raft::{CheckpointBatch, RaftOptions, ReadyLoop};
+    use seawall_test_support::raft::conf;
+
+    if !alone("limits::a_batch_of_checkpoints_needs_few_descriptors") {
+        return;
+    }
+    let dir = seawall_test_support::gated_disk::quick_dir();
+    let log = RaftOptions::new().wal(options()).open(dir.path()).unwrap();
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let mut batch = CheckpointBatch::new();
+    for group in 1..=100 {
+        let storage = log.create_group(group, conf(&[1])).unwrap();
+        let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), storage, &logger).unwrap();
+        raw.campaign().unwrap();
+        while ready_loop.next(&mut raw).unwrap().is_some() {}
+        ready_loop.checkpoint_in(&mut batch, 1, b"state".to_vec(), 0).unwrap();
+    }
+    Limit::OpenFiles.set(64);
+    batch.commit().unwrap();
+}

@@ -58,10 +58,17 @@ pub(crate) fn is_pinned_from(file: &dyn File, path: &Path, offset: u64) -> bool 
 
 /// Whether a mapping of `file` keeps its pin alive after the descriptor is closed. A Linux mapping
 /// refers to the open file description, unless the file system substitutes another one, as
-/// overlayfs and FUSE do. The file systems that the log recognizes do not.
+/// overlayfs and FUSE do. The file systems that are listed here do not.
 #[cfg(target_os = "linux")]
 pub(crate) fn outlives_descriptor(file: &fs::File) -> bool {
-    crate::io::file_system::FileSystem::of(file).is_some()
+    const EXT4: i128 = 0xef53;
+    const XFS: i128 = 0x5846_5342;
+    const BTRFS: i128 = 0x9123_683e;
+    const F2FS: i128 = 0xf2f5_2010;
+    const TMPFS: i128 = 0x0102_1994;
+    let Ok(found) = rustix::fs::fstatfs(file) else { return false };
+    // The width and sign of `f_type` differ between targets.
+    matches!(i128::from(found.f_type) & 0xffff_ffff, EXT4 | XFS | BTRFS | F2FS | TMPFS)
 }
 
 /// On macOS and the BSDs a mapping refers only to the vnode.

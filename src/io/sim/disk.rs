@@ -276,14 +276,12 @@ impl SimFile {
         Ok(bytes.end)
     }
 
-    fn sync(&self, inodes: &[usize]) -> io::Result<()> {
+    fn sync(&self) -> io::Result<()> {
         let (mut world, fault) = self.call(Call::Sync, With::Nothing)?;
-        for inode in inodes {
-            match fault {
-                Some(Fault::Sync(SyncFailure::DropsPages)) => world.inode(*inode)?.drop_pages(),
-                Some(Fault::Sync(SyncFailure::KeepsDirty) | Fault::Lie) => {}
-                _ => world.inode(*inode)?.sync(),
-            }
+        match fault {
+            Some(Fault::Sync(SyncFailure::DropsPages)) => world.inode(self.inode)?.drop_pages(),
+            Some(Fault::Sync(SyncFailure::KeepsDirty) | Fault::Lie) => {}
+            _ => world.inode(self.inode)?.sync(),
         }
         if matches!(fault, Some(Fault::Sync(_))) { Err(error(EIO)) } else { Ok(()) }
     }
@@ -323,21 +321,11 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.sync(&[self.inode])
+        self.sync()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.sync(&[self.inode])
-    }
-
-    /// Syncs only the files of this one's directory, so that a test cannot rely on more.
-    fn sync_file_system(&self) -> io::Result<bool> {
-        let directory = self.name.trim_end_matches(|c| c != '/');
-        let world = self.world.lock();
-        let names = world.state.names.iter().filter(|(name, _)| in_dir(name, directory));
-        let inodes: Vec<usize> = names.map(|(_, inode)| *inode).collect();
-        drop(world);
-        self.sync(&inodes).map(|()| true)
+        self.sync()
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -42,7 +42,7 @@ pub struct WriteBatch {
     changes_snapshots: bool,
     /// Snapshot files written for this batch. They are discarded if it is never submitted.
     files: Vec<(u64, SnapshotRef)>,
-    /// Set if those files share their syncs, when the batch is submitted.
+    /// Set if those files share the sync of their directory, when the batch is submitted.
     unsynced_files: Option<NewFiles>,
     /// Received snapshots that this batch installs.
     received: Vec<ReceivedSnapshot>,
@@ -64,8 +64,8 @@ impl WriteBatch {
         }
     }
 
-    /// Lets the snapshot files that this batch writes share their syncs. Submitting the batch then
-    /// waits for those.
+    /// Lets the snapshot files that this batch writes share one sync of their directory. Submitting
+    /// the batch then waits for that sync.
     pub(crate) fn share_file_syncs(&mut self) {
         self.unsynced_files = Some(NewFiles::default());
     }

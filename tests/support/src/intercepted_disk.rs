@@ -202,9 +202,6 @@ impl<I: Interceptor> File for InterceptedFile<I> {
     fn sync_all(&self) -> io::Result<()> {
         self.around(Op::SyncAll, || self.interceptor.sync_all(&self.inner, &self.name))
     }
-    fn sync_file_system(&self) -> io::Result<bool> {
-        self.around(Op::SyncAll, || self.inner.sync_file_system())
-    }
     fn len(&self) -> io::Result<u64> {
         self.around(Op::Len, || self.inner.len())
     }

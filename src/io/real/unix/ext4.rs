@@ -186,11 +186,6 @@ impl File for Ext4File {
         self.probe.check(&self.inner.file)
     }
 
-    fn sync_file_system(&self) -> io::Result<bool> {
-        let is_synced = self.inner.sync_file_system()?;
-        self.probe.check(&self.inner.file).map(|()| is_synced)
-    }
-
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }

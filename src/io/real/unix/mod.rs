@@ -17,8 +17,6 @@ mod ext4;
 mod lock;
 mod owner;
 mod space;
-#[cfg(target_os = "linux")]
-mod syncfs;
 
 use std::fs;
 use std::io;
@@ -323,11 +321,6 @@ impl File for RealFile {
 
     fn sync_all(&self) -> io::Result<()> {
         sync_file(&self.file)
-    }
-
-    #[cfg(target_os = "linux")]
-    fn sync_file_system(&self) -> io::Result<bool> {
-        syncfs::sync_file_system(&self.file)
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -42,9 +42,7 @@ impl CheckpointBatch {
     /// Saves the snapshots, and waits until they are durable. Any thread can do that. Each loop
     /// then compacts its log at its next call.
     ///
-    /// All snapshots share one sync of the log, and up to 128 share one of their directory. On
-    /// ext4, XFS and btrfs under Linux 5.17 or newer, eight or more files also share one sync of
-    /// the file system (`syncfs`). Elsewhere each file takes its own.
+    /// Each file has its own fsync. All share one sync of their directory, and one of the log.
     ///
     /// # Errors
     /// The first error of a checkpoint, as for [`GroupStorage::checkpoint`]. The others may have

@@ -1,7 +1,7 @@
-//! Writes the snapshot files of many groups with few syncs.
+//! Writes the snapshot files of many groups with one sync of their directory.
 //!
-//! The steps are those of a single file, each taken for all files before the next: write, sync,
-//! rename, and sync the directory.
+//! Each file has an fsync of its own. A sync of the whole file system would wait for the dirty
+//! pages of other programs, and report their errors.
 
 use std::sync::Arc;
 
@@ -10,17 +10,12 @@ use super::writer::FileWriter;
 use crate::Error;
 use crate::raft::store::state::SnapshotRef;
 
-/// The most files that are open at once.
-const MAX_OPEN: usize = 128;
-
-/// From this many files on, one sync of the file system replaces theirs. It also waits for the
-/// dirty data of other programs, so it is not worth that for a few.
-const MANY: usize = 8;
-
-/// Snapshot files of one directory that are not durable yet. Dropping this removes them.
+/// Snapshot files of one directory whose names are not durable yet. The caller discards the files
+/// to which it does not refer in the end.
 #[derive(Debug, Default)]
 pub(crate) struct NewFiles {
-    unsynced: Vec<FileWriter>,
+    /// Only this file stays open. It shows whether the directory is still in its place.
+    newest: Option<FileWriter>,
     /// A failed sync has lost files whose references were already returned.
     failure: Option<Error>,
 }
@@ -33,33 +28,25 @@ impl NewFiles {
         meta: &Meta<'_>,
         data: &[u8],
     ) -> Result<SnapshotRef, Error> {
-        if self.unsynced.len() >= MAX_OPEN {
-            self.sync()?;
-        }
         let mut writer = FileWriter::create(directory, meta)?;
         writer.take_all(data)?;
         let file = writer.write_ends()?;
-        self.unsynced.push(writer);
+        writer.sync()?;
+        writer.rename()?;
+        if let Some(mut previous) = self.newest.replace(writer) {
+            previous.keep();
+        }
         Ok(file)
     }
 
-    /// Makes all files durable under their final names.
+    /// Makes the names of all files durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        if self.failure.is_none() {
-            self.failure = sync_all(std::mem::take(&mut self.unsynced)).err();
+        if let Some(mut newest) = self.newest.take() {
+            match newest.sync_directory() {
+                Ok(()) => newest.keep(),
+                Err(e) => self.failure = Some(e),
+            }
         }
         self.failure.clone().map_or(Ok(()), Err)
     }
-}
-
-fn sync_all(mut writers: Vec<FileWriter>) -> Result<(), Error> {
-    // The OS reports the write errors since a file was opened, and the first is the oldest.
-    let Some(first) = writers.first() else { return Ok(()) };
-    if writers.len() < MANY || !first.sync_file_system()? {
-        writers.iter().try_for_each(FileWriter::sync)?;
-    }
-    writers.iter().try_for_each(FileWriter::rename)?;
-    first.sync_directory()?;
-    writers.iter_mut().for_each(FileWriter::keep);
-    Ok(())
 }

@@ -158,11 +158,6 @@ impl FileWriter {
         self.file.sync_all().map_err(Error::at("fsync", self.temporary_path()))
     }
 
-    /// See [`File::sync_file_system`].
-    pub(super) fn sync_file_system(&self) -> Result<bool, Error> {
-        self.file.sync_file_system().map_err(Error::at("fsync", self.temporary_path()))
-    }
-
     pub(super) fn rename(&self) -> Result<(), Error> {
         let renamed = self.store.disk().rename(&self.identity.temporary_name(), &self.identity.name());
         renamed.map_err(Error::at("rename", self.temporary_path()))
