@@ -109,6 +109,21 @@ fn creation_elections_changes_and_checkpoints_take_few_syncs() {
     assert!((1..=GROUPS).all(|group| left.group(group).unwrap().snapshot_data().unwrap().is_some()));
 }
 
+/// A log's own thread would begin a sync for each group whose write is asked for alone.
+#[test]
+fn changes_of_the_members_share_their_syncs_in_a_log_with_threads() {
+    let wal = Options::new().segment_size(4 << 20);
+    let log = RaftOptions::new().wal(wal).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut members = create_all(&log, 1, &conf(&[1]));
+    members.iter_mut().for_each(|member| member.raw.campaign().unwrap());
+    run_all(&mut members);
+    let before = log.wal().stats().syncs;
+    members.iter_mut().for_each(|member| member.propose_change(ConfChangeType::AddLearnerNode, 2));
+    assert_eq!(run_all(&mut members), 200);
+    let syncs = log.wal().stats().syncs - before;
+    assert!(syncs <= 10, "{syncs}");
+}
+
 #[test]
 fn a_new_node_installs_its_snapshots_with_few_syncs() {
     let disk = SimDisk::new();

@@ -81,6 +81,13 @@ impl SharedTicket {
         })
     }
 
+    /// A ticket whose polls start no flush until it is woken.
+    fn unrequested(ticket: Ticket) -> Arc<Self> {
+        let shared = SharedTicket::new(ticket);
+        shared.is_polled.store(true, Ordering::SeqCst);
+        shared
+    }
+
     /// Starts the flush of a batch that was submitted with `Flush::WithNext`.
     pub(in crate::raft) fn start_flush(self: &Arc<Self>) {
         // The outcome is kept for those who wait for it.
@@ -235,6 +242,8 @@ pub(in crate::raft) struct Persists<T> {
     /// The latest write, if it changed nothing that must be durable (only the commit index and the
     /// applied index). It is not in the queue, so nothing waits for it and it causes no sync.
     commit_index: Option<Arc<SharedTicket>>,
+    /// The write in the queue whose sync waits for [`Persists::end_turn`].
+    unrequested: Option<Arc<SharedTicket>>,
     /// Set in async use, where the driver must not block.
     waker: Option<Waker>,
     submitter: Option<Submitter>,
@@ -247,6 +256,7 @@ impl<T> Persists<T> {
         Persists {
             queue: VecDeque::new(),
             commit_index: None,
+            unrequested: None,
             waker: None,
             submitter: None,
             refused_bytes: 0,
@@ -285,6 +295,22 @@ impl<T> Persists<T> {
             self.waker.iter().for_each(|waker| ticket.register_new(waker));
         }
         self.queue.push_back(item);
+    }
+
+    /// Queues a write whose sync only the group's next turn asks for. The other groups of the
+    /// thread have their turns in between, so their writes share that sync.
+    pub(in crate::raft) fn push_for_next_turn(&mut self, ticket: Ticket) {
+        self.end_turn();
+        let ticket = SharedTicket::unrequested(ticket);
+        self.push(InFlight::of(0, Some(&ticket)));
+        self.unrequested = Some(ticket);
+    }
+
+    /// Records that the driver has no more work for now. Wakes the waker if another turn is needed.
+    pub(in crate::raft) fn end_turn(&mut self) {
+        if let Some(ticket) = self.unrequested.take() {
+            ticket.wake();
+        }
     }
 
     /// Records a write that the log's next sync will include, whatever causes that sync.

@@ -307,6 +307,7 @@ impl ReadyLoop {
                     return Ok(Some(work));
                 }
                 if !make_progress(&mut self.writer, raw)? {
+                    self.writer.end_turn();
                     return self.writer.check(raw).map(|()| None);
                 }
             }

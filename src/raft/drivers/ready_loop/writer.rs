@@ -141,6 +141,11 @@ impl ReadyWriter {
         self.persists.set_waker(waker);
     }
 
+    /// See [`Persists::end_turn`].
+    pub(super) fn end_turn(&mut self) {
+        self.persists.end_turn();
+    }
+
     /// See [`Install::confirm`].
     pub(super) fn confirm_install(&mut self, index: u64) -> bool {
         self.install.confirm(index)
@@ -415,7 +420,7 @@ impl ReadyWriter {
         let Some(ticket) = submitted else { return Ok(false) };
         if !self.members.is_stored() {
             // After a restart with the old members, the vote of a removed one could be needed.
-            self.persists.push(InFlight::of(0, Some(&SharedTicket::new(ticket))));
+            self.persists.push_for_next_turn(ticket);
             self.members.set_stored();
         }
         self.keys.clear();
