@@ -386,6 +386,11 @@ impl Wal {
         self.log.pipeline.max_batch_size()
     }
 
+    /// Checks that the log accepts a labelled record with this payload in a batch of its own.
+    pub(crate) fn check_record(&self, parts: &[&[u8]]) -> Result<()> {
+        self.log.pipeline.check_record(parts)
+    }
+
     /// A lower bound for the LSNs of records submitted from now on.
     #[must_use]
     pub fn next_lsn(&self) -> Lsn {

@@ -76,6 +76,10 @@ impl Encoder {
         self.0.is_none()
     }
 
+    pub(crate) fn has_codec(&self) -> bool {
+        self.0.as_ref().is_some_and(|stages| stages.codec.is_some())
+    }
+
     pub(crate) fn encrypts(&self) -> bool {
         self.0.as_ref().is_some_and(|stages| stages.cipher.is_some())
     }

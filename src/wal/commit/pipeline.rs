@@ -245,6 +245,25 @@ impl Pipeline {
         batch.check_size(self.limits(), self.opener.dir())
     }
 
+    /// Checks that a batch with only this labelled record would pass [`Pipeline::check`].
+    pub(crate) fn check_record(&self, parts: &[&[u8]]) -> Result<()> {
+        /// A codec is taken to enlarge no large payload by more than this factor. That saves
+        /// encoding every record twice.
+        const MAX_EXPANSION: u64 = 16;
+
+        let size = parts.iter().map(|part| part.len() as u64).sum();
+        let max = self.max_record_size();
+        if size > max {
+            return Err(Error::RecordTooLarge { size, max });
+        }
+        if !self.options.encoder.has_codec() || size <= self.max_batch_size() / MAX_EXPANSION {
+            return Ok(());
+        }
+        let mut trial = self.batch();
+        trial.push_labelled(crate::Label::default(), parts);
+        self.check(&trial)
+    }
+
     /// Like [`Pipeline::try_stage`], but blocks until the batch can be staged.
     pub(super) fn stage<E: From<Error>>(
         &self,

@@ -1,10 +1,10 @@
 //! Writes the Readys of any number of groups with as few batches as possible.
 
-use std::sync::Arc;
-
+use super::group_write::{GroupWrite, Submission, submit_batch};
+use super::parts;
 use super::pending_writes::SharedTicket;
-use crate::raft::{Error, GroupStorage, Result, WriteBatch};
-use crate::{Flush, SubmitOptions, Ticket, Wait};
+use crate::raft::Error;
+use crate::{Flush, SubmitOptions};
 
 /// Target size of a batch in bytes of entries. Readys of further groups go into another batch.
 const BATCH_TARGET: u64 = 16 << 20;
@@ -13,35 +13,6 @@ const BATCH_TARGET: u64 = 16 << 20;
 /// thread wrote to one of the batch's groups between those two steps (for example, saved a
 /// snapshot).
 pub(in crate::raft) const CONFLICT_ATTEMPTS: usize = 64;
-
-/// The data that one group is about to write. It borrows the group's driver mutably from taking the
-/// Ready to submitting it, so nothing can intervene.
-pub(in crate::raft) trait GroupWrite {
-    fn storage(&self) -> &GroupStorage;
-
-    /// Bytes of entries and snapshot.
-    fn bytes(&self) -> u64;
-
-    /// False if only the commit index and the applied index are written. Raft needs neither to be
-    /// durable: a restarted member learns the commit index again from a leader, and
-    /// `GroupStorage::start_from` raises it to a durable state machine's position.
-    fn must_sync(&self) -> bool;
-
-    /// Whether submitting may wait under backpressure.
-    fn may_block(&self) -> bool;
-
-    fn stage(&self, batch: &mut WriteBatch) -> Result<()>;
-
-    /// Stops the group's driver, which returns the error from its next call.
-    fn fail(&mut self, error: Error);
-
-    /// Advances raft, because the batch is ordered and readable. `None` if the batch was empty.
-    fn submitted(self, ticket: Option<&Arc<SharedTicket>>);
-
-    /// Gives the Ready back, because the log had no buffer space for a batch of this size. A driver
-    /// checks for space before it takes a Ready, but another thread can be faster.
-    fn postpone(self, bytes: u64);
-}
 
 /// Submits all `writes`, and advances or fails each. `flush` applies to a batch that must be
 /// synced.
@@ -65,15 +36,6 @@ fn count_fitting_one_batch<W: GroupWrite>(writes: &[W]) -> usize {
     writes.iter().take_while(fits).count().max(1)
 }
 
-/// Submits a driver's batch. `None` if that would block, and `may_block` is false.
-pub(in crate::raft) fn submit_batch(
-    batch: &mut WriteBatch,
-    how: SubmitOptions,
-    may_block: bool,
-) -> Result<Option<Ticket>> {
-    batch.submit(how.skip_queue(), if may_block { Wait::Blocking } else { Wait::Never })
-}
-
 /// Submits one batch for `writes`, which may be a part of a batch that was refused.
 fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
     for _ in 0..CONFLICT_ATTEMPTS {
@@ -92,8 +54,11 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let flush_on_submit = if must_sync && !is_started_by_ticket { flush } else { Flush::WithNext };
         let how = SubmitOptions::new().flush(flush_on_submit).part_of_refused(is_part);
         match submit_batch(&mut batch, how, writes.iter().any(W::may_block)) {
-            Ok(None) => return writes.into_iter().for_each(|write| write.postpone(batch.size_in_log())),
-            Ok(Some(ticket)) => {
+            Ok(Submission::NoBufferSpace { bytes }) => {
+                return writes.into_iter().for_each(|write| write.postpone(bytes, 0));
+            }
+            Ok(Submission::Accepted(ticket)) => {
+                debug_assert!(writes.iter().all(has_its_commit_index));
                 let ticket = SharedTicket::new(ticket);
                 if is_started_by_ticket {
                     ticket.start_flush();
@@ -106,6 +71,10 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
             Err(_) if writes.len() > 1 => {
                 return writes.into_iter().for_each(|write| submit(vec![write], flush, true));
             }
+            Err(e) if parts::is_too_large(&e) => {
+                drop(batch);
+                return writes.into_iter().for_each(|write| parts::submit(write, e.clone()));
+            }
             Err(e) => return writes.iter_mut().for_each(|write| write.fail(e.clone())),
         }
     }
@@ -113,4 +82,10 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let group = write.storage().id();
         write.fail(Error::BatchConflict { group });
     }
+}
+
+/// Whether a write that was just submitted has left no commit index behind its entries.
+fn has_its_commit_index<W: GroupWrite>(write: &W) -> bool {
+    let has_entries = write.ready().is_some_and(|ready| !ready.entries().is_empty());
+    !has_entries || write.storage().hard_state().commit >= write.hard_state().commit
 }

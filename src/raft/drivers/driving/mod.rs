@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `readys` | a Ready is advanced or given back before any other call of raft, and only durable entries are applied |
 //! | `batching` | the Readys of many groups share one batch, and a refused Ready fails only its group |
+//! | `group_write`, `parts` | a write that the log refuses as too large is submitted in parts |
 //! | `pending_writes` | a message is held until the writes that it depends on are durable |
 //! | `read_rounds` | only a heartbeat that was sent after a read's arrival can confirm that read |
 //! | `install` | a database installs a snapshot before the log does |
@@ -15,8 +16,10 @@
 
 pub(super) mod batching;
 pub(super) mod configurations;
+pub(super) mod group_write;
 pub(super) mod guards;
 pub(in crate::raft) mod install;
+mod parts;
 pub(super) mod pending_writes;
 pub(super) mod read_rounds;
 pub(super) mod readys;

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use ::raft::eraftpb::{Entry, Message, Snapshot};
+use ::raft::util::entry_approximate_size;
 use ::raft::{Raft, RawNode, ReadState, Ready, StateRole, Storage};
 
 use super::pending_writes::{InFlight, Persists, SharedTicket, move_all};
@@ -85,6 +86,19 @@ pub(in crate::raft) fn stage(
     Ok(true)
 }
 
+/// Stages only the Ready's snapshot, if it has one.
+pub(in crate::raft) fn stage_snapshot(
+    batch: &mut WriteBatch,
+    group: u64,
+    ready: &Ready,
+    received: Option<&ReceivedSnapshot>,
+) -> Result<()> {
+    if ready.snapshot().is_empty() {
+        return Ok(());
+    }
+    batch.install(group, ready.snapshot(), received.cloned())
+}
+
 impl Readys {
     pub(in crate::raft) fn new<S: Storage>(group: u64, raft: &Raft<S>) -> Readys {
         Readys {
@@ -142,8 +156,14 @@ impl Readys {
     }
 
     /// Undoes [`Readys::take`]. Raft keeps a Ready's entries and states until it is advanced, so
-    /// only the parts that it has moved out need to be put back.
-    pub(in crate::raft) fn give_back<S: Storage>(&mut self, raw: &mut RawNode<S>, mut ready: Ready) {
+    /// only the parts that it has moved out need to be put back. The first `written` entries are in
+    /// the log already, and count as durable when the rest does.
+    pub(in crate::raft) fn give_back<S: Storage>(
+        &mut self,
+        raw: &mut RawNode<S>,
+        mut ready: Ready,
+        written: usize,
+    ) {
         let raft = &mut raw.raft;
         debug_assert!(ready.number() == self.taken && raft.msgs.is_empty());
         raft.msgs = ready.take_messages();
@@ -151,6 +171,12 @@ impl Readys {
         raft.read_states = ready.take_read_states();
         self.keep_committed(ready.take_committed_entries());
         self.was_given_back = true;
+
+        let unstable = &mut raft.raft_log.unstable;
+        debug_assert!(written == 0 || (unstable.snapshot.is_none() && written < unstable.entries.len()));
+        let skipped = unstable.entries.drain(..written);
+        unstable.entries_size -= skipped.map(|entry| entry_approximate_size(&entry)).sum::<usize>();
+        unstable.offset += written as u64;
     }
 
     /// Advances raft, because the Ready is in the log. `ticket` is that of its batch, unless the

@@ -10,9 +10,9 @@ use crate::Wal;
 use crate::groups::Position;
 use crate::raft::drivers::driving::transfers::HoldLimits;
 
-/// Bytes that a batch needs in addition to one entry: the entry's record header, and the records
-/// for a HardState, an applied index and a ConfState with a hundred members.
-pub(super) const BATCH_OVERHEAD: u64 = 1024;
+/// The space that a node's largest entry leaves in a batch: for the entry's record header, and the
+/// records for a HardState, an applied index and a ConfState with a hundred members.
+const BATCH_OVERHEAD: u64 = 1024;
 
 /// Size of the length field that precedes an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;
@@ -373,7 +373,7 @@ impl NodeConfig {
 
     /// Maximum bytes of entries that wait for the next `drive` to write them. Beyond it, calls fail
     /// with [`NodeError::Busy`](super::NodeError::Busy). Default: 32 MiB. The effective limit is at
-    /// most half a segment, because the entries go into one batch, which a codec may enlarge.
+    /// most half a segment.
     pub fn max_unwritten_size(mut self, bytes: u64) -> Self {
         self.max_unwritten_size = bytes;
         self
@@ -387,8 +387,8 @@ impl NodeConfig {
         self
     }
 
-    /// Lowers the limits to what the log can hold: a larger entry would make the node fail when it
-    /// is written.
+    /// Lowers the limits for a log with small segments. They bound what the node accepts, so that
+    /// a Ready is usually one batch. Whether a write fits is for the log to say.
     pub(super) fn clamp_to_log(mut self, log: &Wal) -> Self {
         let record = log.max_record_size().min(log.max_batch_size().saturating_sub(BATCH_OVERHEAD));
         self.max_entry_size = self.max_entry_size.min(record.saturating_sub(CONTEXT_LENGTH));

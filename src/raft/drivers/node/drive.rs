@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ::raft::eraftpb::{Message, MessageType};
+use ::raft::eraftpb::{HardState, Message, MessageType};
 use ::raft::{Ready, SnapshotStatus, Storage as _};
 
 use super::apply::Apply;
@@ -16,7 +16,8 @@ use super::snapshot::incoming::IncomingSnapshot;
 use super::snapshot::install::Taken;
 use super::{Node, trace};
 use crate::Flush;
-use crate::raft::drivers::driving::batching::{CONFLICT_ATTEMPTS, GroupWrite, submit_all};
+use crate::raft::drivers::driving::batching::{CONFLICT_ATTEMPTS, submit_all};
+use crate::raft::drivers::driving::group_write::GroupWrite;
 use crate::raft::drivers::driving::pending_writes::{InFlight, SharedTicket, move_all};
 use crate::raft::drivers::driving::readys::{self, Advanced};
 use crate::raft::{Error, GroupStorage, SnapshotPolicy, WriteBatch};
@@ -123,9 +124,26 @@ impl<'a> PendingWrite<'a> {
     }
 }
 
+impl PendingWrite<'_> {
+    fn has_snapshot(&self) -> bool {
+        self.ready().is_some_and(|ready| !ready.snapshot().is_empty())
+    }
+}
+
 impl GroupWrite for PendingWrite<'_> {
     fn storage(&self) -> &GroupStorage {
         &self.node.storage
+    }
+
+    fn ready(&self) -> Option<&Ready> {
+        match &self.taken {
+            Taken::Ready(ready) => Some(ready),
+            Taken::Nothing | Taken::Announcement(_) => None,
+        }
+    }
+
+    fn hard_state(&self) -> HardState {
+        self.node.raft.hard_state()
     }
 
     fn bytes(&self) -> u64 {
@@ -137,8 +155,7 @@ impl GroupWrite for PendingWrite<'_> {
     }
 
     fn may_block(&self) -> bool {
-        let has_snapshot = matches!(&self.taken, Taken::Ready(ready) if !ready.snapshot().is_empty());
-        has_snapshot || !self.node.persists.is_async(self.node.storage.shared())
+        self.has_snapshot() || !self.node.persists.is_async(self.node.storage.shared())
     }
 
     fn stage(&self, batch: &mut WriteBatch) -> Result<(), Error> {
@@ -152,6 +169,24 @@ impl GroupWrite for PendingWrite<'_> {
             }
             Taken::Nothing => self.node.stage(batch, None),
         }
+    }
+
+    fn stage_own(&self, batch: &mut WriteBatch) -> Result<(), Error> {
+        if self.has_snapshot() {
+            // The snapshot brings its own configuration and applied index.
+            return self.node.lost.stage(self.node.group, batch);
+        }
+        self.node.stage(batch, None)
+    }
+
+    fn own_submitted(&mut self) {
+        self.node.note_bookkeeping_stored();
+    }
+
+    fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<(), Error> {
+        let Some(ready) = self.ready() else { return Ok(()) };
+        readys::stage_snapshot(batch, self.node.group, ready, self.node.incoming.received(ready.snapshot()))?;
+        self.node.stage_snapshot_members(batch, ready)
     }
 
     fn fail(&mut self, error: Error) {
@@ -180,10 +215,10 @@ impl GroupWrite for PendingWrite<'_> {
         drop(done);
     }
 
-    fn postpone(self, bytes: u64) {
+    fn postpone(self, bytes: u64, written: usize) {
         let PendingWrite { node, taken, .. } = self;
         if let Taken::Ready(ready) = taken {
-            node.raft.give_back(ready);
+            node.raft.give_back(ready, written);
         }
         node.persists.await_buffer_space(node.storage.shared().wal(), bytes);
     }
@@ -265,15 +300,21 @@ impl Node {
             writes |= readys::stage(batch, self.group, ready, self.incoming.received(ready.snapshot()))?;
             // The snapshot brings its own configuration and applied index.
             if !ready.snapshot().is_empty() {
-                let meta = ready.snapshot().get_metadata();
-                let members_index = self.incoming.members_index(ready.snapshot());
-                if members_index > meta.index {
-                    batch.set_conf_state_ahead(self.group, members_index, meta.get_conf_state())?;
-                }
-                return Ok(());
+                return self.stage_snapshot_members(batch, ready);
             }
         }
         if writes { self.stage_bookkeeping(batch) } else { Ok(()) }
+    }
+
+    /// Stores the index from which the members of the Ready's snapshot hold, if that is a later one
+    /// than the snapshot's.
+    fn stage_snapshot_members(&self, batch: &mut WriteBatch, ready: &Ready) -> Result<(), Error> {
+        let meta = ready.snapshot().get_metadata();
+        let members_index = self.incoming.members_index(ready.snapshot());
+        if members_index > meta.index {
+            batch.set_conf_state_ahead(self.group, members_index, meta.get_conf_state())?;
+        }
+        Ok(())
     }
 
     /// Adds the applied index and the ConfState to a batch that is being written anyway.
@@ -329,10 +370,7 @@ impl Node {
         bytes: u64,
         ticket: Option<&Arc<SharedTicket>>,
     ) -> NodeResult<()> {
-        if let Some((index, _)) = self.configurations.unstored() {
-            self.configurations.set_stored(index);
-        }
-        self.lost.set_stored();
+        self.note_bookkeeping_stored();
         self.outgoing.transfers.count(bytes);
         let mut item = match ready {
             Some(ready) => self.dispatch_ready(ready, bytes, ticket)?,
@@ -341,6 +379,13 @@ impl Node {
         item.bytes = bytes;
         self.persists.push(item);
         Ok(())
+    }
+
+    fn note_bookkeeping_stored(&mut self) {
+        if let Some((index, _)) = self.configurations.unstored() {
+            self.configurations.set_stored(index);
+        }
+        self.lost.set_stored();
     }
 
     fn dispatch_ready(

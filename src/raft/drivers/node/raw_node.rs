@@ -243,8 +243,11 @@ impl Raw {
     }
 
     /// See [`Readys::give_back`].
-    pub(super) fn give_back(&mut self, ready: Ready) {
-        self.readys.give_back(&mut self.node, ready);
+    pub(super) fn give_back(&mut self, mut ready: Ready, written: usize) {
+        let mut stored = ready.take_entries();
+        stored.truncate(written);
+        self.node.mut_store().note_written(stored);
+        self.readys.give_back(&mut self.node, ready, written);
     }
 
     /// Advances raft, because this Ready was submitted to the log.
@@ -262,10 +265,7 @@ impl Raw {
             log.guarded = log.guarded.map(|_| GuardedReads::default());
             log.last = Position { index: meta.index, term: meta.term };
         }
-        if let Some(e) = ready.entries().last() {
-            log.last = Position { index: e.index, term: e.term };
-        }
-        log.written.append(ready.take_entries());
+        log.note_written(ready.take_entries());
         if let Some(handed_out) = ready.committed_entries().last() {
             log.written.release(handed_out.index);
         }
@@ -479,6 +479,14 @@ impl NodeLog {
             restored: 0,
             guarded: None,
         })
+    }
+
+    /// Adds entries that the node has submitted to the log.
+    fn note_written(&mut self, entries: Vec<Entry>) {
+        if let Some(last) = entries.last() {
+            self.last = Position { index: last.index, term: last.term };
+        }
+        self.written.append(entries);
     }
 
     /// Refreshes the view from the group. `applied` is raft's applied index.

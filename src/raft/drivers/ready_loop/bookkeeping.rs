@@ -4,9 +4,6 @@
 use crate::groups::{KeyScope, Position};
 use crate::raft::{GroupStorage, Result, WriteBatch};
 
-/// The most bytes that a key's record takes beside the key and its value.
-const KEY_OVERHEAD: u64 = 64;
-
 /// A write of the application to one of its keys.
 struct KeyWrite {
     scope: KeyScope,
@@ -24,9 +21,12 @@ impl KeyWrite {
     }
 }
 
-/// The application's keys for the loop's next write.
+/// The application's keys for the loop's next write. They fit into one batch.
 #[derive(Default)]
-pub(super) struct Keys(Vec<KeyWrite>);
+pub(super) struct Keys {
+    writes: Vec<KeyWrite>,
+    size_in_log: u64,
+}
 
 impl Keys {
     /// Adds a write, unless the log would refuse it.
@@ -38,18 +38,28 @@ impl Keys {
         value: Option<&[u8]>,
     ) -> Result<()> {
         let write = KeyWrite { scope, key: key.to_vec(), value: value.map(<[u8]>::to_vec) };
-        write.stage(&mut storage.log().batch())?;
-        self.0.push(write);
+        let mut trial = storage.log().batch();
+        write.stage(&mut trial)?;
+        let size = self.size_in_log + trial.size_in_log();
+        let max = storage.shared().wal().max_batch_size();
+        if size > max {
+            return Err(crate::Error::BatchTooLarge { size, max }.into());
+        }
+        self.writes.push(write);
+        self.size_in_log = size;
         Ok(())
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.writes.is_empty()
     }
 
     pub(super) fn size_in_log(&self) -> u64 {
-        let size = |write: &KeyWrite| (write.key.len() + write.value.as_ref().map_or(0, Vec::len)) as u64;
-        self.0.iter().map(|write| size(write) + KEY_OVERHEAD).sum()
+        self.size_in_log
+    }
+
+    pub(super) fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
+        self.writes.iter().try_for_each(|write| write.stage(batch))
     }
 
     /// Stages the keys together with whatever `stage` stages, or else nothing at all.
@@ -63,13 +73,14 @@ impl Keys {
             return stage(batch);
         }
         let mut keys = storage.log().batch();
-        self.0.iter().try_for_each(|write| write.stage(&mut keys))?;
+        self.stage(&mut keys)?;
         stage(batch)?;
         batch.merge(&mut keys)
     }
 
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        self.writes.clear();
+        self.size_in_log = 0;
     }
 }
 

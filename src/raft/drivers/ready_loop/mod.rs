@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `start` | the checks before raft starts |
 //! | `writer` | writes each Ready, and queues the work that it releases |
-//! | `oversized`, `bookkeeping` | the Readys that need several batches, and the writes without a Ready |
+//! | `bookkeeping` | the writes without a Ready |
 //! | `members` | applies and stores configuration changes, and knows their outcomes |
 //! | `joining`, `incoming`, `streamed` | the checks of a new member's first entries, and of a leader's snapshot |
 //! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
@@ -26,7 +26,6 @@ mod incoming;
 mod joining;
 mod members;
 mod outgoing;
-mod oversized;
 mod snapshot_request;
 mod start;
 mod streamed;
@@ -436,7 +435,7 @@ impl ReadyLoop {
     }
 
     /// Adds a key (`docs/log/keys.md`) to the loop's next write, atomically with the entries and
-    /// the HardState in that write. If raft has nothing to write at the loop's next call, the keys
+    /// the HardState in that write if one batch holds them all, and otherwise before them. If raft has nothing to write at the loop's next call, the keys
     /// are written alone. [`RaftLog::get`](crate::raft::RaftLog::get) sees them from then on.
     ///
     /// A key costs no sync. It is durable no later than any entry, vote or checkpoint that is
@@ -444,8 +443,10 @@ impl ReadyLoop {
     /// write.
     ///
     /// # Errors
-    /// As [`WriteBatch::put`](crate::raft::WriteBatch::put); the loop continues. If the log's keys
-    /// together exceed their limit, or the key's group is removed before the write, the loop fails.
+    /// As [`WriteBatch::put`](crate::raft::WriteBatch::put), and
+    /// [`BatchTooLarge`](crate::Error::BatchTooLarge) if the keys that wait for the next write
+    /// would no longer fit into one batch. The loop continues. If the log's keys together exceed
+    /// their limit, or the key's group is removed before the write, the loop fails.
     pub fn put(&mut self, scope: impl Into<KeyScope>, key: &[u8], value: &[u8]) -> Result<()> {
         self.writer.add_key(scope.into(), key, Some(value))
     }

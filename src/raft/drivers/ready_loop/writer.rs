@@ -19,15 +19,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
-use ::raft::eraftpb::{Entry, Message, MessageType, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{Entry, HardState, Message, MessageType, Snapshot, SnapshotMetadata};
 use ::raft::{RawNode, Ready, SoftState, StateRole};
 
 use super::bookkeeping::{Keys, Positions};
 use super::members::Members;
 use super::work::Work;
-use super::{incoming, joining, oversized, streamed};
+use super::{incoming, joining, streamed};
 use crate::groups::{KeyScope, Position};
-use crate::raft::drivers::driving::batching::{GroupWrite, submit_batch};
+use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
 use crate::raft::drivers::driving::install::{Install, Step};
 use crate::raft::drivers::driving::pending_writes::{
@@ -210,7 +210,7 @@ impl ReadyWriter {
         let may_block = pace == Pace::Wait || !self.persists.is_async(self.storage.shared());
         let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
         let taken = if self.may_take(raw, may_block, ahead) {
-            self.take_content(raw, may_block)
+            self.take_content(raw)
         } else if self.has_bookkeeping() {
             match self.write_bookkeeping(may_block) {
                 Ok(false) => return Next::Nothing,
@@ -275,7 +275,7 @@ impl ReadyWriter {
     }
 
     /// `None` if the writer has made a write of its own instead.
-    fn take_content(&mut self, raw: &mut Raw, may_block: bool) -> Result<Option<Content>> {
+    fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
         if raw.snap().is_some() {
             incoming::keep_later_entries(&mut raw.raft)?;
         }
@@ -293,10 +293,6 @@ impl ReadyWriter {
         joining::drop_log_without_members(raw);
         let ready = self.readys.take(raw)?;
         self.check(raw)?;
-        check_sizes(&self.storage, ready.entries())?;
-        if oversized::is_oversized(&self.storage, &ready) {
-            return self.write_in_parts(raw, ready, may_block).map(|()| None);
-        }
         Ok(Some(Content::Ready(ready)))
     }
 
@@ -311,58 +307,18 @@ impl ReadyWriter {
         self.received.as_ref().filter(|received| received.file().at.index == index)
     }
 
-    fn write_in_parts(&mut self, raw: &mut Raw, ready: Ready, may_block: bool) -> Result<()> {
-        let mut written = 0;
-        loop {
-            let rest = ready.entries().get(written..).unwrap_or_default();
-            let (part, rest) = rest.split_at(oversized::count_fitting(&self.storage, rest));
-            let submitted = self.submit(Flush::Now, may_block, |writer, batch| {
-                let received = writer.received_for(ready.snapshot());
-                let stage = |batch: &mut WriteBatch| {
-                    oversized::stage_part(
-                        batch,
-                        &writer.storage,
-                        &ready,
-                        part,
-                        received,
-                        raw.raft.hard_state(),
-                    )
-                };
-                writer.keys.stage_with(batch, &writer.storage, stage)
-            })?;
-            let Some(ticket) = submitted else {
-                self.readys.give_back(raw, ready);
-                oversized::skip_written(&mut raw.raft, written);
-                return Ok(());
-            };
-            self.keys.clear();
-            written += part.len();
-            if rest.is_empty() {
-                return self.advance(raw, ready, Some(&SharedTicket::new(ticket)));
-            }
-        }
-    }
-
-    /// Submits a batch of this group alone. `None` if the log has no buffer space for it.
-    fn submit(
+    /// Submits a batch of the loop's own records. `None` if the log has no buffer space for it.
+    fn submit_own(
         &mut self,
-        flush: Flush,
         may_block: bool,
         stage: impl Fn(&ReadyWriter, &mut WriteBatch) -> Result<()>,
     ) -> Result<Option<Ticket>> {
-        let how = SubmitOptions::new().flush(flush);
-        loop {
-            // A batch finds its group by id, which may belong to a new group by now.
-            drop(self.storage.read()?);
-            let mut batch = self.storage.log().batch();
-            match stage(self, &mut batch).and_then(|()| submit_batch(&mut batch, how, may_block)) {
-                // Another thread has saved a snapshot in between.
-                Err(Error::BatchConflict { .. }) => {}
-                Ok(None) => {
-                    self.persists.await_buffer_space(self.storage.shared().wal(), batch.size_in_log());
-                    return Ok(None);
-                }
-                submitted => return submitted,
+        let how = SubmitOptions::new().flush(Flush::WithNext);
+        match submit_for_group(&self.storage, how, may_block, |batch| stage(self, batch))? {
+            Submission::Accepted(ticket) => Ok(Some(ticket)),
+            Submission::NoBufferSpace { bytes } => {
+                self.persists.await_buffer_space(self.storage.shared().wal(), bytes);
+                Ok(None)
             }
         }
     }
@@ -400,6 +356,13 @@ impl ReadyWriter {
 
     /// Returns whether all of the bookkeeping is submitted.
     fn write_bookkeeping(&mut self, may_block: bool) -> Result<bool> {
+        // The keys have a batch of their own, which they may fill.
+        if !self.keys.is_empty() {
+            if self.submit_own(may_block, |writer, batch| writer.keys.stage(batch))?.is_none() {
+                return Ok(false);
+            }
+            self.keys.clear();
+        }
         if !self.has_bookkeeping() {
             return Ok(true);
         }
@@ -407,15 +370,11 @@ impl ReadyWriter {
         if !self.members.is_stored() {
             self.members.forget_up_to(checkpoint);
         }
-        let submitted = self.submit(Flush::WithNext, may_block, |writer, batch| {
+        let submitted = self.submit_own(may_block, |writer, batch| {
             // The space that is reserved for a full disk is for writes that let a purge free space.
-            if writer.keys.is_empty() {
-                batch.allow_reserve();
-            }
-            writer.keys.stage_with(batch, &writer.storage, |batch| {
-                writer.positions.stage(batch, &writer.storage)?;
-                writer.members.stage(batch, &writer.storage, checkpoint)
-            })
+            batch.allow_reserve();
+            writer.positions.stage(batch, &writer.storage)?;
+            writer.members.stage(batch, &writer.storage, checkpoint)
         })?;
         let Some(ticket) = submitted else { return Ok(false) };
         if !self.members.is_stored() {
@@ -423,7 +382,6 @@ impl ReadyWriter {
             self.persists.push_for_next_turn(ticket);
             self.members.set_stored();
         }
-        self.keys.clear();
         if std::mem::take(&mut self.positions).compact_to > 0 {
             self.purge_without_threads()?;
         }
@@ -539,25 +497,24 @@ fn is_wrongly_batched(message: &Message) -> bool {
         && message.entries.first().is_some_and(|first| first.index != message.index + 1)
 }
 
-/// Refuses an entry that the log cannot store, before it can fail a batch that other groups share.
-fn check_sizes(storage: &GroupStorage, entries: &[Entry]) -> Result<()> {
-    let max = storage.shared().wal().max_record_size();
-    let size = |entry: &Entry| (entry.data.len() + entry.context.len()) as u64;
-    match entries.iter().find(|entry| size(entry) > max) {
-        Some(entry) => {
-            Err(Error::EntryTooLarge { group: storage.id(), index: entry.index, size: size(entry), max })
-        }
-        None => Ok(()),
-    }
-}
-
 impl GroupWrite for Taken<'_> {
     fn storage(&self) -> &GroupStorage {
         &self.writer.storage
     }
 
+    fn ready(&self) -> Option<&Ready> {
+        match &self.content {
+            Content::Ready(ready) => Some(ready),
+            Content::Announcement(_) => None,
+        }
+    }
+
+    fn hard_state(&self) -> HardState {
+        self.raw.raft.hard_state()
+    }
+
     fn bytes(&self) -> u64 {
-        let Content::Ready(ready) = &self.content else { return 0 };
+        let Some(ready) = self.ready() else { return 0 };
         ready.entries().iter().map(size_in_log).sum::<u64>() + self.writer.keys.size_in_log()
     }
 
@@ -581,6 +538,19 @@ impl GroupWrite for Taken<'_> {
         })
     }
 
+    fn stage_own(&self, batch: &mut WriteBatch) -> Result<()> {
+        self.writer.keys.stage(batch)
+    }
+
+    fn own_submitted(&mut self) {
+        self.writer.keys.clear();
+    }
+
+    fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<()> {
+        let Some(ready) = self.ready() else { return Ok(()) };
+        readys::stage_snapshot(batch, self.storage().id(), ready, self.writer.received_for(ready.snapshot()))
+    }
+
     fn fail(&mut self, error: Error) {
         self.writer.fail(error);
     }
@@ -601,11 +571,11 @@ impl GroupWrite for Taken<'_> {
         }
     }
 
-    fn postpone(self, bytes: u64) {
+    fn postpone(self, bytes: u64, written: usize) {
         let Taken { writer, raw, content, .. } = self;
         let Content::Ready(ready) = content else { return };
         if ready.must_sync() {
-            writer.readys.give_back(raw, ready);
+            writer.readys.give_back(raw, ready, written);
             return writer.persists.await_buffer_space(writer.storage.shared().wal(), bytes);
         }
         // Heartbeats and committed entries need not wait for the commit index. The next write has it.

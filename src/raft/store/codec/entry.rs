@@ -17,6 +17,7 @@ use bytes::Bytes;
 
 use crate::groups::raft_interface::Cursor;
 use crate::groups::{Appender, ContentProblem, EntryKind, Result as GroupsResult};
+use crate::{Error, Wal};
 
 /// The information encoded in an entry's kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +63,26 @@ pub(crate) fn push(appender: &mut Appender<'_>, entry: &Entry) -> GroupsResult<u
         appender.push(entry.term, kind, &[&len, &entry.context, &entry.data])
     } else {
         appender.push(entry.term, kind, &[&entry.data])
+    }
+}
+
+/// An entry that the log cannot store: its size and the limit, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TooLarge {
+    pub(crate) size: u64,
+    pub(crate) max: u64,
+}
+
+/// Asks the log whether it can store an entry with this context and data.
+pub(crate) fn check_size(wal: &Wal, context: &[u8], data: &[u8]) -> Result<(), TooLarge> {
+    let len = u32::try_from(context.len()).unwrap_or(u32::MAX).to_le_bytes();
+    let len = if context.is_empty() { &[][..] } else { &len };
+    match wal.check_record(&[len, context, data]) {
+        Err(Error::RecordTooLarge { size, max } | Error::BatchTooLarge { size, max }) => {
+            Err(TooLarge { size, max })
+        }
+        // Any other error is the log's, and the write reports it.
+        _ => Ok(()),
     }
 }
 

@@ -1,0 +1,94 @@
+//! What a driver writes for one group, and how one batch of it is submitted.
+
+use std::sync::Arc;
+
+use ::raft::Ready;
+use ::raft::eraftpb::HardState;
+
+use super::pending_writes::SharedTicket;
+use crate::raft::{Error, GroupStorage, Result, WriteBatch};
+use crate::{SubmitOptions, Ticket, Wait};
+
+/// The data that one group is about to write. It borrows the group's driver mutably from taking the
+/// Ready to submitting it, so nothing can intervene.
+pub(in crate::raft) trait GroupWrite {
+    fn storage(&self) -> &GroupStorage;
+
+    /// The Ready, unless the driver writes only records of its own.
+    fn ready(&self) -> Option<&Ready>;
+
+    /// Raft's HardState, even if the Ready has none.
+    fn hard_state(&self) -> HardState;
+
+    /// Bytes of entries and snapshot.
+    fn bytes(&self) -> u64;
+
+    /// False if only the commit index and the applied index are written. Raft needs neither to be
+    /// durable before the next entry is: a restarted member learns the commit index again from a
+    /// leader, and `GroupStorage::start_from` raises it to a durable state machine's position.
+    fn must_sync(&self) -> bool;
+
+    /// Whether submitting may wait under backpressure.
+    fn may_block(&self) -> bool;
+
+    /// Stages the whole write.
+    fn stage(&self, batch: &mut WriteBatch) -> Result<()>;
+
+    /// Stages only the driver's own records, which may precede the Ready in the log.
+    fn stage_own(&self, batch: &mut WriteBatch) -> Result<()>;
+
+    /// Records that the batch of [`GroupWrite::stage_own`] was submitted.
+    fn own_submitted(&mut self);
+
+    /// Stages only the Ready's snapshot, if it has one.
+    fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<()>;
+
+    /// Stops the group's driver, which returns the error from its next call.
+    fn fail(&mut self, error: Error);
+
+    /// Advances raft, because the write is ordered and readable. `None` if the batch was empty.
+    fn submitted(self, ticket: Option<&Arc<SharedTicket>>);
+
+    /// Gives the Ready back, because the log had no buffer space for a batch of this size. A driver
+    /// checks for space before it takes a Ready, but another thread can be faster. The first
+    /// `written` entries are in the log already.
+    fn postpone(self, bytes: u64, written: usize);
+}
+
+/// The log's answer to a batch that may not wait.
+pub(in crate::raft) enum Submission {
+    Accepted(Ticket),
+    NoBufferSpace { bytes: u64 },
+}
+
+/// Submits a driver's batch.
+pub(super) fn submit_batch(
+    batch: &mut WriteBatch,
+    how: SubmitOptions,
+    may_block: bool,
+) -> Result<Submission> {
+    let wait = if may_block { Wait::Blocking } else { Wait::Never };
+    Ok(match batch.submit(how.skip_queue(), wait)? {
+        Some(ticket) => Submission::Accepted(ticket),
+        None => Submission::NoBufferSpace { bytes: batch.size_in_log() },
+    })
+}
+
+/// Builds a batch for this group alone, and submits it.
+pub(in crate::raft) fn submit_for_group(
+    storage: &GroupStorage,
+    how: SubmitOptions,
+    may_block: bool,
+    stage: impl Fn(&mut WriteBatch) -> Result<()>,
+) -> Result<Submission> {
+    loop {
+        // A batch finds its group by id, which may belong to a new group by now.
+        drop(storage.read()?);
+        let mut batch = storage.log().batch();
+        match stage(&mut batch).and_then(|()| submit_batch(&mut batch, how, may_block)) {
+            // Another thread has saved a snapshot in between.
+            Err(Error::BatchConflict { .. }) => {}
+            submitted => return submitted,
+        }
+    }
+}
