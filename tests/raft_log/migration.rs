@@ -334,6 +334,40 @@ fn a_store_that_cannot_make_a_snapshot_is_migrated() {
     }
 }
 
+#[test]
+fn a_later_call_copies_a_snapshot_that_could_not_be_read() {
+    let readable = WithSnapshot::at(80);
+    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::at(80) };
+    for has_run in [false, true] {
+        let new = SimDisk::new();
+        let old_dir = SimDisk::new();
+        let migrate = |storage| {
+            let groups = [OldGroup { id: 7, storage, applied: 80 }];
+            options().migrate_on(Arc::new(new.clone()), &old_dir, &groups).unwrap()
+        };
+        let log = migrate(&unreadable);
+        if has_run {
+            append(&log, 101);
+        }
+        drop(log);
+        // Once the node has run, the old store may make its snapshot from a newer state machine.
+
+        let copied = migrate(&readable).group(7).unwrap().recovered().snapshot;
+        assert_eq!(copied, if has_run { None } else { Some((80, 2)) });
+    }
+}
+
+#[test]
+fn without_groups_and_without_a_record_no_log_is_created() {
+    let mount_point = tempfile::tempdir().unwrap();
+    let migrate = || options().migrate::<MemStorage>(&mount_point, &mount_point, &[]);
+    let refused = migrate().unwrap_err();
+    assert!(matches!(refused, MigrationError::Storage(Error::Log(_))), "{refused}");
+    assert!(!mount_point.path().join("superblock").exists());
+    options().open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
+    assert_eq!(migrate().unwrap().groups(), [7]);
+}
+
 /// Release 4c428eef left the snapshot behind, and told applications to save one.
 #[test]
 fn an_application_can_still_save_its_own_snapshot_after_a_migration() {

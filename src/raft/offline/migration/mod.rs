@@ -42,11 +42,13 @@ impl RaftOptions {
     ///
     /// The snapshot is what `Storage::snapshot` returns. It is copied only for a log that does not
     /// begin at entry 1, and only if it has data and members, and the log has its index and term.
-    /// If that call fails or panics, the group is migrated without a snapshot. With
+    /// If that call fails or panics, the group is migrated without a snapshot, and later calls ask
+    /// again until the group has run. With
     /// [`RaftOptions::snapshots_on_demand`], no snapshot is copied.
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
-    /// not ahead of them and writes the record. The old store is not modified.
+    /// not ahead of them and writes the record. The old store is not modified. Without `groups`, the
+    /// call never creates a log.
     ///
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
@@ -92,16 +94,18 @@ impl RaftOptions {
         let progress: BTreeMap<u64, Progress> = progress.collect::<Result<_>>()?;
         let log = match Record::read(old)? {
             Some(record) => {
-                let existing = self.below()?.create_if_missing(false);
-                let log = check_identity(open(self.wal(existing)), &record, dir, old)?;
+                let log = check_identity(open(self.only_existing()?), &record, dir, old)?;
                 check_not_ahead(&progress, |id| Some(record.progress_of(id)))?;
                 // The process that wrote the migration record may have been killed before it synced
                 // the old store's directory.
                 sync_names(old)?;
+                copy_missing_snapshots(&log, groups, &progress)?;
                 log
             }
             None => {
-                let log = open(self)?;
+                // With nothing to copy, a new log could only take the place of a missing one.
+                let options = if groups.is_empty() { self.only_existing()? } else { self };
+                let log = open(options)?;
                 receive(&log, groups, &progress)?;
                 Record::new(log.wal().uuid(), log.wal().disk().path(), progress).write(old)?;
                 log
@@ -109,6 +113,11 @@ impl RaftOptions {
         };
         in_progress_file::clear(&**log.wal().disk())?;
         Ok(log)
+    }
+
+    fn only_existing(self) -> Result<RaftOptions> {
+        let existing = self.below()?.create_if_missing(false);
+        Ok(self.wal(existing))
     }
 }
 
@@ -159,6 +168,28 @@ fn receive<S: Storage>(
     groups.iter().try_for_each(|group| group.copy_to(log))?;
     // The snapshots come last, because a store that panics there may poison its own lock.
     groups.iter().try_for_each(|group| group.copy_snapshot_to(log))
+}
+
+/// Copies the snapshots that the old store failed to make for an earlier call.
+///
+/// A group that has run since is left alone. The old store may make its snapshot from the state
+/// machine, which is then ahead of the index that the old store gives it.
+fn copy_missing_snapshots<S: Storage>(
+    log: &RaftLog,
+    groups: &[OldGroup<'_, S>],
+    progress: &BTreeMap<u64, Progress>,
+) -> Result<()> {
+    for group in groups {
+        let (Some(new), Some(old)) = (log.group(group.id), progress.get(&group.id)) else { continue };
+        let new = new.recovered();
+        let has_run = (new.term, new.vote) != (old.term, old.vote)
+            || new.last_index > old.last.max(new.first_index - 1)
+            || new.applied != group.applied;
+        if new.snapshot.is_none() && new.durably_applied.is_none() && !has_run {
+            group.copy_snapshot_to(log)?;
+        }
+    }
+    Ok(())
 }
 
 fn check_not_ahead(old: &BTreeMap<u64, Progress>, copy: impl Fn(u64) -> Option<Progress>) -> Result<()> {
