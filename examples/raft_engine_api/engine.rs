@@ -86,6 +86,9 @@ impl LogBatch {
     /// Adds entries with consecutive indexes. They replace the entries from the first of them on.
     pub fn add_entries<M: MessageExt>(&mut self, region: u64, entries: &[M::Entry]) -> Result<()> {
         let Some(first) = entries.first().map(M::index) else { return Ok(()) };
+        if let Some((expected, index)) = (first..).zip(entries.iter().map(M::index)).find(|(a, b)| a != b) {
+            return Err(groups::Error::NotContiguous { group: region, index, expected }.into());
+        }
         let entries = entries.iter().map(|entry| Ok(entry.write_to_bytes()?)).collect::<Result<_>>()?;
         self.operations.push((region, Operation::Append { first, entries }));
         Ok(())

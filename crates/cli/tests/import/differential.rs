@@ -330,6 +330,9 @@ fn the_example_refuses_what_the_guide_says() {
     append(5).unwrap();
     assert!(matches!(append(7), Err(engine::Error::Log(GroupError::Gap { .. }))));
     assert!(matches!(append(4), Err(engine::Error::Log(GroupError::BelowFirst { .. }))));
+    let apart = [6, 10].map(|index| Entry { index, ..Entry::default() });
+    let with_gap = write(&|batch| batch.add_entries::<Entries>(1, &apart));
+    assert!(matches!(with_gap, Err(engine::Error::Log(GroupError::NotContiguous { index: 10, .. }))));
     let long_key = write(&|batch| batch.put(1, vec![0; 1025], Vec::new()));
     assert!(matches!(long_key, Err(engine::Error::Log(GroupError::KeyLimit { .. }))));
     let long_value = write(&|batch| batch.put(1, vec![0], vec![0; (1 << 20) + 1]));
