@@ -19,7 +19,7 @@ use crate::raft::drivers::driving::configurations::Configurations;
 use crate::raft::drivers::driving::guards::apply_change;
 use crate::raft::store::codec::conf_state::{decode_conf, encode_conf};
 use crate::raft::store::keys::MEMBER_HISTORY;
-use crate::raft::{GroupStorage, Result, WriteBatch};
+use crate::raft::{Error, GroupStorage, Result, WriteBatch};
 
 const VERSION: u8 = 1;
 
@@ -50,8 +50,9 @@ pub(super) struct Members {
 fn decode(bytes: &[u8]) -> Result<Option<Configurations>, ContentProblem> {
     let mut cursor = Cursor::new(bytes);
     let mut configurations: Option<Configurations> = None;
-    if cursor.u8()? != VERSION {
-        return Ok(None);
+    let version = cursor.u8()?;
+    if version != VERSION {
+        return Err(ContentProblem::UnknownVersion(u32::from(version)));
     }
     while !cursor.is_empty() {
         let index = cursor.varint()?;
@@ -71,9 +72,17 @@ impl Members {
         let stored = storage.recovered();
         let index = stored.conf_state_index;
         let key = storage.shared().log().get(storage.id(), MEMBER_HISTORY)?;
+        let history = match key.as_deref().map(decode) {
+            Some(Err(problem @ ContentProblem::UnknownVersion(_))) => {
+                let lsn = storage.read()?.state_lsn();
+                return Err(Error::Content { group: storage.id(), index, lsn, problem });
+            }
+            Some(Ok(history)) => history,
+            // Without the history, only the outcomes of replayed changes are unknown.
+            Some(Err(_)) | None => None,
+        };
         // Another driver, or an earlier release, may have changed the members since.
-        let history =
-            key.and_then(|key| decode(&key).ok()?).filter(|history| history.newest_index() == index);
+        let history = history.filter(|history| history.newest_index() == index);
         let mut configurations = history.unwrap_or_else(|| Configurations::new(index, stored.conf_state));
         configurations.set_stored(index);
         // An ignored change may precede the state machine's position, where the loop cannot see it.
@@ -174,5 +183,36 @@ impl Members {
             out.put(&members);
         }
         out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::io::sim::SimDisk;
+    use crate::raft::RaftOptions;
+
+    const GOLDEN: [u8; 21] = [1, 0, 7, 1, 0, 1, 1, 0, 0, 0, 0xac, 2, 8, 1, 0, 1, 1, 1, 2, 0, 0];
+
+    #[test]
+    fn the_bytes_of_a_history_never_change() {
+        let mut configurations = Configurations::new(0, ConfState::from((vec![1], vec![])));
+        configurations.push(300, ConfState::from((vec![1], vec![2])));
+        let members = Members { configurations, newest_change: 300, previous_change: 0 };
+        assert_eq!(members.encode(), GOLDEN);
+        assert!(decode(&GOLDEN).unwrap().unwrap().iter().eq(members.configurations.iter()));
+    }
+
+    #[test]
+    fn a_newer_history_is_refused() {
+        let log = RaftOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+        let storage = log.create_group(7, ConfState::from((vec![1], vec![]))).unwrap();
+        let mut batch = log.batch();
+        batch.put(7, MEMBER_HISTORY, &[VERSION + 1]).unwrap();
+        log.commit(batch).unwrap();
+        let refused = Members::load(&storage).unwrap_err();
+        assert!(matches!(refused, Error::Content { problem: ContentProblem::UnknownVersion(2), .. }));
     }
 }
