@@ -466,7 +466,7 @@ pub enum Error {
         group: u64,
         /// The entry's index.
         index: u64,
-        /// The bytes of its data and context.
+        /// The bytes that it would take, with its context and the context's length.
         size: u64,
         /// The limit in bytes.
         max: u64,
@@ -482,8 +482,8 @@ pub enum Error {
         group: u64,
     },
 
-    /// The application has passed the message of a streamed snapshot to `RawNode::step`, instead of
-    /// [`ReadyLoop::step_snapshot`](super::ReadyLoop::step_snapshot). Nothing was installed.
+    /// The application has passed the message of a streamed snapshot to `RawNode::step` or to a
+    /// batch, without its data. Nothing was installed.
     #[error(
         "group {group} streams its snapshots, but raft was given the one at {index} without its data: receive the data \
          with `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`"
@@ -493,6 +493,20 @@ pub enum Error {
         group: u64,
         /// The snapshot's index.
         index: u64,
+    },
+
+    /// A message to a [`ReadyLoop`](super::ReadyLoop) has proved that this member's directory was
+    /// emptied, swapped or restored. The loop has stopped, and has marked the group so that it does
+    /// not start again.
+    #[error(
+        "group {group}: node {from} has proof that this member has lost entries or votes that it had acknowledged, so \
+         it must not vote. Find out what happened to its directory, and replace the member"
+    )]
+    LostData {
+        /// The group.
+        group: u64,
+        /// The node whose message proves the loss.
+        from: u64,
     },
 
     /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.

@@ -42,6 +42,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
     mismatched_starts,
     misused_ready_loops,
     streamed_snapshot_without_data,
+    emptied_member,
 ];
 
 #[test]
@@ -136,6 +137,25 @@ fn streamed_snapshot_without_data() -> Vec<Met> {
         ready_loop.next(&mut raw).unwrap_err(),
         "group 7 streams its snapshots, but raft was given the one at 5 without its data: receive the data with \
          `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`",
+    )]
+}
+
+fn emptied_member() -> Vec<Met> {
+    let node = Node::with(options());
+    let storage = node.log().create_group(7, conf(&[1, 2])).unwrap();
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), storage, &logger).unwrap();
+    let mut heartbeat = raft::eraftpb::Message::default();
+    heartbeat.set_msg_type(raft::eraftpb::MessageType::MsgHeartbeat);
+    heartbeat.from = 2;
+    heartbeat.to = 1;
+    heartbeat.term = 1;
+    heartbeat.commit = 5;
+    ready_loop.step(&mut raw, heartbeat).unwrap_err();
+    vec![met(
+        ready_loop.next(&mut raw).unwrap_err(),
+        "group 7: node 2 has proof that this member has lost entries or votes that it had acknowledged, so it \
+         must not vote. Find out what happened to its directory, and replace the member",
     )]
 }
 

@@ -9,3 +9,5 @@
 mod driving;
 pub mod node;
 pub(super) mod ready_loop;
+
+pub use driving::refusal::Refusal;

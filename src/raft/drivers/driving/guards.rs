@@ -7,6 +7,9 @@ use crate::groups::ContentProblem;
 use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::{GroupStorage, Result};
 
+/// Upper bound for `Config::max_inflight_msgs`. Raft preallocates 8 bytes per slot for each peer.
+pub(in crate::raft) const MAX_INFLIGHT: usize = 1 << 24;
+
 /// Why a committed configuration change has no effect. That depends only on the entry and the
 /// configuration, so every member reaches the same verdict.
 #[derive(Debug, thiserror::Error)]

@@ -1,58 +1,139 @@
-//! Validates incoming messages before they are passed to raft.
+//! Decides whether raft may see a message, a proposal or a call for an election.
 //!
 //! raft 0.7.0 trusts its peers: non-contiguous entries, an index near `u64::MAX`, or a snapshot
 //! without voters makes it panic (`fatal!`), which would take down every group in the process. Such
 //! a message is rejected here with an error that names its sender. A heartbeat whose commit index
-//! is beyond the log would also panic; [`data_loss`](super::data_loss) handles that case. Each
+//! is beyond the log would also panic; [`data_loss`](super::data_loss) recognizes that case. Each
 //! check that guards a specific function in raft names that function.
 
-use ::raft::StateRole;
-use ::raft::eraftpb::{Message, MessageType};
+use ::raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use ::raft::{INVALID_INDEX, Raft, StateRole, Storage};
 
-use super::Node;
-use super::error::{NodeError, NodeResult};
-use super::healing::exchange_snapshots::is_peer_snapshot;
+use super::guards::is_only_voter;
+use super::pending_writes::Persists;
+use super::refusal::Refusal;
+use crate::raft::GroupStorage;
+use crate::raft::store::codec::conf_change::decode_change;
+use crate::raft::store::codec::entry::{TooLarge, check_size};
 use crate::raft::store::reconcile_state_machine::check_conf_state;
+use crate::raft::store::snapshot::placeholder;
 
 /// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
 /// cannot overflow.
-pub(super) const MAX_INDEX_OR_TERM: u64 = 1 << 62;
+pub(in crate::raft) const MAX_INDEX_OR_TERM: u64 = 1 << 62;
 
-impl Node {
-    /// Returns an error if the message must not be passed to raft.
-    pub(super) fn check_message(&self, m: &Message) -> NodeResult<()> {
-        self.check_content(m)?;
-        if is_peer_snapshot(m) {
-            return self.check_adoptable(m.get_snapshot().get_metadata());
+type Checked = Result<(), Refusal>;
+
+/// The state of a member against which its input is checked.
+pub(in crate::raft) struct InputGuard<'a, S: Storage> {
+    raft: &'a Raft<S>,
+    storage: &'a GroupStorage,
+    /// Whether entries or a snapshot are submitted, and not yet durable.
+    is_writing_log: bool,
+}
+
+/// Proposals and elections.
+impl<'a, S: Storage> InputGuard<'a, S> {
+    pub(in crate::raft) fn new<T>(
+        raft: &'a Raft<S>,
+        storage: &'a GroupStorage,
+        persists: &Persists<T>,
+    ) -> Self {
+        InputGuard { raft, storage, is_writing_log: persists.any_log_change() }
+    }
+
+    fn group(&self) -> u64 {
+        self.storage.id()
+    }
+
+    /// Checks that the log can store an entry with this context and data.
+    pub(in crate::raft) fn check_entry(&self, context: &[u8], data: &[u8]) -> Checked {
+        check_size(self.storage.shared().wal(), context, data)
+            .map_err(|TooLarge { size, max }| Refusal::EntryTooLarge { group: self.group(), size, max })
+    }
+
+    /// Guards `Raft::become_leader`, which looks up the member's own progress.
+    pub(in crate::raft) fn check_is_voter(&self) -> Checked {
+        if self.raft.promotable() {
+            return Ok(());
         }
-        if m.get_msg_type() == MessageType::MsgSnapshot && (self.is_installing() || self.is_adopting()) {
-            return Err(NodeError::NotNow {
-                group: self.group,
-                why: "the state machine is installing another snapshot; report when it has done so",
-            });
+        Err(Refusal::NotNow { group: self.group(), why: "this node is not a voter; add it as one first" })
+    }
+
+    /// Guards `Raft::become_leader` and `RawNode::ready`, which assert that a new leader's log is
+    /// durable. With several voters this holds by itself, because vote requests are sent only after
+    /// the fsync. The only voter sends none, and would lead at once.
+    pub(in crate::raft) fn check_may_elect(&self) -> Checked {
+        if self.raft.snap().is_none() && !(is_only_voter(self.raft) && self.is_log_unsettled()) {
+            return Ok(());
+        }
+        Err(Refusal::NotNow {
+            group: self.group(),
+            why: "the log is being written; take the loop's work and try again",
+        })
+    }
+
+    /// Whether entries or a snapshot are waiting to be written or to become durable.
+    pub(in crate::raft) fn is_log_unsettled(&self) -> bool {
+        let log = &self.raft.raft_log;
+        self.is_writing_log
+            || !log.unstable_entries().is_empty()
+            || log.unstable_snapshot().is_some()
+            || log.persisted != log.last_index()
+    }
+}
+
+/// Messages.
+impl<S: Storage> InputGuard<'_, S> {
+    /// Checks what every message has: its type, its addresses and its numbers. Call it before
+    /// anything else looks at the message.
+    pub(in crate::raft) fn check_envelope(&self, m: &Message) -> Checked {
+        #[cfg(not(feature = "raft-protobuf"))]
+        self.check_types(m)?;
+        let id = self.raft.id;
+        if m.to != id {
+            return Err(Refusal::WrongNode { group: self.group(), to: m.to, id });
+        }
+        // A forwarded request keeps its original sender, and may be forwarded back to it. A request
+        // for a transfer of the leadership names the next leader there.
+        let is_forwarded = matches!(
+            m.get_msg_type(),
+            MessageType::MsgReadIndex | MessageType::MsgPropose | MessageType::MsgTransferLeader
+        );
+        if m.from == 0 || (m.from == id && !is_forwarded) {
+            return self.refuse(m, "a message must come from another node");
+        }
+        let numbers =
+            [m.term, m.index, m.log_term, m.commit, m.commit_term, m.reject_hint, m.request_snapshot];
+        if numbers.iter().any(|n| *n > MAX_INDEX_OR_TERM) {
+            return self.refuse(m, "a term or index is out of range");
         }
         Ok(())
     }
 
-    fn check_content(&self, m: &Message) -> NodeResult<()> {
-        let id = self.raft.id;
-        if m.to != id {
-            return Err(NodeError::WrongNode { group: self.group, to: m.to, id });
+    /// Guards the getters of the prost codec, which panic at a number that their enum lacks.
+    #[cfg(not(feature = "raft-protobuf"))]
+    fn check_types(&self, m: &Message) -> Checked {
+        if !MessageType::is_valid(m.msg_type) {
+            return Err(Refusal::UnknownType { group: self.group(), from: m.from, kind: m.msg_type });
         }
-        // A forwarded read index request keeps its original sender and may be forwarded back to it.
-        let comes_back = m.from == id && m.get_msg_type() == MessageType::MsgReadIndex;
-        if m.from == 0 || (m.from == id && !comes_back) {
-            return self.refuse(m, "a message must come from another node");
+        if m.entries.iter().any(|entry| !EntryType::is_valid(entry.entry_type)) {
+            return self.refuse(m, "an entry has an unknown type");
         }
+        Ok(())
+    }
+
+    /// Checks a message that has passed [`InputGuard::check_envelope`] against raft's state.
+    pub(in crate::raft) fn check_content(&self, m: &Message) -> Checked {
         self.check_kind(m)?;
-        self.check_numbers(m)?;
         // Raft answers or ignores messages of an older term based on the term alone.
         if m.term != 0 && m.term < self.raft.term {
             return Ok(());
         }
         match m.get_msg_type() {
+            MessageType::MsgPropose => self.check_proposal(m),
             MessageType::MsgAppend => self.check_append(m),
-            MessageType::MsgSnapshot => self.check_snapshot(m),
+            MessageType::MsgSnapshot => self.check_snapshot(m, m.term),
             MessageType::MsgAppendResponse => self.check_append_response(m),
             MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
                 self.check_vote_response(m)
@@ -64,59 +145,92 @@ impl Node {
         }
     }
 
-    fn refuse(&self, m: &Message, why: &'static str) -> NodeResult<()> {
-        Err(NodeError::Refused { group: self.group, from: m.from, kind: m.get_msg_type(), why })
+    /// Whether a valid message must be dropped, because raft would mishandle it. Its sender has
+    /// done nothing wrong.
+    pub(in crate::raft) fn must_ignore(&self, m: &Message) -> bool {
+        match m.get_msg_type() {
+            MessageType::MsgRequestPreVote => self.raft.term == 0 && !self.grants_pre_vote(m),
+            MessageType::MsgSnapshot => self.is_older_than_request(m.get_snapshot().get_metadata().index),
+            _ => false,
+        }
     }
 
-    fn check_kind(&self, m: &Message) -> NodeResult<()> {
+    /// Raft's condition in `Raft::step`. A rejection has the member's own term, and
+    /// `RaftCore::send` panics if that is still 0. To the candidate, silence is as good.
+    fn grants_pre_vote(&self, m: &Message) -> bool {
+        let log = &self.raft.raft_log;
+        let priority = match m.priority {
+            0 => i64::try_from(m.deprecated_priority).unwrap_or(i64::MAX),
+            priority => priority,
+        };
+        log.is_up_to_date(m.index, m.log_term)
+            && (m.index > log.last_index() || self.raft.priority <= priority)
+    }
+
+    /// After `request_snapshot`, `Raft::restore` accepts a late copy of an earlier snapshot too,
+    /// and discards the later entries. This member may have acknowledged them.
+    fn is_older_than_request(&self, index: u64) -> bool {
+        let requested = self.raft.pending_request_snapshot;
+        requested != INVALID_INDEX && (self.raft.raft_log.committed..requested).contains(&index)
+    }
+
+    pub(in crate::raft) fn refuse(&self, m: &Message, why: &'static str) -> Checked {
+        Err(Refusal::InvalidMessage { group: self.group(), from: m.from, kind: m.get_msg_type(), why })
+    }
+
+    fn check_kind(&self, m: &Message) -> Checked {
         match m.get_msg_type() {
             MessageType::MsgHup
             | MessageType::MsgBeat
             | MessageType::MsgUnreachable
             | MessageType::MsgSnapStatus
             | MessageType::MsgCheckQuorum => self.refuse(m, "this type is only used inside a node"),
-            MessageType::MsgPropose => {
-                self.refuse(m, "a proposal must be made at the leader; nodes do not forward it")
-            }
-            MessageType::MsgTransferLeader => self.refuse(m, "leadership must be transferred at the leader"),
             MessageType::MsgAppendResponse
             | MessageType::MsgRequestVoteResponse
             | MessageType::MsgRequestPreVoteResponse
             | MessageType::MsgHeartbeatResponse
                 if self.raft.prs().get(m.from).is_none() =>
             {
-                Err(NodeError::UnknownPeer { group: self.group, peer: m.from })
+                Err(Refusal::UnknownPeer { group: self.group(), peer: m.from })
             }
-            // A follower forwards this request to the leader, and `RaftCore::send` panics if it has
-            // a term.
+            // A follower forwards these requests to the leader, and `RaftCore::send` panics if one
+            // has a term.
             MessageType::MsgReadIndex if m.term != 0 => {
                 self.refuse(m, "a read index request must not have a term")
             }
-            MessageType::MsgReadIndex => Ok(()),
-            MessageType::MsgSnapshot if is_peer_snapshot(m) => Ok(()),
+            MessageType::MsgPropose if m.term != 0 => self.refuse(m, "a proposal must not have a term"),
+            MessageType::MsgTransferLeader if m.term == self.raft.term && self.follows_a_leader() => {
+                self.refuse(m, "it was forwarded to a node that is not the leader")
+            }
+            MessageType::MsgReadIndex | MessageType::MsgPropose | MessageType::MsgTransferLeader => Ok(()),
             // Raft treats a message with term 0 as local and skips the term check.
             _ if m.term == 0 => self.refuse(m, "it has no term"),
             _ => Ok(()),
         }
     }
 
-    fn check_numbers(&self, m: &Message) -> NodeResult<()> {
-        let numbers =
-            [m.term, m.index, m.log_term, m.commit, m.commit_term, m.reject_hint, m.request_snapshot];
-        if numbers.iter().any(|n| *n > MAX_INDEX_OR_TERM) {
-            return self.refuse(m, "a term or index is out of range");
+    fn follows_a_leader(&self) -> bool {
+        self.raft.state == StateRole::Follower && self.raft.leader_id != ::raft::INVALID_ID
+    }
+
+    fn check_entries(&self, entries: &[Entry]) -> Checked {
+        entries.iter().try_for_each(|entry| self.check_entry(&entry.context, &entry.data))
+    }
+
+    /// Guards `Raft::step_leader`, for a proposal that a follower has forwarded.
+    fn check_proposal(&self, m: &Message) -> Checked {
+        if m.entries.is_empty() {
+            return self.refuse(m, "the proposal has no entry");
         }
-        let size = |e: &::raft::eraftpb::Entry| (e.data.len() + e.context.len()) as u64;
-        match m.entries.iter().map(size).max() {
-            Some(size) if size > self.config.max_entry_size => {
-                Err(NodeError::EntryTooLarge { group: self.group, size, max: self.config.max_entry_size })
-            }
-            _ => Ok(()),
+        let mut changes = m.entries.iter().filter(|entry| entry.get_entry_type() != EntryType::EntryNormal);
+        if changes.any(|change| decode_change(change).is_err()) {
+            return self.refuse(m, "its configuration change cannot be decoded");
         }
+        self.check_entries(&m.entries)
     }
 
     /// Guards `RaftLog::maybe_append` and `Unstable::truncate_and_append`.
-    fn check_append(&self, m: &Message) -> NodeResult<()> {
+    fn check_append(&self, m: &Message) -> Checked {
         if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
             return self.refuse(m, "its previous index and term are inconsistent");
         }
@@ -132,13 +246,14 @@ impl Node {
             index = entry.index;
             term = entry.term;
         }
+        self.check_entries(&m.entries)?;
         self.check_committed_prefix(m)
     }
 
     /// Raft answers an append below its commit index without comparing anything
     /// (`Raft::handle_append_entries`). If the leader's log differs there, the node would
     /// acknowledge entries that it does not have, or stall forever without reporting an error.
-    fn check_committed_prefix(&self, m: &Message) -> NodeResult<()> {
+    fn check_committed_prefix(&self, m: &Message) -> Checked {
         let log = &self.raft.raft_log;
         // `term_at` returns 0 for a compacted entry. Such an entry is contradicted only if the
         // leader gives it a higher term than that of the last entry committed here.
@@ -150,15 +265,14 @@ impl Node {
         let positions =
             [(m.index, m.log_term)].into_iter().chain(m.entries.iter().map(|e| (e.index, e.term)));
         match positions.take_while(|(index, _)| *index <= log.committed).find(contradicts) {
-            Some((index, _)) => Err(NodeError::Diverged { group: self.group, from: m.from, index }),
+            Some((index, _)) => Err(Refusal::Diverged { group: self.group(), from: m.from, index }),
             None => Ok(()),
         }
     }
 
     /// Guards `Raft::restore` and `RawNode::ready`.
-    fn check_snapshot(&self, m: &Message) -> NodeResult<()> {
+    pub(in crate::raft) fn check_snapshot(&self, m: &Message, senders_term: u64) -> Checked {
         let meta = m.get_snapshot().get_metadata();
-        let senders_term = if is_peer_snapshot(m) { m.log_term } else { m.term };
         if meta.index == 0 || meta.term == 0 || meta.index > MAX_INDEX_OR_TERM || meta.term > senders_term {
             return self.refuse(m, "the snapshot's index or term is out of range");
         }
@@ -169,13 +283,21 @@ impl Node {
         if meta.index > log.committed && log.term(log.committed).is_ok_and(|term| meta.term < term) {
             return self.refuse(m, "the snapshot's term is below that of an earlier entry committed here");
         }
+        // Raft only answers a snapshot below its commit index, so that one needs no data.
+        if meta.index >= log.committed && placeholder::is_in(m.get_snapshot()) {
+            return Err(Refusal::SnapshotWithoutData {
+                group: self.group(),
+                from: m.from,
+                index: meta.index,
+            });
+        }
         check_conf_state(meta.get_conf_state()).or_else(|why| self.refuse(m, why))
     }
 
     /// Guards `Progress::maybe_update`, which accepts any index.
-    fn check_append_response(&self, m: &Message) -> NodeResult<()> {
+    fn check_append_response(&self, m: &Message) -> Checked {
         // A member that has lost entries may reject the index one past the leader's last (see
-        // `data_loss`).
+        // `node/data_loss.rs`).
         let most = self.raft.raft_log.last_index() + u64::from(m.reject);
         if self.raft.state == StateRole::Leader && m.term == self.raft.term && m.index > most {
             return self.refuse(m, "it acknowledges an index that this leader never sent");
@@ -186,10 +308,10 @@ impl Node {
     /// Guards `Raft::become_leader` and `RawNode::ready`, which assert that all entries are
     /// durable. Vote requests are sent only once all entries are durable, so a genuine response
     /// cannot arrive earlier.
-    fn check_vote_response(&self, m: &Message) -> NodeResult<()> {
+    fn check_vote_response(&self, m: &Message) -> Checked {
         // A leader ignores late votes.
         let campaigning = matches!(self.raft.state, StateRole::Candidate | StateRole::PreCandidate);
-        if campaigning && !m.reject && self.log_unsettled() {
+        if campaigning && !m.reject && self.is_log_unsettled() {
             return self.refuse(m, "it answers a request that has not been sent");
         }
         Ok(())

@@ -4,6 +4,8 @@
 //!
 //! | module | rule |
 //! |---|---|
+//! | `input`, `refusal` | raft sees only the messages, proposals and calls that it can handle |
+//! | `data_loss` | some messages prove that this member has lost acknowledged data |
 //! | `readys` | a Ready is advanced or given back before any other call of raft, and only durable entries are applied |
 //! | `batching` | the Readys of many groups share one batch, and a refused Ready fails only its group |
 //! | `group_write`, `parts` | a write that the log refuses as too large is submitted in parts |
@@ -16,11 +18,14 @@
 
 pub(super) mod batching;
 pub(super) mod configurations;
+pub(super) mod data_loss;
 pub(super) mod group_write;
 pub(super) mod guards;
+pub(super) mod input;
 pub(in crate::raft) mod install;
 mod parts;
 pub(super) mod pending_writes;
 pub(super) mod read_rounds;
 pub(super) mod readys;
+pub(super) mod refusal;
 pub(super) mod transfers;

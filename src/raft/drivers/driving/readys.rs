@@ -52,6 +52,8 @@ pub(in crate::raft) struct Readys {
     /// has taken one itself.
     taken: u64,
     was_given_back: bool,
+    /// Whether entries were proposed since the last Ready.
+    has_proposals: bool,
     /// Committed entries that raft has handed over, and that are not released yet.
     committed: Vec<Entry>,
     read_rounds: ReadRounds,
@@ -106,6 +108,7 @@ impl Readys {
             last: Reported::of(raft),
             taken: 0,
             was_given_back: false,
+            has_proposals: false,
             committed: Vec::new(),
             read_rounds: ReadRounds::default(),
         }
@@ -138,7 +141,37 @@ impl Readys {
         self.last.term
     }
 
+    /// Like `RawNode::propose`. That method lets a leader send each entry in a message of its own;
+    /// here the entries wait for the next Ready and share messages.
+    // `data` and `context` are `Bytes` under one codec.
+    #[allow(clippy::useless_conversion)]
+    pub(in crate::raft) fn propose<S: Storage>(
+        &mut self,
+        raw: &mut RawNode<S>,
+        context: Vec<u8>,
+        data: Vec<u8>,
+    ) -> ::raft::Result<()> {
+        let raft = &mut raw.raft;
+        if raft.state != StateRole::Leader {
+            return raw.propose(context, data);
+        }
+        if raft.prs().get(raft.id).is_none() || raft.lead_transferee.is_some() {
+            return Err(::raft::Error::ProposalDropped);
+        }
+        let mut entry = Entry::default();
+        entry.context = context.into();
+        entry.data = data.into();
+        if !raft.append_entry(&mut [entry]) {
+            return Err(::raft::Error::ProposalDropped);
+        }
+        self.has_proposals = true;
+        Ok(())
+    }
+
     pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Result<Ready> {
+        if std::mem::take(&mut self.has_proposals) && raw.raft.state == StateRole::Leader {
+            send_new_entries(&mut raw.raft);
+        }
         self.read_rounds.relabel(&mut raw.raft);
         if raw.raft.state == StateRole::Leader && self.last.role != StateRole::Leader {
             // In a new leader's first Ready, raft forgets the earlier ones, and panics if one had
@@ -229,5 +262,21 @@ impl Readys {
         let releasable = self.committed.partition_point(|entry| entry.index <= limit);
         let rest = self.committed.split_off(releasable);
         std::mem::replace(&mut self.committed, rest)
+    }
+}
+
+/// Sends each peer the entries that it has not been sent, as far as its in-flight window allows.
+fn send_new_entries<S: Storage>(raft: &mut Raft<S>) {
+    let own = raft.id;
+    let last = raft.raft_log.last_index();
+    let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
+    for peer in peers {
+        let mut sent_from = 0;
+        while let Some(next) = raft.prs().get(peer).map(|progress| progress.next_idx)
+            && (sent_from + 1..=last).contains(&next)
+        {
+            sent_from = next;
+            raft.send_append(peer);
+        }
     }
 }

@@ -12,9 +12,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use ::raft::{ProgressState, ProgressTracker};
+
+use crate::raft::store::snapshot::provider::DataProgress;
 
 /// How long compaction keeps the entries for one receiver.
 #[derive(Clone, Copy, Debug)]
@@ -23,17 +25,6 @@ pub(in crate::raft) struct HoldLimits {
     pub(in crate::raft) ticks: u64,
     /// Bytes of entries since the snapshot was sent.
     pub(in crate::raft) bytes: u64,
-}
-
-/// The progress of a snapshot's data, as far as its sender can see.
-#[derive(Debug, Default)]
-pub(in crate::raft) struct DataProgress {
-    pub(in crate::raft) bytes: AtomicU64,
-    /// The transport has dropped the data before its end.
-    pub(in crate::raft) is_aborted: AtomicBool,
-    pub(in crate::raft) is_unreadable: AtomicBool,
-    /// The sender no longer leads.
-    pub(in crate::raft) is_obsolete: AtomicBool,
 }
 
 /// A snapshot that is about to leave.
@@ -179,7 +170,7 @@ impl Transfers {
         committed: u64,
         limits: HoldLimits,
     ) -> Vec<Lost> {
-        self.ticks += ticks;
+        self.ticks = self.ticks.saturating_add(ticks);
         let now = self.ticks;
         // Under steady writes even a healthy member lacks the newest entries.
         let wanted = self.committed;

@@ -1,9 +1,6 @@
-//! Starting elections. A node may campaign only when its whole log is durable.
-//!
-//! `Raft::become_leader` and `RawNode::ready` assert that every entry is persisted. With several
-//! voters this holds automatically: vote requests are sent only after the fsync, and no response
-//! can precede its request ([`validate_message`](super::validate_message)). A sole voter sends no
-//! requests and would become leader immediately, so it needs an explicit guard.
+//! Starting elections. Besides what raft needs
+//! ([`InputGuard`](crate::raft::drivers::driving::input::InputGuard)), a node that has lost data,
+//! whose disk has stalled or whose log is corrupt does not campaign.
 
 use ::raft::StateRole;
 
@@ -27,12 +24,7 @@ impl Node {
         if !self.lost.may_vote() {
             return Err(self.must_not_vote());
         }
-        if !self.raft.promotable() {
-            return Err(NodeError::NotNow {
-                group: self.group,
-                why: "this node is not a voter; add it as one first",
-            });
-        }
+        self.guard().check_is_voter().map_err(NodeError::of_refusal)?;
         if !self.may_campaign() {
             return Err(self.not_now());
         }
@@ -73,10 +65,10 @@ impl Node {
         if !self.lost.may_vote() || self.is_stuck() || self.abstains() || self.is_barred {
             return false;
         }
-        if self.is_writing_snapshot() || self.raft.raft_log.unstable_snapshot().is_some() {
+        if self.is_writing_snapshot() || self.is_behind_its_snapshot() {
             return false;
         }
-        !(self.is_behind_its_snapshot() || (self.is_only_voter() && self.log_unsettled()))
+        self.guard().check_may_elect().is_ok()
     }
 
     /// Steps down to follower without changing the term.
@@ -86,15 +78,6 @@ impl Node {
 
     pub(super) fn is_only_voter(&self) -> bool {
         guards::is_only_voter(&self.raft)
-    }
-
-    /// Whether entries or a snapshot are waiting to be written or to become durable.
-    pub(super) fn log_unsettled(&self) -> bool {
-        let log = &self.raft.raft_log;
-        self.persists.any_log_change()
-            || !log.unstable_entries().is_empty()
-            || log.unstable_snapshot().is_some()
-            || log.persisted != log.last_index()
     }
 
     /// The error for an election that the state of the log prevents.

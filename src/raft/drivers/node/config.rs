@@ -8,6 +8,7 @@ use ::raft::{Config, ReadOnlyOption};
 use super::error::{NodeError, NodeResult};
 use crate::Wal;
 use crate::groups::Position;
+use crate::raft::drivers::driving::guards::MAX_INFLIGHT;
 use crate::raft::drivers::driving::transfers::HoldLimits;
 
 /// The space that a node's largest entry leaves in a batch: for the entry's record header, and the
@@ -16,9 +17,6 @@ const BATCH_OVERHEAD: u64 = 1024;
 
 /// Size of the length field that precedes an entry's context and data in its record.
 const CONTEXT_LENGTH: u64 = 4;
-
-/// Upper bound for `max_inflight_messages`. Raft preallocates 8 bytes per slot for each peer.
-const MAX_INFLIGHT: usize = 1 << 24;
 
 /// Configuration of a [`Node`](super::Node).
 ///

@@ -16,31 +16,7 @@
 //!    └─ entry of a later term is committed and durable ─── Forgotten { index, term }: final
 //! ```
 //!
-//! # Proof of data loss
-//!
-//! References are to raft 0.7.0. "Acknowledged" means that the message was sent, which happens only
-//! after the log was durable. Messages may be delayed, lost or duplicated; no rule depends on their
-//! order.
-//!
-//! * **A heartbeat whose commit index is beyond the local last index.** A heartbeat carries the
-//!   leader's `min(matched, committed)` (`RaftCore::send_heartbeat`). `matched` starts at 0 in each
-//!   term (`Progress::reset`; `Progress::new` for a new member), and only a successful
-//!   `MsgAppendResponse` from this node in that term raises it. So this node had the entry durably,
-//!   and because the entry is committed, no correct leader has truncated it since. The rule also
-//!   holds for a delayed heartbeat from an earlier term. A member that merely lags does not trigger
-//!   it: its `matched` is an index that it acknowledged and still has.
-//! * **A heartbeat with a nonzero commit index in a term above the local term.** This node
-//!   acknowledged an entry in that term, and a term is durable before any acknowledgement in it is
-//!   sent.
-//! * **A granted vote in a term above the local term.** This node requested the vote, and its term
-//!   is durable before a request is sent. A granted vote carries the term of the request
-//!   (`Raft::step`); a pre-vote is requested for the local term plus one. A rejection carries the
-//!   sender's own term and proves nothing.
-//! * **A successful append response in a term above the local term.** This node was the leader of
-//!   that term. (A `MsgAppendResponse` with index 0 proves nothing, because it is also the reply to
-//!   a stale leader.)
-//!
-//! A lagging leader, a mismatched append, or a higher term alone proves nothing.
+//! [`driving::data_loss`](crate::raft::drivers::driving::data_loss) says which messages are proof.
 //!
 //! # The index to recover
 //!
@@ -68,6 +44,7 @@ use ::raft::eraftpb::{Message, MessageType};
 
 use super::error::{NodeError, NodeResult};
 use super::{Node, trace};
+use crate::raft::drivers::driving::data_loss::{Lost, Proof, find_proof};
 use crate::raft::{Error, Forgotten, GroupStorage, WriteBatch};
 use crate::util::mutant::mutant;
 
@@ -176,28 +153,14 @@ impl Node {
 
     /// Checks a validated message for proof of data loss. The returned error describes the proof.
     pub(super) fn detect_data_loss(&mut self, m: &Message) -> NodeResult<()> {
+        let Some(Proof { index, term: proved, lost }) = find_proof(&self.raft, m) else { return Ok(()) };
         let group = self.group;
         let from = m.from;
         let term = self.raft.term;
         let last = self.raft.raft_log.last_index();
-        let unknown_term = |told: u64| NodeError::LostTerm { group, from, told, term };
-        let (error, index, proved) = match m.get_msg_type() {
-            MessageType::MsgHeartbeat if m.commit > last => {
-                (NodeError::LostEntries { group, from, commit: m.commit, last }, m.commit, m.term)
-            }
-            MessageType::MsgHeartbeat if m.commit > 0 && m.term > term => {
-                (unknown_term(m.term), m.commit, m.term)
-            }
-            MessageType::MsgRequestVoteResponse if !m.reject && m.term > term => {
-                (unknown_term(m.term), 0, m.term)
-            }
-            MessageType::MsgRequestPreVoteResponse if !m.reject && m.term > term + 1 => {
-                (unknown_term(m.term - 1), 0, m.term - 1)
-            }
-            MessageType::MsgAppendResponse if !m.reject && m.index > 0 && m.term > term => {
-                (unknown_term(m.term), m.index, m.term)
-            }
-            _ => return Ok(()),
+        let error = match lost {
+            Lost::Entries => NodeError::LostEntries { group, from, commit: index, last },
+            Lost::Term => NodeError::LostTerm { group, from, told: proved, term },
         };
         if self.lost.known().is_none() {
             trace::event!(

@@ -332,6 +332,9 @@ impl Node {
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
         self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
+        if self.guard().must_ignore(&message) {
+            return Ok(());
+        }
         let Some(message) = self.filter_while_healing(message)? else { return Ok(()) };
         let proof = self.detect_data_loss(&message);
         let Some(message) = self.filter_after_data_loss(message)? else { return proof };

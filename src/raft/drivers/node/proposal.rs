@@ -417,7 +417,9 @@ impl Node {
     /// [`NodeError::EntryTooLarge`], [`NodeError::Busy`], [`NodeError::Failed`].
     pub fn propose(&mut self, data: Vec<u8>, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
-        self.propose_entry(data.len(), timeout, |raft, context| raft.propose(context, data))
+        let context = self.proposals.next_context();
+        self.check_proposal(context.as_bytes(), &data)?;
+        self.propose_entry(context, timeout, |raft, context| raft.propose(context, data))
     }
 
     /// Like [`Node::propose`], for an application that recognizes its commands when it applies
@@ -428,35 +430,37 @@ impl Node {
     /// As [`Node::propose`].
     pub fn propose_untracked(&mut self, data: Vec<u8>) -> NodeResult<u64> {
         self.check_leader()?;
-        self.append_proposal(data.len(), |raft| raft.propose(Vec::new(), data))
+        self.check_proposal(&[], &data)?;
+        self.append_proposal(|raft| raft.propose(Vec::new(), data))
     }
 
-    /// Proposes an entry with `size` bytes of data.
+    /// Checks that the node accepts an entry with this context and data now.
+    pub(super) fn check_proposal(&self, context: &[u8], data: &[u8]) -> NodeResult<()> {
+        let max = self.config.max_entry_size;
+        let size = (context.len() + data.len()) as u64;
+        if size > max {
+            return Err(NodeError::EntryTooLarge { group: self.group, size, max });
+        }
+        self.check_unwritten_limit(size, 1)?;
+        self.guard().check_entry(context, data).map_err(NodeError::of_refusal)
+    }
+
+    /// Proposes a checked entry with this context, and tracks it.
     pub(super) fn propose_entry(
         &mut self,
-        size: usize,
+        context: EntryContext,
         timeout: Duration,
         propose: impl FnOnce(&mut Raw, Vec<u8>) -> NodeResult<::raft::Result<()>>,
     ) -> NodeResult<Proposal> {
-        let context = self.proposals.next_context();
-        let bytes = context.as_bytes().to_vec();
-        let index = self.append_proposal(size + bytes.len(), |raft| propose(raft, bytes))?;
+        let index = self.append_proposal(|raft| propose(raft, context.as_bytes().to_vec()))?;
         Ok(self.proposals.open(Position { index, term: self.raft.term }, context, timeout))
     }
 
-    /// Appends an entry with `size` bytes of data and context, and returns its index.
+    /// Appends a checked entry, and returns its index.
     fn append_proposal(
         &mut self,
-        size: usize,
         propose: impl FnOnce(&mut Raw) -> NodeResult<::raft::Result<()>>,
     ) -> NodeResult<u64> {
-        let group = self.group;
-        let max = self.config.max_entry_size;
-        let size = size as u64;
-        if size > max {
-            return Err(NodeError::EntryTooLarge { group, size, max });
-        }
-        self.check_unwritten_limit(size, 1)?;
         if let Err(e) = self.with_raft(propose)? {
             return Err(self.proposal_rejection(&e));
         }

@@ -22,12 +22,12 @@
 //! and applied index are    RaftLog::applied_to                   NodeConfig::validate
 //! consistent with the log
 //!
-//! messages come from       RaftLog::{maybe_append, commit_to,    validate_message.rs; data_loss.rs for
+//! messages come from       RaftLog::{maybe_append, commit_to,    input.rs; data_loss.rs for
 //! correct peers            restore}, Raft::{restore,             heartbeats beyond the log
 //!                          step_leader}, RaftCore::send,
 //!                          ReadOnly
 //!
-//! the log is durable when  Raft::become_leader, RawNode::ready   campaigning.rs
+//! the log is durable when  Raft::become_leader, RawNode::ready   input.rs
 //! a leader is elected
 //!
 //! a leader is a voter      Raft::{become_leader, maybe_commit,   guards.rs: a removed leader
@@ -84,8 +84,6 @@ pub(super) struct Raw {
     readys: Readys,
     /// The leadership as last traced.
     traced: Leadership,
-    /// Whether entries were proposed since the last Ready.
-    has_proposals: bool,
 }
 
 /// A node's role, and the leader that it knows.
@@ -147,7 +145,7 @@ impl Raw {
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
         node.mut_store().start = RaftState::default();
         let readys = Readys::new(id, &node.raft);
-        Ok(Raw { traced: Leadership::of(&node.raft), node, readys, has_proposals: false })
+        Ok(Raw { traced: Leadership::of(&node.raft), node, readys })
     }
 
     /// Applies the configuration change in a committed entry.
@@ -160,33 +158,15 @@ impl Raw {
         self.enter(|node| dedup_heartbeat_responses(&mut node.raft.msgs))
     }
 
-    /// Appends an entry to the log of a leader, like `RawNode::propose`. That method sends each
-    /// entry in a message of its own; here the entries wait for the next Ready and share messages.
-    // Later versions of raft have more fields, and `data` and `context` are `Bytes` under one
-    // codec.
-    #[allow(clippy::field_reassign_with_default, clippy::useless_conversion)]
+    /// See [`Readys::propose`].
     pub(super) fn propose(&mut self, context: Vec<u8>, data: Vec<u8>) -> NodeResult<::raft::Result<()>> {
-        let mut entry = Entry::default();
-        entry.context = context.into();
-        entry.data = data.into();
-        let is_appended = self.enter(|RawNode { raft, .. }| {
-            raft.state == StateRole::Leader
-                && raft.prs().get(raft.id).is_some()
-                && raft.lead_transferee.is_none()
-                && raft.append_entry(&mut [entry])
-        })?;
-        self.has_proposals |= is_appended;
-        Ok(if is_appended { Ok(()) } else { Err(::raft::Error::ProposalDropped) })
+        self.enter_with_readys(|node, readys| readys.propose(node, context, data))
     }
 
     /// Takes the next Ready, with at most `committed` bytes of committed entries (or one larger
     /// entry).
     pub(super) fn ready_with(&mut self, committed: u64) -> NodeResult<Ready> {
-        let has_proposals = std::mem::take(&mut self.has_proposals);
         let taken = self.enter_with_readys(|node, readys| {
-            if has_proposals && node.raft.state == StateRole::Leader {
-                send_new_entries(&mut node.raft);
-            }
             node.raft.set_max_committed_size_per_ready(committed);
             readys.take(node)
         })?;
@@ -416,22 +396,6 @@ impl Raw {
                 raft.msgs.push(beyond);
             }
         })
-    }
-}
-
-/// Sends each peer the entries that it has not been sent, as far as its in-flight window allows.
-fn send_new_entries(raft: &mut Raft<NodeLog>) {
-    let own = raft.id;
-    let last = raft.raft_log.last_index();
-    let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
-    for peer in peers {
-        let mut sent_from = 0;
-        while let Some(next) = raft.prs().get(peer).map(|progress| progress.next_idx)
-            && (sent_from + 1..=last).contains(&next)
-        {
-            sent_from = next;
-            raft.send_append(peer);
-        }
     }
 }
 

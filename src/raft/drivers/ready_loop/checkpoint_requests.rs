@@ -94,6 +94,11 @@ impl CheckpointRequests {
         self.bytes += bytes;
     }
 
+    /// Whether a request may have to be repeated after some ticks.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.unanswered.is_some()
+    }
+
     pub(super) fn advance(&mut self, ticks: u64) {
         if let Some(request) = &mut self.unanswered {
             request.ticks_left = request.ticks_left.saturating_sub(ticks);

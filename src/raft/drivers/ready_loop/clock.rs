@@ -4,27 +4,45 @@ use ::raft::{Raft, StateRole};
 
 use crate::raft::SafeStorage;
 
-/// Reads raft's election timer. It can miss ticks, which only delays a retry.
+/// Reads raft's election timer. It misses the ticks before a direct call of `RawNode::step` that
+/// restarts the timer, unless the loop is called in between. That only delays a retry.
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     elapsed: usize,
     was_leader: bool,
+    /// The ticks that were counted and not taken.
+    ticks: u64,
 }
 
 impl Clock {
-    /// The ticks since the last call.
+    /// Whether raft may have been ticked since the ticks were last taken.
+    pub(super) fn has_ticks(&self, raft: &Raft<SafeStorage>) -> bool {
+        self.ticks > 0 || self.elapsed != raft.election_elapsed
+    }
+
     pub(super) fn take_ticks(&mut self, raft: &Raft<SafeStorage>) -> u64 {
-        let is_leader = raft.state == StateRole::Leader;
-        let before = std::mem::replace(&mut self.elapsed, raft.election_elapsed);
-        let was_leader = std::mem::replace(&mut self.was_leader, is_leader);
-        let ticks = match self.elapsed.checked_sub(before) {
+        self.count(raft);
+        std::mem::take(&mut self.ticks)
+    }
+
+    /// Counts the ticks since the timer was last read.
+    pub(super) fn count(&mut self, raft: &Raft<SafeStorage>) {
+        let now = raft.election_elapsed;
+        let ticks = match now.checked_sub(self.elapsed) {
             Some(ticks) => ticks,
             // A leader's timer wraps around. A follower's starts again with each message.
-            None if is_leader && was_leader => {
-                (raft.election_timeout() + self.elapsed).saturating_sub(before)
+            None if self.was_leader && raft.state == StateRole::Leader => {
+                raft.election_timeout().saturating_sub(self.elapsed - now)
             }
-            None => self.elapsed,
+            None => now,
         };
-        ticks as u64
+        self.ticks = self.ticks.saturating_add(ticks as u64);
+        self.skip(raft);
+    }
+
+    /// Reads the timer after something else than a tick may have changed it.
+    pub(super) fn skip(&mut self, raft: &Raft<SafeStorage>) {
+        self.elapsed = raft.election_elapsed;
+        self.was_leader = raft.state == StateRole::Leader;
     }
 }

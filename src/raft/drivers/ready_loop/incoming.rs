@@ -1,30 +1,34 @@
-//! Checks a snapshot that raft has accepted, before the loop acts on it.
+//! Checks a leader's snapshot before the loop acts on it.
 
 use ::raft::eraftpb::{Message, MessageType, Snapshot};
 use ::raft::{Raft, StateRole};
 
-use super::streamed;
+use crate::raft::store::snapshot::placeholder;
 use crate::raft::store::storage::last;
-use crate::raft::{Error, GroupStorage, Result, SafeStorage};
+use crate::raft::{GroupStorage, Result, SafeStorage, SnapshotPolicy};
 
-/// Refuses a streamed snapshot that has arrived without its file. Installing it would replace the
-/// state machine by an empty one.
-pub(super) fn check_has_data(storage: &GroupStorage, snapshot: &Snapshot) -> Result<()> {
-    let group = storage.id();
-    if snapshot.data.is_empty()
-        && (streamed::is_marked(snapshot) || storage.shared().providers().streams(group))
-    {
-        return Err(Error::SnapshotNotReceived { group, index: snapshot.get_metadata().index });
+/// Whether a snapshot for which no file was received has come without its data. Installing it would
+/// replace the state machine by an empty one.
+pub(super) fn lacks_data(storage: &GroupStorage, snapshot: &Snapshot) -> bool {
+    if !storage.shared().providers().streams(storage.id()) {
+        return placeholder::is_in(snapshot);
     }
-    Ok(())
+    match storage.snapshot_policy() {
+        // A database that streams receives the data by itself.
+        SnapshotPolicy::OnDemand => false,
+        SnapshotPolicy::Kept => snapshot.data.is_empty() || placeholder::is_in(snapshot),
+    }
 }
 
 /// Gives raft back the stored entries that follow its pending snapshot.
 ///
 /// After `request_snapshot`, raft accepts any snapshot from its commit index on, even a late copy
 /// of an earlier one, and discards the whole log. This member may have acknowledged the later
-/// entries.
+/// entries. `ReadyLoop::step` ignores such a copy, so this is for direct calls of `RawNode::step`.
 pub(super) fn keep_later_entries(raft: &mut Raft<SafeStorage>) -> Result<()> {
+    if raft.snap().is_none() {
+        return Ok(());
+    }
     let storage = raft.store().group();
     let kept = raft.raft_log.last_index();
     let stored = storage.read()?;
@@ -32,13 +36,17 @@ pub(super) fn keep_later_entries(raft: &mut Raft<SafeStorage>) -> Result<()> {
     // By log matching, the stored log then begins with raft's.
     let is_prefix = stored.term(kept) == Some(raft.raft_log.last_term());
     drop(stored);
-    if !is_prefix || kept >= stored_last || raft.state == StateRole::Leader {
-        return Ok(());
+    if is_prefix && kept < stored_last && raft.state != StateRole::Leader {
+        let entries = storage.collect(kept + 1..stored_last + 1, None)?;
+        raft.raft_log.append(&entries);
+        // Raft may have compared a candidate's log with the shortened one.
+        let grants_vote = |m: &Message| m.get_msg_type() == MessageType::MsgRequestVoteResponse && !m.reject;
+        raft.msgs.retain(|message| !grants_vote(message));
     }
-    let entries = storage.collect(kept + 1..stored_last + 1, None)?;
-    raft.raft_log.append(&entries);
-    // Raft may have compared a candidate's log with the shortened one.
-    let grants_vote = |m: &Message| m.get_msg_type() == MessageType::MsgRequestVoteResponse && !m.reject;
-    raft.msgs.retain(|message| !grants_vote(message));
+    // Entries that were not stored yet are gone, but their acknowledgements are still to be sent.
+    let end = raft.raft_log.last_index();
+    let is_untrue =
+        |m: &Message| m.get_msg_type() == MessageType::MsgAppendResponse && !m.reject && m.index > end;
+    raft.msgs.retain(|message| !is_untrue(message));
     Ok(())
 }

@@ -1,18 +1,20 @@
 //! `ReadyLoop`: handles the Readys of a `RawNode` that the application owns.
 //!
 //! ```text
-//!   the application ── tick, step, propose ──> RawNode ── Ready ──> ReadyLoop ──> RaftLog
-//!          ^                                                            │
-//!          └──────────── Work: Send, Apply, Restore, Checkpoint ────────┘
+//!   the application ── step, propose, campaign ──> ReadyLoop ── checked input ──> RawNode
+//!          ^                                        │  │  ^                          │
+//!          └─ Work: Send, Apply, Restore, Checkpoint┘  │  └───────── Ready ──────────┘
+//!                                                      └──> RaftLog
 //! ```
 //!
 //! | module | job |
 //! |---|---|
 //! | `start` | the checks before raft starts |
+//! | `input` | checks messages, proposals and elections, and passes them to raft |
 //! | `writer` | writes each Ready, and queues the work that it releases |
 //! | `bookkeeping` | the writes without a Ready |
 //! | `members` | applies and stores configuration changes, and knows their outcomes |
-//! | `joining`, `incoming`, `streamed` | the checks of a new member's first entries, and of a leader's snapshot |
+//! | `joining`, `incoming` | the checks of a new member's first entries, and of a leader's snapshot |
 //! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
 //! | `outgoing` | sends a lost snapshot again, and decides how far a checkpoint compacts |
 //! | `checkpoint_requests`, `checkpoints` | asks for checkpoints, and saves them |
@@ -23,12 +25,12 @@ mod checkpoint_requests;
 mod checkpoints;
 mod clock;
 mod incoming;
+mod input;
 mod joining;
 mod members;
 mod outgoing;
 mod snapshot_request;
 mod start;
-mod streamed;
 mod work;
 mod writer;
 
@@ -36,7 +38,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-use ::raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{Entry, EntryType, MessageType, Snapshot, SnapshotMetadata};
 use ::raft::{Config, RawNode};
 use slog::Logger;
 
@@ -46,13 +48,12 @@ use self::outgoing::{Compaction, Outgoing};
 use self::snapshot_request::SnapshotRequest;
 use self::writer::{Next, Pace, ReadyWriter};
 use super::driving::batching;
+use super::driving::guards::MAX_INFLIGHT;
 use super::driving::pending_writes::size_in_log;
 use crate::Flush;
-use crate::groups::{KeyScope, Position};
+use crate::groups::KeyScope;
 use crate::raft::store::raft_shared::Drive;
-use crate::raft::{
-    Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy, Start, StartProblem,
-};
+use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, Start, StartProblem};
 
 pub use self::checkpoints::CheckpointBatch;
 pub use self::members::ChangeOutcome;
@@ -60,10 +61,11 @@ pub use self::work::Work;
 
 /// The Ready loop for one `RawNode`, which stays yours.
 ///
-/// Call `tick`, `step`, `propose` and the like on the `RawNode` as before. Afterwards, call
-/// [`ReadyLoop::next`] until it returns `None`, and do the [`Work`] that it returns. Do not call
-/// `ready`, `advance` or `apply_conf_change`. The manual (`docs/start/raft-storage.md`) has a
-/// complete program.
+/// Give raft its input with [`ReadyLoop::step`], [`ReadyLoop::propose`] and
+/// [`ReadyLoop::campaign`], which refuse what would make raft panic. Call `tick` and the rest on
+/// the `RawNode`. Afterwards, call [`ReadyLoop::next`] until it returns `None`, and do the [`Work`]
+/// that it returns. Do not call `ready`, `advance` or `apply_conf_change`. The manual
+/// (`docs/start/raft-storage.md`) has a complete program.
 ///
 /// The loop stores entries, HardState, members and snapshots with one fsync for each Ready that
 /// needs one, and holds each message back until its writes are durable. It asks for checkpoints,
@@ -165,7 +167,11 @@ impl ReadyLoop {
         logger: &Logger,
         drive: Drive,
     ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let from_start = Config { applied: start.applied, ..config.clone() };
+        let from_start = Config {
+            applied: start.applied,
+            max_inflight_msgs: config.max_inflight_msgs.min(MAX_INFLIGHT),
+            ..config.clone()
+        };
         let mut raw = RawNode::new(&from_start, SafeStorage::new(storage.for_ready_loop()), logger)
             .map_err(|e| start::invalid_config(storage.id(), &e))?;
         storage.shared().log().start_purger()?;
@@ -192,7 +198,7 @@ impl ReadyLoop {
     /// # Errors
     /// [`Error::Log`] if a read or a write fails; [`Error::EntryTooLarge`]; [`Error::NoSuchGroup`]
     /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
-    /// [`Error::SnapshotNotReceived`].
+    /// [`Error::SnapshotNotReceived`], [`Error::LostData`].
     pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
         self.run(raw, |writer, raw| Ok(write_next(writer, raw, Pace::Wait) || writer.wait_for_oldest(raw)?))
     }
@@ -236,9 +242,14 @@ impl ReadyLoop {
     }
 
     /// Whether the loop has no work and no write in flight, so that only another call of the
-    /// `RawNode` can give it some.
+    /// `RawNode` or more input can give it some. A tick is work while the loop waits to repeat a
+    /// snapshot, or its request for a checkpoint.
     #[must_use]
     pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
+        let has_timer = self.requests.is_unanswered() || self.outgoing.has_transfers();
+        if has_timer && self.clock.has_ticks(&raw.raft) {
+            return false;
+        }
         self.is_drained && self.writer.is_idle(raw) && self.writer.check(raw).is_ok()
     }
 
@@ -271,28 +282,6 @@ impl ReadyLoop {
         batching::submit_all(writes, Flush::Now);
     }
 
-    /// Passes a snapshot message to raft whose data was [streamed](GroupStorage::stream_snapshots)
-    /// into `received`. If raft accepts it, [`Work::Restore`] has only the metadata: read the data
-    /// from [`GroupStorage::snapshot_source`].
-    ///
-    /// # Errors
-    /// Those of `RawNode::step`; [`Error::OtherSnapshot`] if `received` does not match the message.
-    pub fn step_snapshot(
-        &mut self,
-        raw: &mut RawNode<SafeStorage>,
-        message: Message,
-        received: ReceivedSnapshot,
-    ) -> ::raft::Result<()> {
-        let metadata = message.get_snapshot().get_metadata();
-        let at = Position { index: metadata.index, term: metadata.term };
-        received.check(Some(self.writer.storage().as_group()), at, metadata.get_conf_state())?;
-        raw.step(message)?;
-        if raw.snap().is_some_and(|pending| pending.get_metadata().index == at.index) {
-            self.writer.set_received(received);
-        }
-        Ok(())
-    }
-
     /// Calls `make_progress` until there is work, or until it returns `false`.
     fn run(
         &mut self,
@@ -312,6 +301,7 @@ impl ReadyLoop {
             }
         };
         let work = next().map_err(|e| self.writer.fail(e))?;
+        self.clock.skip(&raw.raft);
         self.is_drained = work.is_none();
         Ok(work)
     }
@@ -342,7 +332,7 @@ impl ReadyLoop {
         if raw.snap().is_some() {
             // No vote request could be sent, so an election would only raise the term.
             raw.raft.election_elapsed = 0;
-            self.clock.take_ticks(&raw.raft);
+            self.clock.skip(&raw.raft);
         }
         self.requests.advance(ticks);
         self.outgoing.advance(raw, ticks, self.requests.interval());

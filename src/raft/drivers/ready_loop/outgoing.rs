@@ -1,18 +1,24 @@
 //! What a leader owes its lagging members: another snapshot for a lost one, and the entries that
 //! they need next.
 
+use std::sync::Arc;
+
 use ::raft::eraftpb::Message;
 use ::raft::{INVALID_INDEX, Progress, ProgressState, Raft, RawNode, SnapshotStatus, StateRole};
 
-use super::streamed;
 use crate::raft::drivers::driving::transfers::{HoldLimits, Sent, Transfers};
+use crate::raft::store::snapshot::placeholder;
 use crate::raft::{SafeStorage, SnapshotPolicy};
 
 /// The election timeouts that a small snapshot may take at the first attempt.
-const ELECTION_TIMEOUTS: usize = 3;
+const ELECTION_TIMEOUTS: u64 = 3;
+
+/// The election timeouts that a stream may take without progress. It may have to wait for a
+/// connection, or for other streams.
+const STREAM_ELECTION_TIMEOUTS: u64 = 10;
 
 /// A snapshot may take one more election timeout for each of this many bytes.
-const BYTES_PER_TIMEOUT: usize = 4 << 20;
+const BYTES_PER_TIMEOUT: u64 = 4 << 20;
 
 /// The most times that a deadline is doubled, in case the link is slow.
 const MAX_DOUBLINGS: u32 = 5;
@@ -73,19 +79,24 @@ impl Outgoing {
         let storage = raft.store().group();
         let providers = storage.shared().providers();
         let snapshot = message.mut_snapshot();
-        if providers.has_data_for(storage.id(), to) {
-            streamed::mark(snapshot);
+        let mut election_timeouts = ELECTION_TIMEOUTS + snapshot.data.len() as u64 / BYTES_PER_TIMEOUT;
+        let mut progress = Arc::default();
+        if providers.streams(storage.id()) {
+            // The data of an earlier message may have been replaced, or taken already.
+            let parked = providers.parked(storage.id(), to);
+            if snapshot.data.is_empty() && parked.as_ref().is_none_or(|parked| parked.len > 0) {
+                placeholder::put_in(snapshot);
+            }
+            election_timeouts = STREAM_ELECTION_TIMEOUTS;
+            if let Some(parked) = parked {
+                election_timeouts += parked.len / BYTES_PER_TIMEOUT;
+                progress = parked.progress;
+            }
         }
-        let deadline = if providers.streams(storage.id()) {
-            // An application that streams the data knows the outcome, and reports it.
-            u64::MAX
-        } else {
-            let election_timeouts = ELECTION_TIMEOUTS + snapshot.data.len() / BYTES_PER_TIMEOUT;
-            let ticks = election_timeouts.saturating_mul(raft.election_timeout()) as u64;
-            ticks.saturating_mul(1 << self.transfers.timeouts(to).min(MAX_DOUBLINGS))
-        };
+        let ticks = election_timeouts.saturating_mul(raft.election_timeout() as u64);
+        let deadline = ticks.saturating_mul(1 << self.transfers.timeouts(to).min(MAX_DOUBLINGS));
         let index = snapshot.get_metadata().index;
-        let sent = Sent { to, index, deadline, progress: Default::default(), is_view: false };
+        let sent = Sent { to, index, deadline, progress, is_view: false };
         self.transfers.begin_again(sent, raft.raft_log.first_index() - 1);
         // Raft forgets a member's request only when the application reports the outcome, and would
         // otherwise answer each acknowledgement with another snapshot. The member repeats a request
@@ -93,6 +104,10 @@ impl Outgoing {
         if let Some(peer) = raft.mut_prs().get_mut(to).filter(|peer| peer.pending_request_snapshot <= index) {
             peer.pending_request_snapshot = INVALID_INDEX;
         }
+    }
+
+    pub(super) fn has_transfers(&self) -> bool {
+        !self.transfers.is_idle()
     }
 
     /// Counts bytes of applied entries.

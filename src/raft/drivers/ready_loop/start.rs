@@ -12,6 +12,10 @@ pub(super) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
     storage.shared().check_opener()?;
     let group = storage.id();
     let refuse = |problem| Error::CannotStart { group, problem };
+    // Raft's own check doubles `election_tick`, and overflows.
+    if config.max_election_tick == 0 && config.election_tick > usize::MAX / 2 {
+        return Err(refuse(StartProblem::InvalidConfig { why: "election_tick is out of range".to_owned() }));
+    }
     config.validate().map_err(|e| invalid_config(group, &e))?;
     if let Some(owner) = storage.log().node_id().filter(|owner| *owner != config.id) {
         return Err(refuse(StartProblem::OtherNode { configured: config.id, owner }));

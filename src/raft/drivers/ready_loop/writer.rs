@@ -25,16 +25,18 @@ use ::raft::{RawNode, Ready, SoftState, StateRole};
 use super::bookkeeping::{Keys, Positions};
 use super::members::Members;
 use super::work::Work;
-use super::{incoming, joining, streamed};
+use super::{incoming, joining};
 use crate::groups::{KeyScope, Position};
 use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
+use crate::raft::drivers::driving::input::InputGuard;
 use crate::raft::drivers::driving::install::{Install, Step};
 use crate::raft::drivers::driving::pending_writes::{
     InFlight, Persists, SharedTicket, dedup_heartbeat_responses, size_in_log,
 };
 use crate::raft::drivers::driving::read_rounds::confirm_own_reads;
 use crate::raft::drivers::driving::readys::{self, Advanced, Readys};
+use crate::raft::store::snapshot::placeholder;
 use crate::raft::{Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy, WriteBatch};
 use crate::{Flush, SubmitOptions, Ticket};
 
@@ -131,6 +133,15 @@ impl ReadyWriter {
 
     pub(super) fn members(&self) -> &Members {
         &self.members
+    }
+
+    pub(super) fn guard<'a>(&'a self, raw: &'a Raw) -> InputGuard<'a, SafeStorage> {
+        InputGuard::new(&raw.raft, &self.storage, &self.persists)
+    }
+
+    /// See [`Readys::propose`].
+    pub(super) fn propose(&mut self, raw: &mut Raw, context: Vec<u8>, data: Vec<u8>) -> ::raft::Result<()> {
+        self.readys.propose(raw, context, data)
     }
 
     pub(super) fn set_received(&mut self, received: ReceivedSnapshot) {
@@ -276,18 +287,18 @@ impl ReadyWriter {
 
     /// `None` if the writer has made a write of its own instead.
     fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
-        if raw.snap().is_some() {
-            incoming::keep_later_entries(&mut raw.raft)?;
-        }
+        incoming::keep_later_entries(&mut raw.raft)?;
         if let Some(pending) = raw.snap() {
+            if self.received_for(pending).is_none() && incoming::lacks_data(&self.storage, pending) {
+                let index = pending.get_metadata().index;
+                return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
+            }
             if self.storage.snapshot_policy() == SnapshotPolicy::OnDemand {
                 match self.install.next_step(pending) {
                     Step::Announce => return Ok(Some(Content::Announcement(pending.get_metadata().clone()))),
                     Step::FinishOlder(older) => return self.finish_older_install(&older).map(|()| None),
                     Step::Wait | Step::TakeReady => {}
                 }
-            } else if self.received_for(pending).is_none() {
-                incoming::check_has_data(&self.storage, pending)?;
             }
         }
         joining::drop_log_without_members(raw);
@@ -444,9 +455,14 @@ impl ReadyWriter {
         }
         self.received = None;
         if !self.install.finish() {
-            self.work.push_back(Work::Restore(streamed::unmarked(snapshot)));
+            self.queue_restore(snapshot);
         }
         Ok(())
+    }
+
+    fn queue_restore(&mut self, mut snapshot: Snapshot) {
+        placeholder::remove_from(&mut snapshot);
+        self.work.push_back(Work::Restore(snapshot));
     }
 
     fn queue_messages(&mut self, mut messages: Vec<Message>) {
@@ -474,7 +490,7 @@ impl ReadyWriter {
             // Raft has the snapshot's members already, so no earlier change may be applied.
             None => self.queue_committed(raw),
             Some(pending) if write.follow_up.is_some() && self.install.announced(pending) => {
-                self.work.push_back(Work::Restore(streamed::unmarked(pending.clone())));
+                self.queue_restore(pending.clone());
                 self.work.push_back(Work::Checkpoint(pending.get_metadata().index));
             }
             Some(_) => {}

@@ -43,6 +43,7 @@ mod files;
 mod header;
 mod keys;
 mod new_files;
+pub(in crate::raft) mod placeholder;
 pub(in crate::raft) mod provider;
 mod source;
 #[cfg(test)]

@@ -19,6 +19,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Read};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLock};
@@ -163,6 +164,18 @@ pub struct SnapshotData {
     len: u64,
     read: u64,
     source: Source,
+    progress: Arc<DataProgress>,
+}
+
+/// The progress of a snapshot's data, as far as its sender can see.
+#[derive(Debug, Default)]
+pub(in crate::raft) struct DataProgress {
+    pub(in crate::raft) bytes: AtomicU64,
+    /// The transport has dropped the data before its end.
+    pub(in crate::raft) is_aborted: AtomicBool,
+    pub(in crate::raft) is_unreadable: AtomicBool,
+    /// The sender no longer leads.
+    pub(in crate::raft) is_obsolete: AtomicBool,
 }
 
 enum Source {
@@ -187,7 +200,11 @@ impl SnapshotData {
     /// `len` bytes from this source. If the source ends earlier, reading fails with
     /// `UnexpectedEof`; what follows them is not read.
     pub fn new(len: u64, source: impl Read + Send + 'static) -> Self {
-        SnapshotData { len, read: 0, source: Source::Program(Mutex::new(Box::new(source))) }
+        SnapshotData::of(len, Source::Program(Mutex::new(Box::new(source))))
+    }
+
+    fn of(len: u64, source: Source) -> Self {
+        SnapshotData { len, read: 0, source, progress: Arc::default() }
     }
 
     /// The [length](SnapshotData::len) of data whose end has not been read yet.
@@ -197,8 +214,7 @@ impl SnapshotData {
     /// All bytes up to the end of this source.
     #[doc(hidden)]
     pub fn of_unknown_length(source: impl Read + Send + 'static) -> Self {
-        let source = Source::Unbounded(Mutex::new(Box::new(source)));
-        SnapshotData { len: SnapshotData::UNKNOWN_LENGTH, read: 0, source }
+        SnapshotData::of(SnapshotData::UNKNOWN_LENGTH, Source::Unbounded(Mutex::new(Box::new(source))))
     }
 
     /// Wraps in-memory data.
@@ -208,7 +224,17 @@ impl SnapshotData {
     }
 
     pub(crate) fn from_file(source: SnapshotSource) -> Self {
-        SnapshotData { len: source.len(), read: 0, source: Source::File(Box::new(source)) }
+        SnapshotData::of(source.len(), Source::File(Box::new(source)))
+    }
+
+    /// Shows how far the data has been read, also after it was dropped.
+    pub(in crate::raft) fn progress(&self) -> &Arc<DataProgress> {
+        &self.progress
+    }
+
+    /// Drops the data without reporting its transfer as aborted.
+    pub(in crate::raft) fn postpone(mut self) {
+        self.progress = Arc::default();
     }
 
     /// The index at which the snapshot was saved, if it comes from a file.
@@ -250,6 +276,26 @@ impl SnapshotData {
 
 impl Read for SnapshotData {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let outcome = self.read_source(buf);
+        match &outcome {
+            Ok(_) => self.progress.bytes.store(self.read, Ordering::Relaxed),
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+            Err(_) => self.progress.is_unreadable.store(true, Ordering::Relaxed),
+        }
+        outcome
+    }
+}
+
+impl Drop for SnapshotData {
+    fn drop(&mut self) {
+        if self.remaining() > 0 {
+            self.progress.is_aborted.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+impl SnapshotData {
+    fn read_source(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let wanted = usize::try_from(self.remaining()).unwrap_or(usize::MAX).min(buf.len());
         let buf = buf.get_mut(..wanted).unwrap_or_default();
         let n = match &mut self.source {
@@ -271,6 +317,12 @@ impl Read for SnapshotData {
         self.read += n as u64;
         Ok(n)
     }
+}
+
+/// What a driver sees of the data that waits for its sender.
+pub(in crate::raft) struct Parked {
+    pub(in crate::raft) len: u64,
+    pub(in crate::raft) progress: Arc<DataProgress>,
 }
 
 /// The snapshot providers of all groups in a log, and the data of outgoing snapshots, which is
@@ -342,13 +394,11 @@ impl Providers {
         }
     }
 
-    /// Whether data waits for the sender of a snapshot to this member.
-    pub(crate) fn has_data_for(&self, group: u64, to: u64) -> bool {
+    /// The data that waits for the sender of a snapshot to this member.
+    pub(in crate::raft) fn parked(&self, group: u64, to: u64) -> Option<Parked> {
         let streaming = self.streaming.lock();
-        streaming
-            .get(&group)
-            .and_then(|waiting| waiting.get(&to))
-            .is_some_and(|waiting| !waiting.data.is_empty())
+        let data = &streaming.get(&group)?.get(&to)?.data;
+        Some(Parked { len: data.len(), progress: Arc::clone(data.progress()) })
     }
 
     pub(crate) fn take(&self, group: u64, to: u64, at: Position) -> Option<SnapshotData> {

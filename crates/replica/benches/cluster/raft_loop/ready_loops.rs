@@ -82,7 +82,7 @@ impl ReadyLoops {
                 ready_loop.set_waker(&mut raw, &waker);
             }
             if is_first_leader(id, group) {
-                raw.campaign()?;
+                ready_loop.campaign(&mut raw)?;
             }
             with_input.push(Box::new(Member {
                 group,
@@ -122,12 +122,13 @@ impl ReadyLoops {
         match input {
             Input::Messages(messages) => {
                 for GroupMessage { group, message } in messages {
-                    self.touch(group).raw.step(message)?;
+                    let member = self.touch(group);
+                    member.ready_loop.step(&mut member.raw, message)?;
                 }
             }
             Input::Command { group, command, reply } => {
                 let member = self.touch(group);
-                member.raw.propose(Vec::new(), command)?;
+                member.ready_loop.propose(&mut member.raw, Vec::new(), command)?;
                 member.replies.push_back(reply);
             }
             Input::Woken { group } => _ = self.touch(group),

@@ -136,7 +136,7 @@ impl Node {
         let log = &self.raft.raft_log;
         let (corrupt, wanted) = self.healing.overdue(log.committed).next()?;
         let has_changed = self.configurations.newest_index() > 0;
-        if self.log_unsettled() || (has_changed && !self.peers().is_subset(&wanted.replied)) {
+        if self.guard().is_log_unsettled() || (has_changed && !self.peers().is_subset(&wanted.replied)) {
             return None;
         }
         let bound = |conf: &ConfState| {

@@ -48,11 +48,14 @@ impl Node {
     pub fn propose_conf_change(&mut self, change: ConfChangeV2, timeout: Duration) -> NodeResult<Proposal> {
         self.check_leader()?;
         self.check_change(&change)?;
+        let context = self.proposals.next_context();
         // Do not encode a change with an oversized context just to measure it: that would copy the
         // context.
-        let is_oversized = change.context.len() as u64 > self.config.max_entry_size;
-        let size = if is_oversized { change.context.len() } else { encode_change(&change).len() };
-        self.propose_entry(size, timeout, |raft, context| raft.propose_conf_change(context, change))
+        if change.context.len() as u64 > self.config.max_entry_size {
+            self.check_proposal(context.as_bytes(), &change.context)?;
+        }
+        self.check_proposal(context.as_bytes(), &encode_change(&change))?;
+        self.propose_entry(context, timeout, |raft, context| raft.propose_conf_change(context, change))
     }
 
     /// The group's configuration in effect at this node.

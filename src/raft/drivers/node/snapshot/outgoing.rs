@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{INVALID_INDEX, ProgressState, SnapshotStatus, StateRole};
 
-use crate::raft::drivers::driving::transfers::{DataProgress, Lost, Sent, Transfers};
+use crate::raft::drivers::driving::transfers::{Lost, Sent, Transfers};
 use crate::raft::drivers::node::error::NodeResult;
 use crate::raft::drivers::node::{Node, trace};
 use crate::raft::store::codec::conf_state::is_listed;
@@ -28,7 +28,6 @@ use crate::raft::{Error, SnapshotData};
 pub struct OutgoingSnapshot {
     message: Message,
     data: SnapshotData,
-    progress: Arc<DataProgress>,
     /// See [`Outgoing::corrupt`].
     corrupt: Arc<AtomicU64>,
 }
@@ -77,15 +76,15 @@ impl OutgoingSnapshot {
     /// Closes the snapshot without failing its transfer. The node waits for
     /// [`Node::report_snapshot`], after which it offers a snapshot again.
     #[doc(hidden)]
-    pub fn postpone(mut self) {
-        self.progress = Arc::default();
+    pub fn postpone(self) {
+        self.data.postpone();
     }
 
     /// Whether the sender has stopped leading, so that the member would discard the snapshot.
     #[doc(hidden)]
     #[must_use]
     pub fn is_obsolete(&self) -> bool {
-        self.progress.is_obsolete.load(Ordering::Relaxed)
+        self.data.progress().is_obsolete.load(Ordering::Relaxed)
     }
 
     /// The message with all data in it, for a small snapshot; the receiver gives it to
@@ -106,24 +105,12 @@ impl OutgoingSnapshot {
 
 impl Read for OutgoingSnapshot {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let n = self.data.read(buf).inspect_err(|e| {
-            let is_lasting = e.kind() != io::ErrorKind::Interrupted;
-            self.progress.is_unreadable.fetch_or(is_lasting, Ordering::Relaxed);
+        self.data.read(buf).inspect_err(|e| {
             let cause = e.get_ref().and_then(|cause| cause.downcast_ref());
             if matches!(cause, Some(Error::Log(cause)) if shows_corrupt_snapshot(cause)) {
                 self.corrupt.store(self.message.get_snapshot().get_metadata().index, Ordering::Relaxed);
             }
-        })?;
-        self.progress.bytes.fetch_add(n as u64, Ordering::Relaxed);
-        Ok(n)
-    }
-}
-
-impl Drop for OutgoingSnapshot {
-    fn drop(&mut self) {
-        if self.data.remaining() > 0 {
-            self.progress.is_aborted.store(true, Ordering::Relaxed);
-        }
+        })
     }
 }
 
@@ -158,7 +145,7 @@ impl Outgoing {
             to: snapshot.to(),
             index: snapshot.index(),
             deadline,
-            progress: Arc::clone(&snapshot.progress),
+            progress: Arc::clone(snapshot.data.progress()),
             is_view: snapshot.len() == SnapshotData::UNKNOWN_LENGTH,
         });
         snapshot
@@ -170,7 +157,7 @@ impl Outgoing {
         message: Message,
         data: SnapshotData,
     ) -> OutgoingSnapshot {
-        OutgoingSnapshot { message, data, progress: Arc::default(), corrupt: Arc::clone(&self.corrupt) }
+        OutgoingSnapshot { message, data, corrupt: Arc::clone(&self.corrupt) }
     }
 
     /// Whether [`Outgoing::take_corrupt`] would return an index.

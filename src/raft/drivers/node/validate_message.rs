@@ -1,0 +1,77 @@
+//! A node's part in the checks of incoming messages: the requests that it does not forward, its own
+//! limit on entries, and the snapshots of peers. [`InputGuard`] has the checks that raft needs.
+
+use ::raft::eraftpb::{Entry, Message, MessageType};
+
+use super::Node;
+use super::error::{NodeError, NodeResult};
+use super::healing::exchange_snapshots::is_peer_snapshot;
+use super::raw_node::NodeLog;
+use crate::raft::drivers::driving::input::InputGuard;
+use crate::raft::drivers::driving::refusal::Refusal;
+
+impl Node {
+    pub(super) fn guard(&self) -> InputGuard<'_, NodeLog> {
+        InputGuard::new(&self.raft, &self.storage, &self.persists)
+    }
+
+    /// Returns an error if the message must not be passed to raft.
+    pub(super) fn check_message(&self, m: &Message) -> NodeResult<()> {
+        let guard = self.guard();
+        guard.check_envelope(m).map_err(NodeError::of_refusal)?;
+        self.check_entry_sizes(&m.entries)?;
+        let checked = match m.get_msg_type() {
+            MessageType::MsgPropose => {
+                guard.refuse(m, "a proposal must be made at the leader; nodes do not forward it")
+            }
+            MessageType::MsgTransferLeader => guard.refuse(m, "leadership must be transferred at the leader"),
+            MessageType::MsgSnapshot if is_peer_snapshot(m) => guard.check_snapshot(m, m.log_term),
+            _ => guard.check_content(m),
+        };
+        checked.map_err(NodeError::of_refusal)?;
+        if is_peer_snapshot(m) {
+            return self.check_adoptable(m.get_snapshot().get_metadata());
+        }
+        if m.get_msg_type() == MessageType::MsgSnapshot && (self.is_installing() || self.is_adopting()) {
+            return Err(NodeError::NotNow {
+                group: self.group,
+                why: "the state machine is installing another snapshot; report when it has done so",
+            });
+        }
+        Ok(())
+    }
+
+    fn check_entry_sizes(&self, entries: &[Entry]) -> NodeResult<()> {
+        let max = self.config.max_entry_size;
+        match entries.iter().map(|entry| (entry.data.len() + entry.context.len()) as u64).max() {
+            Some(size) if size > max => Err(NodeError::EntryTooLarge { group: self.group, size, max }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl NodeError {
+    pub(super) fn of_refusal(refusal: Refusal) -> NodeError {
+        match refusal {
+            Refusal::WrongNode { group, to, id } => NodeError::WrongNode { group, to, id },
+            Refusal::InvalidMessage { group, from, kind, why } => {
+                NodeError::Refused { group, from, kind, why }
+            }
+            Refusal::UnknownType { group, from, .. } => {
+                NodeError::Refused { group, from, kind: MessageType::MsgHup, why: "its real type is unknown" }
+            }
+            Refusal::UnknownPeer { group, peer } => NodeError::UnknownPeer { group, peer },
+            Refusal::Diverged { group, from, index } => NodeError::Diverged { group, from, index },
+            Refusal::EntryTooLarge { group, size, max } => NodeError::EntryTooLarge { group, size, max },
+            Refusal::SnapshotWithoutData { group, from, .. } => NodeError::Refused {
+                group,
+                from,
+                kind: MessageType::MsgSnapshot,
+                why: "its data is streamed, so it must go to `Node::receive_snapshot`",
+            },
+            Refusal::ProposalDropped { group } => NodeError::of_raft(group, &::raft::Error::ProposalDropped),
+            Refusal::NotNow { group, why } => NodeError::NotNow { group, why },
+            Refusal::Stopped(cause) => NodeError::Storage(cause),
+        }
+    }
+}

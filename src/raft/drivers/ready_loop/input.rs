@@ -1,0 +1,161 @@
+//! The calls through which messages, proposals and elections reach raft.
+
+use ::raft::eraftpb::{Message, MessageType};
+use ::raft::{RawNode, StateRole, StorageError};
+
+use super::{ReadyLoop, incoming};
+use crate::groups::Position;
+use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
+use crate::raft::drivers::driving::refusal::Refusal;
+use crate::raft::store::snapshot::placeholder;
+use crate::raft::{Error, Forgotten, ReceivedSnapshot, SafeStorage};
+
+/// Giving raft its input.
+impl ReadyLoop {
+    /// Passes a peer's message to raft, like `RawNode::step`, unless raft would panic at it or the
+    /// log could not store its entries. Then take the loop's work.
+    ///
+    /// If the message proves that this member has lost data which it had acknowledged, the loop
+    /// stops with [`Error::LostData`]. It waits until that is recorded in the log.
+    ///
+    /// # Errors
+    /// The message was dropped, and raft is unchanged.
+    pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, mut message: Message) -> Result<(), Refusal> {
+        self.check_running(raw)?;
+        self.writer.guard(raw).check_envelope(&message)?;
+        if message.get_msg_type() == MessageType::MsgSnapshot {
+            let snapshot = message.mut_snapshot();
+            if incoming::lacks_data(self.writer.storage(), snapshot) {
+                placeholder::put_in(snapshot);
+            } else {
+                placeholder::remove_from(snapshot);
+            }
+        }
+        self.step_content(raw, message)
+    }
+
+    /// Like [`ReadyLoop::step`], for a snapshot whose data was
+    /// [streamed](crate::raft::GroupStorage::stream_snapshots) into `received`. If raft accepts it,
+    /// [`Work::Restore`](super::Work::Restore) has only the metadata: read the data from
+    /// [`GroupStorage::snapshot_source`](crate::raft::GroupStorage::snapshot_source).
+    ///
+    /// # Errors
+    /// A storage error that wraps [`Error::OtherSnapshot`] if `received` does not match the
+    /// message, or else a [`Refusal`].
+    pub fn step_snapshot(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        mut message: Message,
+        received: ReceivedSnapshot,
+    ) -> ::raft::Result<()> {
+        let metadata = message.get_snapshot().get_metadata();
+        let at = Position { index: metadata.index, term: metadata.term };
+        received.check(Some(self.writer.storage().as_group()), at, metadata.get_conf_state())?;
+        // The loop's next call returns the error.
+        if self.check_running(raw).is_err() {
+            return Ok(());
+        }
+        placeholder::remove_from(message.mut_snapshot());
+        let stepped =
+            self.writer.guard(raw).check_envelope(&message).and_then(|()| self.step_content(raw, message));
+        stepped.map_err(|refusal| StorageError::Other(Box::new(refusal)))?;
+        if raw.snap().is_some_and(|pending| pending.get_metadata().index == at.index) {
+            self.writer.set_received(received);
+        }
+        Ok(())
+    }
+
+    /// Proposes a command, like `RawNode::propose`, unless the log could not store it. A follower
+    /// forwards it to the leader. Then take the loop's work.
+    ///
+    /// A leader sends the proposals since the loop's last call together, in messages of at most
+    /// `Config::max_size_per_msg` bytes.
+    ///
+    /// # Errors
+    /// [`Refusal::EntryTooLarge`], [`Refusal::ProposalDropped`], [`Refusal::Stopped`]. Nothing was
+    /// appended or forwarded.
+    pub fn propose(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        context: Vec<u8>,
+        data: Vec<u8>,
+    ) -> Result<(), Refusal> {
+        self.check_running(raw)?;
+        self.writer.guard(raw).check_entry(&context, &data)?;
+        self.writer.propose(raw, context, data).map_err(|_| self.proposal_dropped())
+    }
+
+    /// Starts an election, like `RawNode::campaign`. Then take the loop's work. A leader does
+    /// nothing, and so does a member that has yet to apply a committed change of the members.
+    ///
+    /// # Errors
+    /// [`Refusal::NotNow`] if this member is not a voter, while it stores a snapshot, or while it
+    /// is the only voter and writes entries; [`Refusal::Stopped`].
+    pub fn campaign(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<(), Refusal> {
+        self.check_running(raw)?;
+        if raw.raft.state == StateRole::Leader {
+            return Ok(());
+        }
+        let guard = self.writer.guard(raw);
+        guard.check_is_voter()?;
+        guard.check_may_elect()?;
+        self.call_raft(raw, RawNode::campaign)
+    }
+
+    /// Steps a message whose envelope was checked.
+    fn step_content(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
+        // The checks need the whole log, also after a direct call of `RawNode::step`.
+        incoming::keep_later_entries(&mut raw.raft).map_err(|e| self.stop(e))?;
+        let guard = self.writer.guard(raw);
+        guard.check_content(&message)?;
+        if guard.must_ignore(&message) {
+            return Ok(());
+        }
+        if message.get_msg_type() == MessageType::MsgTimeoutNow {
+            guard.check_may_elect()?;
+        }
+        if let Some(proof) = find_proof(&raw.raft, &message) {
+            let lost = Error::LostData { group: self.writer.storage().id(), from: message.from };
+            let error = self.mark_data_loss(proof, raw.raft.term).err().unwrap_or(lost);
+            return Err(self.stop(error));
+        }
+        self.call_raft(raw, |raw| raw.step(message))
+    }
+
+    /// Makes a call that may restart the timer from which the loop reads the ticks.
+    fn call_raft(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        call: impl FnOnce(&mut RawNode<SafeStorage>) -> ::raft::Result<()>,
+    ) -> Result<(), Refusal> {
+        self.clock.count(&raw.raft);
+        let outcome = call(raw);
+        self.clock.skip(&raw.raft);
+        // The checks leave raft no other error.
+        debug_assert!(matches!(outcome, Ok(()) | Err(::raft::Error::ProposalDropped)), "{outcome:?}");
+        outcome.map_err(|_| self.proposal_dropped())
+    }
+
+    /// Durably marks the group, so that a service manager cannot restart it into an election.
+    fn mark_data_loss(&self, proof: Proof, term: u64) -> Result<(), Error> {
+        let storage = self.writer.storage();
+        let forgotten = Forgotten { index: proof.index, term: proof.term.max(term), is_final: false };
+        let ticket = storage.submit_until_admitted(crate::Flush::ByCaller, |batch| {
+            batch.set_forgotten(storage.id(), Some(forgotten))
+        })?;
+        ticket.wait()?;
+        Ok(())
+    }
+
+    fn check_running(&mut self, raw: &RawNode<SafeStorage>) -> Result<(), Refusal> {
+        self.check(raw).map_err(|e| self.stop(e))
+    }
+
+    fn stop(&mut self, error: Error) -> Refusal {
+        Refusal::Stopped(self.writer.fail(error))
+    }
+
+    fn proposal_dropped(&self) -> Refusal {
+        Refusal::ProposalDropped { group: self.writer.storage().id() }
+    }
+}
