@@ -1,14 +1,16 @@
 //! The guide's `Member`, for both kinds of state machine. The files in `guide/` are the guide's own
 //! source.
 
+use raft::eraftpb::Message;
 use raft::{Config, RawNode};
-use seawall::raft::{GroupStorage, ReadyLoop, Result, SafeStorage, Work, slog};
+use seawall::raft::{GroupStorage, ReadyLoop, Refusal, Result, SafeStorage, Work, slog};
 
 use super::app::App;
 
 mod in_memory {
     use super::App;
     include!("guide/member.rs");
+    include!("guide/input.rs");
     include!("guide/in_memory.rs");
     include!("guide/pipelined.rs");
     include!("guide/many_groups.rs");
@@ -17,13 +19,15 @@ mod in_memory {
 mod database {
     use super::App;
     include!("guide/member.rs");
+    include!("guide/input.rs");
     include!("guide/database.rs");
     include!("guide/pipelined.rs");
 }
 
 /// The code that the guide must show.
-pub const GUIDE: [&str; 5] = [
+pub const GUIDE: [&str; 6] = [
     include_str!("guide/member.rs"),
+    include_str!("guide/input.rs"),
     include_str!("guide/in_memory.rs"),
     include_str!("guide/database.rs"),
     include_str!("guide/pipelined.rs"),
@@ -72,6 +76,14 @@ impl Member {
         either!(self, member => {
             Parts { raw: &mut member.raw, ready_loop: &mut member.ready_loop, app: &mut member.app }
         })
+    }
+
+    pub fn step(&mut self, message: Message) -> Result<(), Refusal> {
+        either!(self, member => member.step(message))
+    }
+
+    pub fn propose(&mut self, command: Vec<u8>) -> Result<(), Refusal> {
+        either!(self, member => member.propose(command))
     }
 
     pub fn run(&mut self) -> Result<()> {
