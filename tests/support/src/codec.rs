@@ -51,3 +51,26 @@ impl Codec for Xor {
         }
     }
 }
+
+/// Pads each payload to a multiple of 256 bytes, as a cipher that hides lengths does.
+#[derive(Clone, Copy, Debug)]
+pub struct Padding;
+
+impl Codec for Padding {
+    fn id(&self) -> NonZeroU16 {
+        NonZeroU16::new(XOR + 1).unwrap()
+    }
+
+    fn encode(&self, payload: &[&[u8]], out: &mut Vec<u8>) -> bool {
+        payload.iter().for_each(|part| out.extend_from_slice(part));
+        let padding = 255 - out.len() % 256;
+        out.resize(out.len() + padding + 1, padding as u8);
+        true
+    }
+
+    fn decode(&self, stored: &[u8], _: usize, out: &mut Vec<u8>) -> Result<(), DecodeError> {
+        let (padding, padded) = stored.split_last().unwrap();
+        out.extend_from_slice(&padded[..padded.len() - usize::from(*padding)]);
+        Ok(())
+    }
+}

@@ -102,9 +102,14 @@ impl Cluster {
     /// Proposes many commands to one group, or some to each, without a write in between.
     pub(super) fn burst(&mut self, group: u64) -> Checked {
         let all: Vec<u64> = self.groups.keys().copied().collect();
-        let (groups, count) = if flip(&mut self.rng) { (vec![group], 12) } else { (all, 2) };
+        let (groups, count, bytes) = match self.rng.below(5) {
+            0 | 1 => (vec![group], 12, 1900),
+            2 | 3 => (all, 2, 1900),
+            // With padding, these are more than a small segment holds.
+            _ => (vec![group], 80, 8),
+        };
         for group in groups {
-            (0..count).try_for_each(|_| self.propose_bytes(group, 1900).map(drop))?;
+            (0..count).try_for_each(|_| self.propose_bytes(group, bytes).map(drop))?;
         }
         Ok(())
     }

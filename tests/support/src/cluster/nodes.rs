@@ -80,6 +80,9 @@ impl Cluster {
             plan.config.check_quorum = setup.check_quorum;
             setup.ready_loop = Some(plan);
         }
+        if mix != Mix::Faults {
+            setup.widen(&mut rng);
+        }
         let mut keeping = || match rng.below(4) {
             // A state machine that survived the disk rollback would detect it before the checks do.
             _ if sabotage == Sabotage::Rollback => Persistence::Nothing,
@@ -91,10 +94,7 @@ impl Cluster {
         let mut processes: BTreeMap<u64, Process> =
             (1..=nodes).map(|id| (id, Process::new(id, setup.clone(), keeping()))).collect();
         if setup.ready_loop.as_ref().is_some_and(|plan| plan.streams_snapshots) && !mix.has_threads() {
-            // A database receives its snapshots by itself, and prost cannot mark a streamed one.
-            let forgetful = processes.get_mut(&nodes).unwrap();
-            forgetful.forgets_streaming =
-                cfg!(feature = "raft-protobuf") && forgetful.keeping != Persistence::OnDemand;
+            processes.get_mut(&nodes).unwrap().forgets_streaming = true;
         }
         let groups: BTreeMap<u64, ConfState> = (1..).zip(mix.draw_groups(nodes, &mut rng)).collect();
         let mut oracle = Oracle::default();

@@ -72,6 +72,8 @@ pub enum Style {
 pub struct LoopPlan {
     pub config: Config,
     pub style: Style,
+    /// Whether it calls `step`, `propose` and `campaign` on the `RawNode`, and not on the loop.
+    pub calls_raw_node: bool,
     pub checkpoint_every: u64,
     pub streams_snapshots: bool,
     /// Whether it tells raft the fate of a snapshot that it sends inside a message.
@@ -82,13 +84,13 @@ pub struct LoopPlan {
 
 impl LoopPlan {
     pub fn draw(mix: Mix, rng: &mut Rng) -> LoopPlan {
-        let max_size_per_msg = pick(rng, &[0, 1 << 10, 16 << 10, 1 << 20]);
+        let max_size_per_msg = pick(rng, &[0, 1 << 10, 16 << 10, NO_LIMIT]);
         let config = Config {
             election_tick: 10,
             heartbeat_tick: pick(rng, &[1, 2]),
             max_size_per_msg,
-            max_inflight_msgs: pick(rng, &[1, 4, 256]),
-            max_committed_size_per_ready: pick(rng, &[1, 4 << 10, NO_LIMIT]),
+            max_inflight_msgs: pick(rng, &[1, 4, 256, usize::MAX]),
+            max_committed_size_per_ready: pick(rng, &[0, 1, 4 << 10, NO_LIMIT]),
             max_uncommitted_size: pick(rng, &[max_size_per_msg.max(32 << 10), NO_LIMIT]),
             batch_append: flip(rng),
             skip_bcast_commit: flip(rng),
@@ -99,6 +101,7 @@ impl LoopPlan {
             config,
             // The guide's checkpoints wait for the disk.
             style: if mix.has_threads() { Style::ApplyThread } else { style },
+            calls_raw_node: rng.below(3) == 0,
             checkpoint_every: pick(rng, &[1 << 10, 8 << 10, 32 << 10]),
             streams_snapshots: rng.below(3) == 0,
             reports_snapshots: flip(rng),

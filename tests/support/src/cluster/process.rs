@@ -13,10 +13,11 @@ use seawall::raft::{GroupStorage, Node, NodeConfig, NodeError, RaftLog, RaftOpti
 use super::database::{Database, Databases};
 use super::driver::{Driver, Item};
 use super::machine::Machine;
-use super::plan::LoopPlan;
+use super::plan::{LoopPlan, flip, pick};
 use super::read_faults::{ReadFaultDisk, ReadFaults};
 use super::ready_loop::{App, LoopDriver};
 use super::real_stalls::Woken;
+use crate::codec::Padding;
 use crate::gated_disk::Gate;
 use crate::intercepted_disk::InterceptedDisk;
 
@@ -45,6 +46,13 @@ pub struct Setup {
     pub check_quorum: bool,
     pub repairs: bool,
     pub has_threads: bool,
+    /// Whether the log's codec enlarges small entries several times.
+    pub pads: bool,
+    /// Raft's priority of each process.
+    pub priorities: [i64; 5],
+    /// The limits of a `Node`.
+    pub max_message_size: u64,
+    pub max_unwritten_size: u64,
     /// Set if `ReadyLoop`s drive the groups.
     pub ready_loop: Option<LoopPlan>,
 }
@@ -64,7 +72,23 @@ impl Setup {
             check_quorum,
             repairs: false,
             has_threads: false,
+            pads: false,
+            priorities: [0; 5],
+            max_message_size: 1500,
+            max_unwritten_size: 4096,
             ready_loop: None,
+        }
+    }
+
+    /// Draws the options that only the wider mixes vary.
+    pub fn widen(&mut self, rng: &mut Rng) {
+        self.pads = rng.below(3) == 0;
+        self.max_message_size = pick(rng, &[1, 1500, 1 << 20]);
+        self.max_unwritten_size = pick(rng, &[4096, u64::MAX]);
+        // Raft panics at priorities in term 0, unless the driver sees the messages.
+        let calls_raw_node = self.ready_loop.as_ref().is_some_and(|plan| plan.calls_raw_node);
+        if flip(rng) && !calls_raw_node {
+            self.priorities = [0; 5].map(|_| pick(rng, &[i64::MIN, 0, 0, 1, i64::MAX]));
         }
     }
 
@@ -77,6 +101,9 @@ impl Setup {
         let mut wal = Options::new().segment_size(self.segment).mmap(false).threads(self.has_threads);
         if self.has_threads {
             wal = wal.max_staged_size(8 << 10);
+        }
+        if self.pads {
+            wal = wal.codec(Arc::new(Padding));
         }
         if self.ready_loop.is_some() {
             // By default a burst leaves up to 16 spare files, which is the whole bound on space.
@@ -92,11 +119,12 @@ impl Setup {
             .pre_vote(self.pre_vote)
             .repair_from_peers(self.repairs)
             .check_quorum(self.check_quorum)
-            .max_message_size(1500)
+            .priority(self.priorities[id as usize - 1])
+            .max_message_size(self.max_message_size)
             .max_inflight_messages(8)
             .max_apply_size(2000)
             .max_entry_size(2048)
-            .max_unwritten_size(4096)
+            .max_unwritten_size(self.max_unwritten_size)
             .max_unapplied_size(6000)
     }
 }
@@ -223,7 +251,10 @@ impl Process {
 
     fn replica(&mut self, storage: GroupStorage, rng: &mut Rng) -> Result<Replica, NodeError> {
         match self.setup.ready_loop.clone() {
-            Some(plan) => self.start_loop(&plan, storage, rng),
+            Some(mut plan) => {
+                plan.config.priority = self.setup.priorities[self.id as usize - 1];
+                self.start_loop(&plan, storage, rng)
+            }
             None => self.start_node(storage, rng),
         }
     }
@@ -330,6 +361,13 @@ impl Process {
         self.databases = Databases::default();
         self.was_wiped.extend(&groups);
         self.to_declare.extend(groups);
+    }
+
+    /// A member of high priority can keep the others from being elected, even if it cannot win.
+    pub fn end_priorities(&mut self) {
+        self.setup.priorities = [0; 5];
+        let replicas = self.running.iter_mut().flat_map(|running| running.replicas.values_mut());
+        replicas.filter_map(|replica| replica.driver.as_loop()).for_each(LoopDriver::end_priority);
     }
 
     /// Switches to a configuration that guarantees progress, effective from the next start.

@@ -78,7 +78,8 @@ impl Cluster {
         // Both drivers wait for the disk while they store a snapshot.
         self.drive(id, Drive::All(Pace::Wait))?;
         let Some(running) = &self.processes[&id].running else { return Ok(()) };
-        if running.replicas.values().any(|replica| replica.driver.status().is_installing) || self.is_hung(id) {
+        if running.replicas.values().any(|replica| replica.driver.status().is_installing) || self.is_hung(id)
+        {
             return Ok(());
         }
         self.hang(id);

@@ -32,7 +32,8 @@ impl Cluster {
 
     /// Measures some of the episodes, because that takes longer than their random steps.
     pub(super) fn measure(&mut self) -> Checked {
-        let is_small = self.groups.len() <= 3 && self.processes[&1].setup.segment <= 32 << 10;
+        let setup = &self.processes[&1].setup;
+        let is_small = self.groups.len() <= 3 && setup.segment <= 32 << 10;
         if self.mix != Mix::Wide(DriverKind::ReadyLoop) || !is_small || self.rng.below(3) > 0 {
             return Ok(());
         }

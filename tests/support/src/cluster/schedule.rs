@@ -58,6 +58,7 @@ impl Cluster {
             Action::SpoilCheckpoint => self.spoil_checkpoint(id, group),
             Action::RequestSnapshot => self.call_loop(id, group, LoopDriver::request_snapshot),
             Action::WriteKey => self.call_loop(id, group, LoopDriver::write_key),
+            Action::Forward => self.call_loop(id, group, LoopDriver::forward_proposal),
             fault => return self.inject(fault, id, group),
         }
         Ok(())

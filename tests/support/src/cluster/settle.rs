@@ -43,6 +43,7 @@ impl Cluster {
         let process = self.processes.get_mut(&id).unwrap();
         let is_well = process.running.is_some() && process.read_faults.group().is_none();
         process.read_faults.cure();
+        process.end_priorities();
         if self.mix == Mix::Wide(DriverKind::ReadyLoop) && is_well && !self.faulty.may_fail(id) {
             return Ok(());
         }

@@ -44,6 +44,8 @@ pub enum Action {
     RequestSnapshot,
     StrayReady,
     WriteKey,
+    /// A follower gets a proposal, and forwards it.
+    Forward,
 }
 
 /// Frequencies of the events.
@@ -123,6 +125,7 @@ fn widen(weights: &mut Vec<(Action, u64)>, rng: &mut Rng) {
         (Action::RequestSnapshot, 20),
         (Action::StrayReady, 10),
         (Action::WriteKey, 80),
+        (Action::Forward, 60),
     ]);
     for (_, weight) in weights.iter_mut().filter(|(_, weight)| *weight < 100) {
         *weight *= pick(rng, &[0, 1, 1, 3]);

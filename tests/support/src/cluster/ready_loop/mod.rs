@@ -8,10 +8,10 @@ mod requests;
 use std::collections::VecDeque;
 use std::io::Write as _;
 
-use raft::eraftpb::{ConfChangeV2, ConfState, EntryType, MessageType};
+use raft::eraftpb::{ConfChangeV2, ConfState, EntryType, Message, MessageType};
 use raft::{Config, SnapshotStatus, StateRole};
 use seawall::io::sim::Rng;
-use seawall::raft::{Error, GroupStorage, NodeResult, ReadyLoop, Result, Work, slog};
+use seawall::raft::{Error, GroupStorage, NodeResult, ReadyLoop, Refusal, Result, Work, slog};
 
 use self::checkpoints::Unfinished;
 use self::member::{Member, Parts};
@@ -316,8 +316,8 @@ impl LoopDriver {
         std::mem::replace(app.handout(), Handout::of(raw.store().group().id()))
     }
 
-    /// The guide's rule for the only voter: it must not campaign with entries that the loop has not
-    /// seen.
+    /// The guide's rule for direct calls: the only voter must not start an election with entries
+    /// that the loop has not seen.
     fn may_start_election(&self) -> bool {
         let raft = &self.member.raw().raft;
         let is_only_voter = raft.prs().conf().voters().ids().iter().all(|id| id == raft.id);
@@ -326,9 +326,51 @@ impl LoopDriver {
         !self.has_failed && !would_panic
     }
 
-    fn proposed(&self, outcome: raft::Result<()>) -> Option<Proposed> {
+    fn proposed(&self, is_accepted: bool) -> Option<Proposed> {
         let index = self.member.raw().raft.raft_log.last_index();
-        outcome.ok().map(|()| Proposed { index, handle: None })
+        is_accepted.then_some(Proposed { index, handle: None })
+    }
+
+    pub fn end_priority(&mut self) {
+        self.member.parts().raw.set_priority(0);
+    }
+
+    pub fn forward_proposal(&mut self) {
+        if self.member.raw().raft.state != StateRole::Leader && !self.has_failed {
+            drop(self.propose(b"forwarded".to_vec()));
+        }
+    }
+
+    fn step_message(&mut self, message: Message) -> Result<()> {
+        if self.plan.calls_raw_node {
+            drop(self.member.parts().raw.step(message));
+            return Ok(());
+        }
+        match self.member.step(message) {
+            Err(Refusal::SnapshotWithoutData { group, index, .. }) => {
+                // The refusal's advice.
+                self.member.parts().app.stream_snapshots();
+                return Err(Error::SnapshotNotReceived { group, index });
+            }
+            outcome => self.check_refusal(outcome),
+        }
+        Ok(())
+    }
+
+    /// Among correct peers, only timing explains a refusal. The next drive shows why a loop has
+    /// stopped.
+    fn check_refusal(&mut self, outcome: Result<(), Refusal>) {
+        match outcome {
+            Ok(())
+            | Err(
+                Refusal::UnknownPeer { .. }
+                | Refusal::NotNow { .. }
+                | Refusal::ProposalDropped { .. }
+                | Refusal::Stopped(_)
+                | Refusal::InvalidMessage { why: "it answers a request that has not been sent", .. },
+            ) => {}
+            Err(refusal) => self.complain(Kind::Unexplained, refusal.to_string()),
+        }
     }
 
     fn step_streamed(&mut self, envelope: Envelope, data: Vec<u8>) -> Result<()> {
@@ -337,11 +379,10 @@ impl LoopDriver {
         let metadata = message.get_snapshot().get_metadata();
         if app.is_database() {
             app.receive(metadata.index, data);
-            drop(raw.step(message));
-            return Ok(());
+            return self.step_message(message);
         }
         match raw.store().group().snapshot_receiver(metadata) {
-            Err(Error::SnapshotOutOfDate { .. }) => drop(raw.step(message)),
+            Err(Error::SnapshotOutOfDate { .. }) => self.step_message(message)?,
             receiver => {
                 let mut receiver = receiver?;
                 // `finish` returns the error of a failed write.
@@ -439,24 +480,28 @@ impl Driver for LoopDriver {
 
     fn step(&mut self, mut envelope: Envelope) -> NodeResult<()> {
         let starts_election = envelope.message.get_msg_type() == MessageType::MsgTimeoutNow;
-        if self.has_failed || (starts_election && !self.may_start_election()) {
+        if self.has_failed || (self.plan.calls_raw_node && starts_election && !self.may_start_election()) {
             return Ok(());
         }
         match envelope.streamed.take() {
             Some(data) if self.member.parts().app.streams_snapshots() => {
                 self.step_streamed(envelope, data)?
             }
-            _ => drop(self.member.parts().raw.step(envelope.message)),
+            _ => self.step_message(envelope.message)?,
         }
         self.note_role();
         Ok(())
     }
 
     fn campaign(&mut self) -> NodeResult<()> {
-        if self.may_start_election() && self.member.raw().raft.promotable() {
+        if !self.plan.calls_raw_node {
+            let Parts { raw, ready_loop, .. } = self.member.parts();
+            let outcome = ready_loop.campaign(raw);
+            self.check_refusal(outcome);
+        } else if self.may_start_election() && self.member.raw().raft.promotable() {
             drop(self.member.parts().raw.campaign());
-            self.note_role();
         }
+        self.note_role();
         Ok(())
     }
 
@@ -478,13 +523,16 @@ impl Driver for LoopDriver {
     }
 
     fn propose(&mut self, data: Vec<u8>) -> NodeResult<Option<Proposed>> {
-        let outcome = self.member.parts().raw.propose(vec![], data);
-        Ok(self.proposed(outcome))
+        let is_accepted = match self.plan.calls_raw_node {
+            true => self.member.parts().raw.propose(vec![], data).is_ok(),
+            false => self.member.propose(data).is_ok(),
+        };
+        Ok(self.proposed(is_accepted))
     }
 
     fn propose_change(&mut self, change: ConfChangeV2) -> NodeResult<Option<Proposed>> {
         let outcome = self.member.parts().raw.propose_conf_change(vec![], change);
-        Ok(self.proposed(outcome))
+        Ok(self.proposed(outcome.is_ok()))
     }
 
     fn read_index(&mut self) -> NodeResult<ReadKey> {
