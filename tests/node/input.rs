@@ -6,6 +6,8 @@ use seawall::raft::{Node, NodeConfig, NodeError, RaftOptions};
 use seawall_test_support::node::{GROUP, Group, LARGE, Member, SMALL, SOON, change, open_log};
 use seawall_test_support::search::cases;
 
+use crate::arbitrary_messages::any_message;
+
 fn message(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     let mut m = Message::default();
     m.set_msg_type(kind);
@@ -279,6 +281,19 @@ fn invalid_timings_and_limits_are_refused() {
     one.start(config.heartbeat_tick(2).election_tick(20)).unwrap();
 }
 
+/// Raft would reject the request in term 0, and panics at a response without a term.
+#[test]
+fn pre_vote_of_lower_priority_is_ignored_in_term_0() {
+    let mut two = Member::new(2, &[1, 2, 3], &[]);
+    two.start(NodeConfig::new(2).priority(1)).unwrap();
+    let mut request = message(MessageType::MsgRequestPreVote, 1, 2, 1);
+    two.node().step(request.clone()).unwrap();
+    assert_eq!(two.settle(), []);
+    request.priority = 1;
+    two.node().step(request).unwrap();
+    assert!(matches!(&two.settle()[..], [response] if !response.reject));
+}
+
 #[test]
 fn fixed_election_timeout_is_exact() {
     for ticks in [10, 13, 19] {
@@ -345,59 +360,24 @@ enum Step {
     Open,
 }
 
-fn any_message() -> impl Strategy<Value = Message> {
-    let small = prop_oneof![8 => 0..12_u64, 1 => Just(u64::MAX), 1 => Just(1 << 62)];
-    let numbers = proptest::collection::vec(small, 8);
-    let entries = proptest::collection::vec((0..12_u64, 0..6_u64, any::<bool>()), 0..4);
-    let snapshot = proptest::option::of((0..14_u64, 0..6_u64, proptest::collection::vec(0..5_u64, 0..4)));
-    (0..19_i32, numbers, entries, any::<bool>(), snapshot, any::<bool>()).prop_map(
-        |(kind, n, entries, reject, snapshot, in_order)| {
-            let kind = [
-                MessageType::MsgHup,
-                MessageType::MsgBeat,
-                MessageType::MsgPropose,
-                MessageType::MsgAppend,
-                MessageType::MsgAppendResponse,
-                MessageType::MsgRequestVote,
-                MessageType::MsgRequestVoteResponse,
-                MessageType::MsgSnapshot,
-                MessageType::MsgHeartbeat,
-                MessageType::MsgHeartbeatResponse,
-                MessageType::MsgUnreachable,
-                MessageType::MsgSnapStatus,
-                MessageType::MsgCheckQuorum,
-                MessageType::MsgTransferLeader,
-                MessageType::MsgTimeoutNow,
-                MessageType::MsgReadIndex,
-                MessageType::MsgReadIndexResp,
-                MessageType::MsgRequestPreVote,
-                MessageType::MsgRequestPreVoteResponse,
-            ][kind as usize];
-            let mut m = message(kind, n[0] % 5, if n[1] > 8 { 3 } else { 2 }, n[2]);
-            m.index = n[3];
-            m.log_term = n[4];
-            m.commit = n[5];
-            m.commit_term = n[6];
-            m.reject_hint = n[7];
-            m.reject = reject;
-            let built = entries.iter().enumerate().map(|(i, (index, term, change))| {
-                let index = if in_order { m.index.saturating_add(1 + i as u64) } else { *index };
-                let mut e = entry(index, if in_order { m.term } else { *term });
-                if *change {
-                    e.set_entry_type(raft::eraftpb::EntryType::EntryConfChangeV2);
-                }
-                e
-            });
-            let built: Vec<Entry> = built.collect();
-            m.set_entries(built.into());
-            if let Some((index, term, voters)) = snapshot {
-                let mut s = Snapshot::default();
-                s.mut_metadata().index = index;
-                s.mut_metadata().term = term;
-                s.mut_metadata().set_conf_state(ConfState::from((voters, vec![])));
-                m.set_snapshot(s);
-            }
-            m
+/// Draws each option that reaches raft, at times with an extreme value.
+fn any_config() -> impl Strategy<Value = NodeConfig> {
+    let bytes = || prop::sample::select(vec![1, 1000, u64::MAX - 1, u64::MAX]);
+    let ticks = prop::sample::select(vec![10, 10, 10, usize::MAX / 4, usize::MAX]);
+    let in_flight = prop::sample::select(vec![1, 256, 1 << 24, usize::MAX]);
+    let priority = prop::sample::select(vec![i64::MIN, 0, 0, 1, i64::MAX]);
+    (ticks, [bytes(), bytes(), bytes()], in_flight, priority, any::<[bool; 3]>()).prop_map(
+        |(ticks, bytes, in_flight, priority, flags)| {
+            NodeConfig::new(2)
+                .election_tick(ticks)
+                .election_timeout(if flags[2] { ticks..usize::MAX } else { 0..0 })
+                .max_message_size(bytes[0].min(bytes[1]))
+                .max_uncommitted_size(bytes[1])
+                .max_apply_size(bytes[2])
+                .max_inflight_messages(in_flight)
+                .priority(priority)
+                .pre_vote(flags[0])
+                .check_quorum(flags[1])
         },
     )
 }
@@ -423,9 +403,14 @@ proptest! {
     fn arbitrary_messages_never_panic(
         steps in proptest::collection::vec(any_step(), 1..60),
         single in any::<bool>(),
+        config in any_config(),
     ) {
         let voters: &[u64] = if single { &[2] } else { &[1, 2, 3] };
         let mut two = Member::with_segments(2, voters, &[4], 1 << 18);
+        match two.start(config) {
+            Err(NodeError::InvalidConfig { .. }) => two.start(NodeConfig::new(2)).unwrap(),
+            started => started.unwrap(),
+        }
         for step in steps {
             match step {
                 Step::Message(m) => drop(two.node().step(m)),

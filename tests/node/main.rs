@@ -1,6 +1,7 @@
 //! Tests of `Node`, the raft driver.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
+mod arbitrary_messages;
 mod batching;
 mod cold_reads;
 mod data_loss;
@@ -14,5 +15,6 @@ mod joining;
 mod proposals;
 mod recover;
 mod restart;
+mod sizes;
 mod snapshots;
 mod standby;

@@ -4,15 +4,29 @@ use std::sync::{Arc, mpsc};
 use std::task::Waker;
 
 use raft::Config;
-use raft::eraftpb::{ConfChangeType, MessageType};
-use seawall::io::sim::SimDisk;
-use seawall::raft::{RaftLog, RaftOptions};
+use raft::eraftpb::{ConfChangeType, ConfState, EntryType, MessageType};
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{RaftLog, RaftOptions, ReadyLoop};
 use seawall::{Batch, Options};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
-use seawall_test_support::raft::conf;
+use seawall_test_support::raft::{conf, entry};
 
-use super::member::{Member, Wakes, exchange};
+use super::member::{Member, Wakes, append_after, exchange};
 use super::{GROUP, SEGMENT, options};
+
+fn stall_with_a_full_buffer(log: &RaftLog, gate: &Gate) {
+    gate.close_all();
+    let filler = |bytes| {
+        let mut batch = Batch::new();
+        batch.push(vec![0; bytes]);
+        batch
+    };
+    drop(log.wal().submit(filler(1)).unwrap());
+    gate.await_hanging(1);
+    for bytes in [1000, 1] {
+        while log.wal().try_submit(filler(bytes)).is_ok() {}
+    }
+}
 
 /// A leader with a waker, and its follower.
 struct Pair {
@@ -48,18 +62,7 @@ impl Pair {
 
     /// Stalls the disk and fills the buffer, and then runs the leader on a thread that must return.
     fn run_while_stalled(&mut self) {
-        self.gate.close_all();
-        let wal = self.log.wal();
-        let filler = |bytes| {
-            let mut batch = Batch::new();
-            batch.push(vec![0; bytes]);
-            batch
-        };
-        drop(wal.submit(filler(1)).unwrap());
-        self.gate.await_hanging(1);
-        for bytes in [1000, 1] {
-            while wal.try_submit(filler(bytes)).is_ok() {}
-        }
+        stall_with_a_full_buffer(&self.log, &self.gate);
         let (done, is_done) = mpsc::channel();
         std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -93,6 +96,50 @@ fn a_commit_index_holds_back_neither_entries_nor_heartbeats() {
     assert!(pair.leader.outbox.iter().any(|message| message.get_msg_type() == MessageType::MsgHeartbeat));
     pair.run_when_woken();
     assert_eq!(pair.leader.storage().hard_state().commit, 2);
+}
+
+/// Raft applies a change of the members only once it is committed, and accepts the next only after
+/// that. A member that has stored the second without the commit of the first restarts two
+/// configurations behind, and can win with a minority.
+#[test]
+fn a_postponed_commit_index_is_stored_no_later_than_the_next_entry() {
+    let promotion = |index: u64| {
+        let mut promotion = entry(index, 1);
+        promotion.set_entry_type(EntryType::EntryConfChange);
+        // A `ConfChange` that adds the voter 4 or 5.
+        promotion.data = vec![0x18, 3 + index as u8].into();
+        promotion
+    };
+    let disk = SimDisk::new();
+    let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let log = RaftOptions::new().wal(wal).open_on(hanging).unwrap();
+    let mut follower = Member::on(2, &log, &ConfState::from((vec![1, 2, 3], vec![4, 5])));
+    follower.saves_checkpoints = false;
+    follower.ready_loop.set_waker(&mut follower.raw, &Waker::from(Arc::new(Wakes::default())));
+
+    gate.close_all();
+    follower.raw.step(append_after(0, &[promotion(1)], 0)).unwrap();
+    follower.run_without_waiting();
+    stall_with_a_full_buffer(&log, &gate);
+    // The key waits for buffer space too, even where a commit index alone would be exempt.
+    follower.ready_loop.put(GROUP, b"key", b"value").unwrap();
+    follower.raw.step(append_after(1, &[], 1)).unwrap();
+    follower.run_without_waiting();
+    assert_eq!(follower.storage().hard_state().commit, 0);
+    follower.raw.step(append_after(1, &[promotion(2)], 1)).unwrap();
+    gate.open();
+    while follower.storage().recovered().last_index < 2 {
+        log.sync().unwrap();
+        ReadyLoop::submit_all([(&mut follower.ready_loop, &mut follower.raw)]);
+    }
+    log.sync().unwrap();
+
+    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
+    let mut restarted = Member::on(2, &left, &ConfState::default());
+    restarted.run();
+    assert_eq!(restarted.storage().recovered().last_index, 2);
+    assert!(restarted.storage().conf_state().voters.contains(&4));
 }
 
 #[test]

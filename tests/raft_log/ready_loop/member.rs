@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Wake;
 use std::time::{Duration, Instant};
 
-use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Message, MessageType};
+use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType};
 use raft::{Config, RawNode};
 use seawall::io::sim::SimDisk;
-use seawall::raft::{GroupStorage, RaftLog, ReadyLoop, SafeStorage, Work};
+use seawall::raft::{GroupStorage, RaftLog, ReadyLoop, Refusal, SafeStorage, Work};
+use seawall_test_support::raft::{entry, snapshot};
 
 use super::{GROUP, options};
 
@@ -77,6 +78,18 @@ impl Member {
         }
     }
 
+    pub fn step(&mut self, message: Message) -> Result<(), Refusal> {
+        self.ready_loop.step(&mut self.raw, message)
+    }
+
+    pub fn propose(&mut self, context: &[u8], data: &[u8]) -> Result<(), Refusal> {
+        self.ready_loop.propose(&mut self.raw, context.to_vec(), data.to_vec())
+    }
+
+    pub fn campaign(&mut self) -> Result<(), Refusal> {
+        self.ready_loop.campaign(&mut self.raw)
+    }
+
     pub fn lead(&mut self) {
         self.raw.campaign().unwrap();
         self.run();
@@ -121,6 +134,50 @@ pub fn exchange(leader: &mut Member, other: &mut Member, heartbeats: usize) {
             leader.run();
         }
     }
+}
+
+/// Delivers messages among these members, through their loops, until none is left. Returns copies
+/// of them.
+pub fn settle(members: &mut [&mut Member]) -> Vec<Message> {
+    let mut delivered = Vec::new();
+    loop {
+        members.iter_mut().for_each(|member| member.run());
+        let messages: Vec<Message> = members.iter_mut().flat_map(|member| member.outbox.drain(..)).collect();
+        if messages.is_empty() {
+            return delivered;
+        }
+        for message in messages {
+            if let Some(receiver) = members.iter_mut().find(|member| member.raw.raft.id == message.to) {
+                delivered.push(message.clone());
+                receiver.step(message).unwrap();
+            }
+        }
+    }
+}
+
+/// A member whose log is a snapshot at 5 and the acknowledged entry 6, which it does not know to be
+/// committed.
+pub fn after_a_split() -> Member {
+    let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut batch = log.batch();
+    batch.create_group(GROUP, &ConfState::default()).unwrap();
+    batch.install_snapshot(GROUP, &snapshot(5, 1, &[1, 2])).unwrap();
+    log.commit(batch).unwrap();
+    let mut member = Member::start(&Config::new(2), log.group(GROUP).unwrap());
+    member.raw.step(append_after(5, &[entry(6, 1)], 0)).unwrap();
+    member.run();
+    assert_eq!(member.outbox.pop().map(|response| response.index), Some(6));
+    member
+}
+
+/// The leader's append of `entries` after the entry at `index`.
+pub fn append_after(index: u64, entries: &[Entry], commit: u64) -> Message {
+    let mut append = from_leader(MessageType::MsgAppend);
+    append.index = index;
+    append.log_term = index.min(1);
+    append.commit = commit;
+    append.entries = entries.iter().cloned().collect();
+    append
 }
 
 pub fn voter_and_learner() -> ConfState {

@@ -1,13 +1,18 @@
 //! Scripted cases of `ReadyLoop`. Its random search is in `tests/raft_under_faults.rs`.
 
+#[path = "../../node/arbitrary_messages.rs"]
+mod arbitrary_messages;
 mod backpressure;
 mod cases;
 mod checkpoints;
+mod input;
 mod many_groups;
 mod member;
 mod members;
 mod released;
 mod safety;
+mod sizes;
+mod snapshots;
 
 use seawall::Options;
 use seawall::raft::RaftOptions;

@@ -2,32 +2,14 @@
 
 use std::sync::Arc;
 
+use raft::StateRole;
 use raft::eraftpb::{ConfState, Message, MessageType};
-use raft::{Config, StateRole};
 use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, RaftOptions, Work};
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
 
-use super::member::{Member, exchange, from_leader};
+use super::member::{Member, after_a_split, append_after, exchange, from_leader, settle};
 use super::{GROUP, options};
-
-/// Delivers messages among these members until none is left, and returns copies of them.
-fn settle(members: &mut [&mut Member]) -> Vec<Message> {
-    let mut delivered = Vec::new();
-    loop {
-        members.iter_mut().for_each(|member| member.run());
-        let messages: Vec<Message> = members.iter_mut().flat_map(|member| member.outbox.drain(..)).collect();
-        if messages.is_empty() {
-            return delivered;
-        }
-        for message in messages {
-            if let Some(receiver) = members.iter_mut().find(|member| member.raw.raft.id == message.to) {
-                delivered.push(message.clone());
-                receiver.raw.step(message).unwrap();
-            }
-        }
-    }
-}
 
 #[test]
 fn a_repeated_read_request_does_not_let_a_deposed_leader_answer() {
@@ -57,25 +39,6 @@ fn the_only_voter_of_a_joint_configuration_answers_a_read() {
     assert!(matches!(&member.take_work()[..], [Work::Reads(reads)] if reads[0].request_ctx == b"read"));
 }
 
-/// A member whose log is a snapshot at 5 and the acknowledged entry 6, which it does not know to be
-/// committed.
-fn after_a_split() -> Member {
-    let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
-    let mut batch = log.batch();
-    batch.create_group(GROUP, &ConfState::default()).unwrap();
-    batch.install_snapshot(GROUP, &snapshot(5, 1, &[1, 2])).unwrap();
-    log.commit(batch).unwrap();
-    let mut member = Member::start(&Config::new(2), log.group(GROUP).unwrap());
-    let mut append = from_leader(MessageType::MsgAppend);
-    append.index = 5;
-    append.log_term = 1;
-    append.entries.push(entry(6, 1));
-    member.raw.step(append).unwrap();
-    member.run();
-    assert_eq!(member.outbox.pop().map(|response| response.index), Some(6));
-    member
-}
-
 #[test]
 fn a_replayed_split_keeps_an_acknowledged_entry() {
     let log = after_a_split().storage().log();
@@ -98,37 +61,16 @@ fn a_late_snapshot_after_a_request_keeps_an_acknowledged_entry() {
 }
 
 #[test]
-#[cfg(feature = "raft-protobuf")]
-fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
-    use protobuf::Message as _;
-    for state in [&b"a"[..], b""] {
-        let mut leader = Member::new(1, &conf(&[1]));
-        leader.storage().stream_snapshots();
-        leader.lead();
-        leader.commit(state);
-        leader.add_learner(2);
-        let mut joiner = Member::new(2, &ConfState::default());
-        let mut outcome = Ok(());
-        for _ in 0..10 {
-            leader.raw.tick();
-            leader.run();
-            for message in leader.outbox.drain(..) {
-                joiner
-                    .raw
-                    .step(Message::parse_from_bytes(&message.write_to_bytes().unwrap()).unwrap())
-                    .unwrap();
-            }
-            outcome = joiner.try_run();
-            joiner.send_to(&mut leader);
-        }
-        // An empty state needs no stream.
-        assert_eq!(
-            matches!(outcome, Err(Error::SnapshotNotReceived { .. })),
-            !state.is_empty(),
-            "{outcome:?}"
-        );
-        assert_eq!(joiner.storage().recovered().snapshot.is_some(), state.is_empty());
-    }
+fn a_late_snapshot_after_a_request_withdraws_the_acknowledgement_of_an_unwritten_entry() {
+    let mut member = after_a_split();
+    member.raw.step(append_after(6, &[entry(7, 1)], 0)).unwrap();
+    member.raw.request_snapshot().unwrap();
+    let mut late = from_leader(MessageType::MsgSnapshot);
+    late.set_snapshot(snapshot(5, 1, &[1, 2]));
+    member.raw.step(late).unwrap();
+    member.run();
+    let stored = member.storage().durable_index();
+    assert!(member.outbox.iter().all(|response| response.reject || response.index <= stored));
 }
 
 #[test]

@@ -1,0 +1,179 @@
+//! A snapshot that is lost, lacks its data or cannot be installed is noticed.
+
+use std::io::Read as _;
+use std::sync::Arc;
+
+use raft::eraftpb::{ConfState, Message, MessageType};
+use raft::{Config, ProgressState};
+use seawall::io::sim::SimDisk;
+use seawall::raft::{
+    Error, Provided, ReadyLoop, Refusal, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Work,
+};
+use seawall_test_support::raft::{conf, snapshot};
+
+use super::member::{Member, from_leader, logger, settle};
+use super::{GROUP, options};
+
+struct NoSnapshots;
+
+impl SnapshotProvider for NoSnapshots {
+    fn provide(&self, _: &SnapshotRequest) -> Provided {
+        Provided::BeingMade
+    }
+}
+
+fn database(members: ConfState) -> Member {
+    let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
+    let storage = log.create_group_with(GROUP, members, SnapshotPolicy::OnDemand).unwrap();
+    storage.set_snapshot_provider(Arc::new(NoSnapshots));
+    let (raw, ready_loop) =
+        ReadyLoop::start_durable(&Config::new(2), storage, &logger(), &Default::default()).unwrap();
+    Member { raw, ready_loop, state: Vec::new(), outbox: Vec::new(), saves_checkpoints: false }
+}
+
+fn is_snapshot(message: &mut Message) -> bool {
+    message.get_msg_type() == MessageType::MsgSnapshot
+}
+
+/// A leader that streams its snapshots, and the message of one for its new learner.
+fn sending_leader(state: &[u8]) -> (Member, Message) {
+    let mut leader = Member::new(1, &conf(&[1]));
+    leader.storage().stream_snapshots();
+    leader.state = state.to_vec();
+    leader.lead();
+    leader.add_learner(2);
+    let mut joiner = Member::new(2, &ConfState::default());
+    loop {
+        leader.raw.tick();
+        leader.run();
+        let sent = leader.outbox.extract_if(.., is_snapshot).next();
+        if let Some(message) = sent {
+            return (leader, message);
+        }
+        leader.send_to(&mut joiner);
+        joiner.run();
+        joiner.send_to(&mut leader);
+    }
+}
+
+/// What a transport with a message type of its own delivers.
+fn copied(message: &Message) -> Message {
+    let mut copy = from_leader(MessageType::MsgSnapshot);
+    copy.mut_snapshot().set_metadata(message.get_snapshot().get_metadata().clone());
+    copy.mut_snapshot().data.clone_from(&message.get_snapshot().data);
+    copy
+}
+
+#[test]
+fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
+    let (_leader, message) = sending_leader(b"state");
+    for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
+        let refusal = receiver.step(copied(&message)).unwrap_err();
+        assert!(matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. }), "{refusal}");
+        receiver.run();
+        receiver.raw.step(copied(&message)).unwrap();
+        assert!(matches!(receiver.try_run(), Err(Error::SnapshotNotReceived { .. })));
+        assert_eq!((receiver.ready_loop.applied(), receiver.storage().recovered().last_index), (0, 0));
+    }
+}
+
+#[test]
+fn a_loop_of_ones_own_cannot_store_a_streamed_snapshot_without_its_data() {
+    let (_leader, message) = sending_leader(b"state");
+    let log = Member::new(2, &ConfState::default()).storage().log();
+    let staged = log.batch().install_snapshot(GROUP, copied(&message).get_snapshot());
+    assert!(matches!(staged, Err(Error::SnapshotNotReceived { .. })), "{staged:?}");
+}
+
+#[test]
+fn an_empty_state_needs_no_stream() {
+    let (_leader, message) = sending_leader(b"");
+    let mut receiver = Member::new(2, &ConfState::default());
+    receiver.step(copied(&message)).unwrap();
+    receiver.run();
+    assert_eq!(receiver.storage().recovered().snapshot, Some((2, 1)));
+}
+
+#[test]
+fn a_database_that_streams_restores_a_snapshot_without_data() {
+    let (_leader, message) = sending_leader(b"state");
+    for is_stepped_directly in [false, true] {
+        let mut receiver = database(ConfState::default());
+        receiver.storage().stream_snapshots();
+        if is_stepped_directly {
+            receiver.raw.step(copied(&message)).unwrap();
+        } else {
+            receiver.step(copied(&message)).unwrap();
+        }
+        let work = receiver.take_work();
+        assert!(matches!(&work[..], [Work::Restore(snapshot), _] if snapshot.data.is_empty()), "{work:?}");
+    }
+}
+
+#[test]
+fn a_streamed_transfer_is_lost_only_if_it_makes_no_progress() {
+    let (mut leader, message) = sending_leader(&[7; 1000]);
+    let mut data = leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()).unwrap();
+    let mut is_in_transit_after = |ticks| {
+        for _ in 0..ticks {
+            leader.raw.tick();
+            leader.run();
+        }
+        leader.raw.raft.prs().get(2).unwrap().state == ProgressState::Snapshot
+    };
+    for _ in 0..10 {
+        data.read_exact(&mut [0; 1]).unwrap();
+        assert!(is_in_transit_after(190));
+    }
+    assert!(!is_in_transit_after(20));
+}
+
+#[test]
+fn a_stream_that_is_dropped_before_its_end_is_sent_again() {
+    let (mut leader, message) = sending_leader(b"state");
+    drop(leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()));
+    leader.raw.tick();
+    leader.run();
+    assert_eq!(leader.raw.raft.prs().get(2).unwrap().state, ProgressState::Probe);
+}
+
+/// The manual's `select!` calls the loop only while it is not idle.
+#[test]
+fn a_loop_that_is_called_only_while_it_has_work_repeats_its_request_for_a_checkpoint() {
+    let mut follower = database(conf(&[1, 2]));
+    let mut message = from_leader(MessageType::MsgSnapshot);
+    message.set_snapshot(snapshot(10, 1, &[1, 2]));
+    follower.raw.step(message).unwrap();
+    let mut requests = 0;
+    for round in 0..100 {
+        if round % 2 == 0 {
+            follower.raw.step(from_leader(MessageType::MsgHeartbeat)).unwrap();
+        } else {
+            follower.raw.tick();
+        }
+        if !follower.ready_loop.is_idle(&follower.raw) {
+            requests +=
+                follower.take_work().iter().filter(|work| matches!(work, Work::Checkpoint(10))).count();
+        }
+    }
+    assert_eq!(requests, 2);
+}
+
+#[test]
+fn a_heartbeat_between_a_tick_and_the_next_drive_does_not_hide_the_tick() {
+    let [mut leader, mut follower] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
+    leader.campaign().unwrap();
+    settle(&mut [&mut leader, &mut follower]);
+    follower.saves_checkpoints = false;
+    leader.add_learner(3);
+    settle(&mut [&mut leader, &mut follower]);
+    // This checkpoint fails.
+    drop(follower.ready_loop.snapshot_sink(2).unwrap());
+    follower.saves_checkpoints = true;
+    for _ in 0..25 {
+        follower.raw.tick();
+        follower.step(from_leader(MessageType::MsgHeartbeat)).unwrap();
+        follower.run();
+    }
+    assert_eq!(follower.storage().recovered().snapshot, Some((2, 1)));
+}
