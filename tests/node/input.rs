@@ -411,6 +411,8 @@ proptest! {
             Err(NodeError::InvalidConfig { .. }) => two.start(NodeConfig::new(2)).unwrap(),
             started => started.unwrap(),
         }
+        // The first write needs a new segment, for which it would wait at a shut gate.
+        two.log().create_group(GROUP + 1, ConfState::default()).unwrap();
         for step in steps {
             match step {
                 Step::Message(m) => drop(two.node().step(m)),

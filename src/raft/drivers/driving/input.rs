@@ -113,7 +113,7 @@ impl<S: Storage> InputGuard<'_, S> {
 
     /// Guards the getters of the prost codec, which panic at a number that their enum lacks.
     #[cfg(not(feature = "raft-protobuf"))]
-    fn check_types(&self, m: &Message) -> Checked {
+    pub(in crate::raft) fn check_types(&self, m: &Message) -> Checked {
         if !MessageType::is_valid(m.msg_type) {
             return Err(Refusal::UnknownType { group: self.group(), from: m.from, kind: m.msg_type });
         }

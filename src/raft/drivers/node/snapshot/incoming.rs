@@ -355,7 +355,8 @@ impl Node {
     /// Checks the message of a snapshot whose data is about to be received.
     fn check_incoming(&self, message: &mut Message) -> NodeResult<()> {
         self.alive()?;
-        self.guard().check_envelope(message).map_err(NodeError::of_refusal)?;
+        #[cfg(not(feature = "raft-protobuf"))]
+        self.guard().check_types(message).map_err(NodeError::of_refusal)?;
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return Err(NodeError::Refused {
                 group: self.group,
