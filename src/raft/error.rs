@@ -482,8 +482,8 @@ pub enum Error {
         group: u64,
     },
 
-    /// The application has passed the message of a streamed snapshot to `RawNode::step` or to a
-    /// batch, without its data. Nothing was installed.
+    /// The application has passed the message of a streamed snapshot to `RawNode::step`, without its
+    /// data. Nothing was installed.
     #[error(
         "group {group} streams its snapshots, but raft was given the one at {index} without its data: receive the data \
          with `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`"
@@ -496,8 +496,8 @@ pub enum Error {
     },
 
     /// A message to a [`ReadyLoop`](super::ReadyLoop) has proved that this member's directory was
-    /// emptied, swapped or restored. The loop has stopped, and has marked the group so that it does
-    /// not start again.
+    /// emptied, swapped or restored. The loop has stopped. Unless the sender is a stranger to the
+    /// group, the loop has also marked the group so that it does not start again.
     #[error(
         "group {group}: node {from} has proof that this member has lost entries or votes that it had acknowledged, so \
          it must not vote. Find out what happened to its directory, and replace the member"

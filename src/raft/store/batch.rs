@@ -11,7 +11,7 @@ use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
 use super::raft_shared::RaftShared;
-use super::snapshot::{Meta, NewFiles, placeholder};
+use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
 use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 use super::validate_batch::{Extent, View};
@@ -566,9 +566,6 @@ impl WriteBatch {
                     let file = received.file();
                     self.received.push(received);
                     file
-                }
-                None if placeholder::is_in(snapshot) => {
-                    return Err(Error::SnapshotNotReceived { group, index: at.index });
                 }
                 None => {
                     let directory = self.shared.snapshots();

@@ -25,10 +25,8 @@ impl GroupStorage {
     }
 
     /// Enables snapshot streaming for this group until the log is closed. Raft's snapshot messages
-    /// then lack the data; the sender gets it from [`GroupStorage::take_snapshot`]. A
-    /// [`Node`](crate::raft::Node) does this automatically. A
-    /// [`ReadyLoop`](crate::raft::ReadyLoop) puts a short placeholder into the message's `data`, so
-    /// that no receiver takes it for an empty state.
+    /// then carry no data; the sender gets it from [`GroupStorage::take_snapshot`]. A
+    /// [`Node`](crate::raft::Node) does this automatically.
     ///
     /// With your own `RawNode` loop, in short (`docs/embed/large-snapshots.md` has all steps):
     ///

@@ -163,6 +163,39 @@ fn a_ready_that_is_larger_than_a_batch_is_written_as_space_allows() {
     assert_eq!(pair.follower.state, Vec::from_iter(0..40));
 }
 
+#[test]
+fn the_commit_index_of_an_entry_that_fills_a_batch_waits_without_blocking() {
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let log = RaftOptions::new().wal(wal).open_on(disk).unwrap();
+    let mut follower = Member::on(2, &log, &conf(&[1, 2]));
+    follower.step(append_after(0, &[entry(1, 1)], 1)).unwrap();
+    follower.run();
+    let wakes = Arc::new(Wakes::default());
+    follower.ready_loop.set_waker(&mut follower.raw, &Waker::from(Arc::clone(&wakes)));
+    let mut large = entry(2, 1);
+    large.data = vec![7; log.wal().max_record_size() as usize].into();
+    follower.step(append_after(1, &[large], 2)).unwrap();
+
+    // Segments are prepared, but no entry becomes durable.
+    gate.close("fdatasync", ".seg");
+    let (done, is_done) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for _ in 0..100 {
+                follower.run_without_waiting();
+                std::thread::sleep(std::time::Duration::from_millis(1));
+            }
+            done.send(()).unwrap();
+        });
+        let has_returned = is_done.recv_timeout(DEADLINE).is_ok();
+        gate.open();
+        assert!(has_returned, "`try_next` blocks");
+    });
+    follower.run();
+    assert_eq!((follower.ready_loop.applied(), follower.storage().hard_state().commit), (2, 2));
+}
+
 /// The loop waits for buffer space before it submits. That wait must not swallow the error.
 #[test]
 fn a_segment_that_cannot_be_prepared_fails_a_loop_with_a_waker() {

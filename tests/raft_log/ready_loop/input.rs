@@ -7,7 +7,7 @@ use raft::ReadOnlyOption::{LeaseBased, Safe};
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{Config, StateRole};
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
+use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem, Work};
 use seawall_test_support::raft::{conf, entry, snapshot};
 use seawall_test_support::search::cases;
 
@@ -53,6 +53,32 @@ fn a_member_that_was_emptied_stops_and_does_not_start_again() {
     let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
     let started = ReadyLoop::start(&Config::new(2), left.group(GROUP).unwrap(), &logger());
     assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+}
+
+/// Such a message may be a late one for a removed group that had the same id.
+#[test]
+fn a_strangers_heartbeat_beyond_the_log_stops_a_member_only_until_its_restart() {
+    let mut member = Member::new(2, &conf(&[2, 3]));
+    assert!(matches!(member.step(heartbeat(5)), Err(Refusal::Stopped(Error::LostData { .. }))));
+    let storage = member.storage();
+    drop(member);
+    Member::start(&Config::new(2), storage).run();
+}
+
+#[test]
+fn a_read_may_have_a_context_that_looks_like_a_label() {
+    let [mut leader, mut follower] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
+    leader.campaign().unwrap();
+    settle(&mut [&mut leader, &mut follower]);
+    let contexts = [1_u64, 3, 2].map(|number| [*b"\0seawall", number.to_le_bytes()].concat());
+    contexts.iter().for_each(|context| leader.raw.read_index(context.clone()));
+    leader.run();
+    leader.send_to(&mut follower);
+    follower.run();
+    follower.send_to(&mut leader);
+    let work = leader.take_work();
+    let [Work::Reads(reads)] = &work[..] else { panic!("{work:?}") };
+    assert!(reads.iter().map(|read| &read.request_ctx).eq(&contexts));
 }
 
 #[test]

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{Config, ProgressState};
 use seawall::io::sim::SimDisk;
-use seawall::raft::{
-    Error, Provided, ReadyLoop, Refusal, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Work,
-};
+use seawall::raft::{Provided, ReadyLoop, Refusal, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Work};
 use seawall_test_support::raft::{conf, snapshot};
 
 use super::member::{Member, from_leader, logger, settle};
@@ -56,42 +54,57 @@ fn sending_leader(state: &[u8]) -> (Member, Message) {
     }
 }
 
-/// What a transport with a message type of its own delivers.
+/// What a transport with a message type of its own delivers, if that has only the snapshot.
 fn copied(message: &Message) -> Message {
     let mut copy = from_leader(MessageType::MsgSnapshot);
     copy.mut_snapshot().set_metadata(message.get_snapshot().get_metadata().clone());
-    copy.mut_snapshot().data.clone_from(&message.get_snapshot().data);
     copy
 }
 
 #[test]
 fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
     let (_leader, message) = sending_leader(b"state");
+    // A receiver of an earlier release takes any data for the state.
+    assert!(message.get_snapshot().data.is_empty());
     for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
-        let refusal = receiver.step(copied(&message)).unwrap_err();
-        assert!(matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. }), "{refusal}");
+        for delivered in [message.clone(), copied(&message)] {
+            let refusal = receiver.step(delivered).unwrap_err();
+            assert!(matches!(refusal, Refusal::SnapshotWithoutData { group: GROUP, .. }), "{refusal}");
+        }
         receiver.run();
-        receiver.raw.step(copied(&message)).unwrap();
-        assert!(matches!(receiver.try_run(), Err(Error::SnapshotNotReceived { .. })));
         assert_eq!((receiver.ready_loop.applied(), receiver.storage().recovered().last_index), (0, 0));
     }
 }
 
 #[test]
-fn a_loop_of_ones_own_cannot_store_a_streamed_snapshot_without_its_data() {
-    let (_leader, message) = sending_leader(b"state");
-    let log = Member::new(2, &ConfState::default()).storage().log();
-    let staged = log.batch().install_snapshot(GROUP, copied(&message).get_snapshot());
-    assert!(matches!(staged, Err(Error::SnapshotNotReceived { .. })), "{staged:?}");
+#[cfg(feature = "raft-protobuf")]
+fn a_streamed_snapshot_stops_a_receiver_that_steps_it_directly() {
+    use protobuf::Message as _;
+    let bytes = sending_leader(b"state").1.write_to_bytes().unwrap();
+    for mut receiver in [Member::new(2, &ConfState::default()), database(ConfState::default())] {
+        receiver.raw.step(Message::parse_from_bytes(&bytes).unwrap()).unwrap();
+        assert!(matches!(receiver.try_run(), Err(seawall::raft::Error::SnapshotNotReceived { .. })));
+        assert_eq!(receiver.ready_loop.applied(), 0);
+    }
 }
 
 #[test]
-fn an_empty_state_needs_no_stream() {
-    let (_leader, message) = sending_leader(b"");
+fn an_empty_state_needs_no_data() {
+    let (_leader, streamed) = sending_leader(b"");
     let mut receiver = Member::new(2, &ConfState::default());
-    receiver.step(copied(&message)).unwrap();
+    receiver.step(streamed).unwrap();
     receiver.run();
     assert_eq!(receiver.storage().recovered().snapshot, Some((2, 1)));
+
+    let mut leader = Member::new(1, &conf(&[1]));
+    let mut joiner = Member::new(2, &ConfState::default());
+    leader.lead();
+    leader.add_learner(2);
+    for _ in 0..10 {
+        leader.raw.tick();
+        settle(&mut [&mut leader, &mut joiner]);
+    }
+    assert_eq!(joiner.storage().recovered().snapshot, Some((2, 1)));
 }
 
 #[test]
@@ -128,13 +141,17 @@ fn a_streamed_transfer_is_lost_only_if_it_makes_no_progress() {
     assert!(!is_in_transit_after(20));
 }
 
+/// The application may move the data by other means, and report the outcome later.
 #[test]
-fn a_stream_that_is_dropped_before_its_end_is_sent_again() {
+fn a_stream_that_is_dropped_unread_is_lost_at_its_deadline() {
     let (mut leader, message) = sending_leader(b"state");
     drop(leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()));
-    leader.raw.tick();
-    leader.run();
-    assert_eq!(leader.raw.raft.prs().get(2).unwrap().state, ProgressState::Probe);
+    let lost_at = (1..300).find(|_| {
+        leader.raw.tick();
+        leader.run();
+        leader.raw.raft.prs().get(2).unwrap().state == ProgressState::Probe
+    });
+    assert_eq!(lost_at, Some(201));
 }
 
 /// The manual's `select!` calls the loop only while it is not idle.

@@ -43,6 +43,10 @@ pub(in crate::raft) trait GroupWrite {
     /// Stages only the Ready's snapshot, if it has one.
     fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<()>;
 
+    /// Asks the driver to store raft's commit index with the group's next write, because the last
+    /// entry has filled its batch. Returns whether it can.
+    fn postpone_commit(&mut self) -> bool;
+
     /// Stops the group's driver, which returns the error from its next call.
     fn fail(&mut self, error: Error);
 

@@ -16,7 +16,6 @@ use crate::raft::GroupStorage;
 use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::entry::{TooLarge, check_size};
 use crate::raft::store::reconcile_state_machine::check_conf_state;
-use crate::raft::store::snapshot::placeholder;
 
 /// Upper bound for indexes and terms. Real values never reach it, and sums of values below it
 /// cannot overflow.
@@ -282,14 +281,6 @@ impl<S: Storage> InputGuard<'_, S> {
         }
         if meta.index > log.committed && log.term(log.committed).is_ok_and(|term| meta.term < term) {
             return self.refuse(m, "the snapshot's term is below that of an earlier entry committed here");
-        }
-        // Raft only answers a snapshot below its commit index, so that one needs no data.
-        if meta.index >= log.committed && placeholder::is_in(m.get_snapshot()) {
-            return Err(Refusal::SnapshotWithoutData {
-                group: self.group(),
-                from: m.from,
-                index: meta.index,
-            });
         }
         check_conf_state(meta.get_conf_state()).or_else(|why| self.refuse(m, why))
     }

@@ -12,6 +12,7 @@
 //! | `pending_writes` | a message is held until the writes that it depends on are durable |
 //! | `read_rounds` | only a heartbeat that was sent after a read's arrival can confirm that read |
 //! | `install` | a database installs a snapshot before the log does |
+//! | `empty_snapshot` | the sender declares that a snapshot without data is an empty state |
 //! | `transfers` | a lost snapshot is sent again, and the entries after a snapshot are kept for its receiver |
 //! | `configurations` | a snapshot carries the members as of its index |
 //! | `guards` | raft is never put into a state in which it panics |
@@ -19,6 +20,7 @@
 pub(super) mod batching;
 pub(super) mod configurations;
 pub(super) mod data_loss;
+pub(super) mod empty_snapshot;
 pub(super) mod group_write;
 pub(super) mod guards;
 pub(super) mod input;

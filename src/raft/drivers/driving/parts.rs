@@ -86,6 +86,10 @@ fn submit_parts<W: GroupWrite>(write: &mut W, refusal: Error, written: &mut usiz
         *written += run.len();
         count = run.len().saturating_mul(2);
     }
+    if parts.storage.hard_state().commit < parts.hard_state.commit && !write.postpone_commit() {
+        // Raft could not offer this commit index again without an entry, so the write must wait.
+        return parts.submit_with(true, |batch| parts.stage_hard_state(batch, u64::MAX));
+    }
     Ok(ticket)
 }
 
@@ -121,11 +125,10 @@ impl Parts {
         })
     }
 
-    /// Submits an entry that fills a batch, and then its commit index. That may have to wait for
-    /// the next segment, because raft could not offer it again without the entry.
+    /// Submits an entry that fills a batch, after the commit index for the entries before it.
     fn submit_alone(&self, entry: &Entry) -> Submitted {
-        drop(self.submit(|batch| batch.append(self.storage.id(), std::slice::from_ref(entry)))?);
-        self.submit_with(true, |batch| self.stage_hard_state(batch, entry.index))
+        drop(self.submit(|batch| self.stage_hard_state(batch, entry.index - 1))?);
+        self.submit(|batch| batch.append(self.storage.id(), std::slice::from_ref(entry)))
     }
 
     /// Stages raft's HardState for a log that ends at `last`, unless that is stored already.

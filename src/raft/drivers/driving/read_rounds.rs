@@ -26,6 +26,11 @@ pub(super) struct ReadRounds {
 }
 
 impl ReadRounds {
+    fn next_label(&mut self) -> Vec<u8> {
+        self.count += 1;
+        [PREFIX, self.count.to_le_bytes()].concat()
+    }
+
     /// Relabels the reads that have arrived since the last call, and the heartbeats that raft is
     /// about to send.
     pub(super) fn relabel<S: Storage>(&mut self, raft: &mut Raft<S>) {
@@ -33,16 +38,22 @@ impl ReadRounds {
         if reads.read_index_queue.is_empty() {
             return;
         }
-        let unlabelled =
-            reads.read_index_queue.iter().rev().take_while(|key| !key.starts_with(&PREFIX)).count();
-        let labelled = reads.read_index_queue.len() - unlabelled;
-        for key in reads.read_index_queue.range_mut(labelled..) {
-            self.count += 1;
-            let label = [PREFIX, self.count.to_le_bytes()].concat();
-            let context = std::mem::replace(key, label.clone());
-            if let Some(request) = reads.pending_read_index.remove(&context) {
-                reads.pending_read_index.insert(label, request);
+        // A requester may choose any context, even one that looks like a label.
+        let has_own_context = |key: &&Vec<u8>| {
+            let request = reads.pending_read_index.get(*key).and_then(|read| read.req.entries.first());
+            request.is_some_and(|request| request.data == key.as_slice())
+        };
+        let unlabelled = reads.read_index_queue.iter().rev().take_while(has_own_context).count();
+        let contexts = reads.read_index_queue.split_off(reads.read_index_queue.len() - unlabelled);
+        let requests: Vec<_> =
+            contexts.iter().filter_map(|context| reads.pending_read_index.remove_entry(context)).collect();
+        for (context, request) in requests {
+            let mut label = self.next_label();
+            if label == context {
+                label = self.next_label();
             }
+            reads.read_index_queue.push_back(label.clone());
+            reads.pending_read_index.insert(label, request);
         }
         debug_assert_eq!(reads.read_index_queue.len(), reads.pending_read_index.len());
 

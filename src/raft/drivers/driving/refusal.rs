@@ -88,11 +88,12 @@ pub enum Refusal {
         max: u64,
     },
 
-    /// The message of a [streamed](crate::raft::GroupStorage::stream_snapshots) snapshot has come
-    /// without its data.
+    /// A snapshot has no data, and its sender has not declared it to be an empty state. Usually its
+    /// data is [streamed](crate::raft::GroupStorage::stream_snapshots).
     #[error(
-        "group {group}: the data of node {from}'s snapshot at {index} is streamed, and was not received: call \
-         `stream_snapshots` on every member, and pass the data to `ReadyLoop::step_snapshot`"
+        "group {group}: node {from}'s snapshot at {index} has no data. If that is streamed, call `stream_snapshots` on \
+         every member, and pass the data to `ReadyLoop::step_snapshot`. If the state is empty, let the transport \
+         deliver the message's `context`, and upgrade the sender"
     )]
     SnapshotWithoutData {
         /// The group.

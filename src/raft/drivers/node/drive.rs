@@ -189,6 +189,11 @@ impl GroupWrite for PendingWrite<'_> {
         self.node.stage_snapshot_members(batch, ready)
     }
 
+    /// A node's limit on entries leaves space for the commit index, unless a codec takes it.
+    fn postpone_commit(&mut self) -> bool {
+        false
+    }
+
     fn fail(&mut self, error: Error) {
         self.node.fail(error.into());
     }

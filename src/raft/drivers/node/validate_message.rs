@@ -7,6 +7,7 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::healing::exchange_snapshots::is_peer_snapshot;
 use super::raw_node::NodeLog;
+use crate::raft::Error;
 use crate::raft::drivers::driving::input::InputGuard;
 use crate::raft::drivers::driving::refusal::Refusal;
 
@@ -63,12 +64,9 @@ impl NodeError {
             Refusal::UnknownPeer { group, peer } => NodeError::UnknownPeer { group, peer },
             Refusal::Diverged { group, from, index } => NodeError::Diverged { group, from, index },
             Refusal::EntryTooLarge { group, size, max } => NodeError::EntryTooLarge { group, size, max },
-            Refusal::SnapshotWithoutData { group, from, .. } => NodeError::Refused {
-                group,
-                from,
-                kind: MessageType::MsgSnapshot,
-                why: "its data is streamed, so it must go to `Node::receive_snapshot`",
-            },
+            Refusal::SnapshotWithoutData { group, index, .. } => {
+                Error::SnapshotNotReceived { group, index }.into()
+            }
             Refusal::ProposalDropped { group } => NodeError::of_raft(group, &::raft::Error::ProposalDropped),
             Refusal::NotNow { group, why } => NodeError::NotNow { group, why },
             Refusal::Stopped(cause) => NodeError::Storage(cause),

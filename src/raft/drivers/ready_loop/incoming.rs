@@ -3,21 +3,20 @@
 use ::raft::eraftpb::{Message, MessageType, Snapshot};
 use ::raft::{Raft, StateRole};
 
-use crate::raft::store::snapshot::placeholder;
 use crate::raft::store::storage::last;
 use crate::raft::{GroupStorage, Result, SafeStorage, SnapshotPolicy};
 
 /// Whether a snapshot for which no file was received has come without its data. Installing it would
-/// replace the state machine by an empty one.
-pub(super) fn lacks_data(storage: &GroupStorage, snapshot: &Snapshot) -> bool {
+/// replace the state machine by an empty one. `is_empty_state` says whether the sender has no data.
+pub(super) fn lacks_data(storage: &GroupStorage, snapshot: &Snapshot, is_empty_state: bool) -> bool {
+    if !snapshot.data.is_empty() {
+        return false;
+    }
     if !storage.shared().providers().streams(storage.id()) {
-        return placeholder::is_in(snapshot);
+        return !is_empty_state;
     }
-    match storage.snapshot_policy() {
-        // A database that streams receives the data by itself.
-        SnapshotPolicy::OnDemand => false,
-        SnapshotPolicy::Kept => snapshot.data.is_empty() || placeholder::is_in(snapshot),
-    }
+    // A database that streams receives the data by itself.
+    storage.snapshot_policy() == SnapshotPolicy::Kept
 }
 
 /// Gives raft back the stored entries that follow its pending snapshot.

@@ -6,8 +6,8 @@ use ::raft::{RawNode, StateRole, StorageError};
 use super::{ReadyLoop, incoming};
 use crate::groups::Position;
 use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
+use crate::raft::drivers::driving::empty_snapshot;
 use crate::raft::drivers::driving::refusal::Refusal;
-use crate::raft::store::snapshot::placeholder;
 use crate::raft::{Error, Forgotten, ReceivedSnapshot, SafeStorage};
 
 /// Giving raft its input.
@@ -20,15 +20,17 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// The message was dropped, and raft is unchanged.
-    pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, mut message: Message) -> Result<(), Refusal> {
+    pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
         self.check_running(raw)?;
         self.writer.guard(raw).check_envelope(&message)?;
         if message.get_msg_type() == MessageType::MsgSnapshot {
-            let snapshot = message.mut_snapshot();
-            if incoming::lacks_data(self.writer.storage(), snapshot) {
-                placeholder::put_in(snapshot);
-            } else {
-                placeholder::remove_from(snapshot);
+            let storage = self.writer.storage();
+            let snapshot = message.get_snapshot();
+            let index = snapshot.get_metadata().index;
+            // Raft only answers a snapshot below its commit index, so that one needs no data.
+            let is_needed = index >= raw.raft.raft_log.committed;
+            if is_needed && incoming::lacks_data(storage, snapshot, empty_snapshot::is_declared(&message)) {
+                return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
             }
         }
         self.step_content(raw, message)
@@ -45,7 +47,7 @@ impl ReadyLoop {
     pub fn step_snapshot(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
-        mut message: Message,
+        message: Message,
         received: ReceivedSnapshot,
     ) -> ::raft::Result<()> {
         let metadata = message.get_snapshot().get_metadata();
@@ -55,7 +57,6 @@ impl ReadyLoop {
         if self.check_running(raw).is_err() {
             return Ok(());
         }
-        placeholder::remove_from(message.mut_snapshot());
         let stepped =
             self.writer.guard(raw).check_envelope(&message).and_then(|()| self.step_content(raw, message));
         stepped.map_err(|refusal| StorageError::Other(Box::new(refusal)))?;
@@ -115,9 +116,14 @@ impl ReadyLoop {
             guard.check_may_elect()?;
         }
         if let Some(proof) = find_proof(&raw.raft, &message) {
-            let lost = Error::LostData { group: self.writer.storage().id(), from: message.from };
-            let error = self.mark_data_loss(proof, raw.raft.term).err().unwrap_or(lost);
-            return Err(self.stop(error));
+            // The mark cannot be undone, and a stranger's message may be a late one for an earlier
+            // group with this id.
+            let members = raw.raft.prs();
+            let is_stranger = members.get(message.from).is_none() && members.iter().len() > 0;
+            if !is_stranger {
+                self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
+            }
+            return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
         }
         self.call_raft(raw, |raw| raw.step(message))
     }

@@ -14,7 +14,7 @@
 //! | `writer` | writes each Ready, and queues the work that it releases |
 //! | `bookkeeping` | the writes without a Ready |
 //! | `members` | applies and stores configuration changes, and knows their outcomes |
-//! | `joining`, `incoming` | the checks of a new member's first entries, and of a leader's snapshot |
+//! | `joining`, `incoming`, `streamed` | the checks of a new member's first entries, and of a leader's snapshot |
 //! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
 //! | `outgoing` | sends a lost snapshot again, and decides how far a checkpoint compacts |
 //! | `checkpoint_requests`, `checkpoints` | asks for checkpoints, and saves them |
@@ -31,6 +31,7 @@ mod members;
 mod outgoing;
 mod snapshot_request;
 mod start;
+mod streamed;
 mod work;
 mod writer;
 

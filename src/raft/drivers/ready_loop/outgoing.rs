@@ -6,8 +6,9 @@ use std::sync::Arc;
 use ::raft::eraftpb::Message;
 use ::raft::{INVALID_INDEX, Progress, ProgressState, Raft, RawNode, SnapshotStatus, StateRole};
 
+use super::streamed;
+use crate::raft::drivers::driving::empty_snapshot;
 use crate::raft::drivers::driving::transfers::{HoldLimits, Sent, Transfers};
-use crate::raft::store::snapshot::placeholder;
 use crate::raft::{SafeStorage, SnapshotPolicy};
 
 /// The election timeouts that a small snapshot may take at the first attempt.
@@ -78,24 +79,28 @@ impl Outgoing {
         let to = message.to;
         let storage = raft.store().group();
         let providers = storage.shared().providers();
-        let snapshot = message.mut_snapshot();
-        let mut election_timeouts = ELECTION_TIMEOUTS + snapshot.data.len() as u64 / BYTES_PER_TIMEOUT;
+        let mut bytes = message.get_snapshot().data.len() as u64;
+        let mut election_timeouts = ELECTION_TIMEOUTS;
         let mut progress = Arc::default();
-        if providers.streams(storage.id()) {
-            // The data of an earlier message may have been replaced, or taken already.
-            let parked = providers.parked(storage.id(), to);
-            if snapshot.data.is_empty() && parked.as_ref().is_none_or(|parked| parked.len > 0) {
-                placeholder::put_in(snapshot);
-            }
+        if bytes == 0 && providers.streams(storage.id()) {
             election_timeouts = STREAM_ELECTION_TIMEOUTS;
-            if let Some(parked) = parked {
-                election_timeouts += parked.len / BYTES_PER_TIMEOUT;
+            // Without parked data the message is out of date, and the application drops it.
+            if let Some(parked) = providers.parked(storage.id(), to) {
+                bytes = parked.len;
                 progress = parked.progress;
+                if bytes == 0 {
+                    empty_snapshot::declare(message);
+                } else {
+                    streamed::mark(message.mut_snapshot());
+                }
             }
+        } else if bytes == 0 {
+            empty_snapshot::declare(message);
         }
+        election_timeouts += bytes / BYTES_PER_TIMEOUT;
         let ticks = election_timeouts.saturating_mul(raft.election_timeout() as u64);
         let deadline = ticks.saturating_mul(1 << self.transfers.timeouts(to).min(MAX_DOUBLINGS));
-        let index = snapshot.get_metadata().index;
+        let index = message.get_snapshot().get_metadata().index;
         let sent = Sent { to, index, deadline, progress, is_view: false };
         self.transfers.begin_again(sent, raft.raft_log.first_index() - 1);
         // Raft forgets a member's request only when the application reports the outcome, and would

@@ -25,7 +25,7 @@ use ::raft::{RawNode, Ready, SoftState, StateRole};
 use super::bookkeeping::{Keys, Positions};
 use super::members::Members;
 use super::work::Work;
-use super::{incoming, joining};
+use super::{incoming, joining, streamed};
 use crate::groups::{KeyScope, Position};
 use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
@@ -36,7 +36,6 @@ use crate::raft::drivers::driving::pending_writes::{
 };
 use crate::raft::drivers::driving::read_rounds::confirm_own_reads;
 use crate::raft::drivers::driving::readys::{self, Advanced, Readys};
-use crate::raft::store::snapshot::placeholder;
 use crate::raft::{Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy, WriteBatch};
 use crate::{Flush, SubmitOptions, Ticket};
 
@@ -289,7 +288,12 @@ impl ReadyWriter {
     fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
         incoming::keep_later_entries(&mut raw.raft)?;
         if let Some(pending) = raw.snap() {
-            if self.received_for(pending).is_none() && incoming::lacks_data(&self.storage, pending) {
+            // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
+            // state.
+            let is_empty_state = !streamed::is_marked(pending);
+            if self.received_for(pending).is_none()
+                && incoming::lacks_data(&self.storage, pending, is_empty_state)
+            {
                 let index = pending.get_metadata().index;
                 return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
             }
@@ -455,14 +459,9 @@ impl ReadyWriter {
         }
         self.received = None;
         if !self.install.finish() {
-            self.queue_restore(snapshot);
+            self.work.push_back(Work::Restore(streamed::unmarked(snapshot)));
         }
         Ok(())
-    }
-
-    fn queue_restore(&mut self, mut snapshot: Snapshot) {
-        placeholder::remove_from(&mut snapshot);
-        self.work.push_back(Work::Restore(snapshot));
     }
 
     fn queue_messages(&mut self, mut messages: Vec<Message>) {
@@ -490,7 +489,7 @@ impl ReadyWriter {
             // Raft has the snapshot's members already, so no earlier change may be applied.
             None => self.queue_committed(raw),
             Some(pending) if write.follow_up.is_some() && self.install.announced(pending) => {
-                self.queue_restore(pending.clone());
+                self.work.push_back(Work::Restore(streamed::unmarked(pending.clone())));
                 self.work.push_back(Work::Checkpoint(pending.get_metadata().index));
             }
             Some(_) => {}
@@ -565,6 +564,11 @@ impl GroupWrite for Taken<'_> {
     fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<()> {
         let Some(ready) = self.ready() else { return Ok(()) };
         readys::stage_snapshot(batch, self.storage().id(), ready, self.writer.received_for(ready.snapshot()))
+    }
+
+    fn postpone_commit(&mut self) -> bool {
+        self.writer.positions.commit = self.raw.raft.raft_log.committed;
+        true
     }
 
     fn fail(&mut self, error: Error) {

@@ -43,7 +43,6 @@ mod files;
 mod header;
 mod keys;
 mod new_files;
-pub(in crate::raft) mod placeholder;
 pub(in crate::raft) mod provider;
 mod source;
 #[cfg(test)]

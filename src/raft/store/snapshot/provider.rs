@@ -232,11 +232,6 @@ impl SnapshotData {
         &self.progress
     }
 
-    /// Drops the data without reporting its transfer as aborted.
-    pub(in crate::raft) fn postpone(mut self) {
-        self.progress = Arc::default();
-    }
-
     /// The index at which the snapshot was saved, if it comes from a file.
     pub(crate) fn file_index(&self) -> Option<u64> {
         match &self.source {
@@ -283,14 +278,6 @@ impl Read for SnapshotData {
             Err(_) => self.progress.is_unreadable.store(true, Ordering::Relaxed),
         }
         outcome
-    }
-}
-
-impl Drop for SnapshotData {
-    fn drop(&mut self) {
-        if self.remaining() > 0 {
-            self.progress.is_aborted.store(true, Ordering::Relaxed);
-        }
     }
 }
 

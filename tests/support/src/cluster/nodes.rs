@@ -94,7 +94,10 @@ impl Cluster {
         let mut processes: BTreeMap<u64, Process> =
             (1..=nodes).map(|id| (id, Process::new(id, setup.clone(), keeping()))).collect();
         if setup.ready_loop.as_ref().is_some_and(|plan| plan.streams_snapshots) && !mix.has_threads() {
-            processes.get_mut(&nodes).unwrap().forgets_streaming = true;
+            // Under prost, nothing marks a streamed snapshot for a direct call of `RawNode::step`.
+            let calls_raw_node = setup.ready_loop.as_ref().is_some_and(|plan| plan.calls_raw_node);
+            processes.get_mut(&nodes).unwrap().forgets_streaming =
+                cfg!(feature = "raft-protobuf") || !calls_raw_node;
         }
         let groups: BTreeMap<u64, ConfState> = (1..).zip(mix.draw_groups(nodes, &mut rng)).collect();
         let mut oracle = Oracle::default();

@@ -24,7 +24,6 @@ use crate::groups::Position;
 use crate::raft::drivers::node::error::{NodeError, NodeResult};
 use crate::raft::drivers::node::healing::exchange_snapshots::is_peer_snapshot;
 use crate::raft::drivers::node::{Node, trace};
-use crate::raft::store::snapshot::placeholder;
 use crate::raft::{ReceivedSnapshot, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource};
 
 /// A snapshot that replaces the whole state machine.
@@ -294,8 +293,8 @@ impl Node {
     /// As [`Node::step`]; errors of the store.
     /// [`Error::SnapshotsOnDemand`](crate::raft::Error::SnapshotsOnDemand) in a group with a
     /// durable state machine: use [`Node::receive_snapshot_into`].
-    pub fn receive_snapshot(&mut self, mut message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&mut message)?;
+    pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
         let metadata = message.get_snapshot().get_metadata();
         let receiver = match is_peer_snapshot(&message) {
             true => SnapshotReceiver::begin_for_prefix(&self.storage, metadata)?,
@@ -329,10 +328,10 @@ impl Node {
     /// As [`Node::step`]; [`Error::SnapshotsAreKept`](crate::raft::Error::SnapshotsAreKept).
     pub fn receive_snapshot_into(
         &mut self,
-        mut message: Message,
+        message: Message,
         writer: Box<dyn Write + Send>,
     ) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&mut message)?;
+        self.check_incoming(&message)?;
         if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             return Err(crate::raft::Error::SnapshotsAreKept { group: self.group }.into());
         }
@@ -345,15 +344,15 @@ impl Node {
     /// # Errors
     /// As [`Node::step`]; errors of the store.
     #[doc(hidden)]
-    pub fn stage_snapshot(&mut self, mut message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&mut message)?;
+    pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
         let receiver =
             SnapshotReceiver::begin_unchecked(&self.storage, message.get_snapshot().get_metadata())?;
         Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
     }
 
     /// Checks the message of a snapshot whose data is about to be received.
-    fn check_incoming(&self, message: &mut Message) -> NodeResult<()> {
+    fn check_incoming(&self, message: &Message) -> NodeResult<()> {
         self.alive()?;
         #[cfg(not(feature = "raft-protobuf"))]
         self.guard().check_types(message).map_err(NodeError::of_refusal)?;
@@ -365,7 +364,6 @@ impl Node {
                 why: "only a snapshot message can have its data streamed separately",
             });
         }
-        placeholder::remove_from(message.mut_snapshot());
         self.check_message(message)
     }
 

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{INVALID_INDEX, ProgressState, SnapshotStatus, StateRole};
 
+use crate::raft::drivers::driving::empty_snapshot;
 use crate::raft::drivers::driving::transfers::{Lost, Sent, Transfers};
 use crate::raft::drivers::node::error::NodeResult;
 use crate::raft::drivers::node::{Node, trace};
@@ -28,6 +29,8 @@ use crate::raft::{Error, SnapshotData};
 pub struct OutgoingSnapshot {
     message: Message,
     data: SnapshotData,
+    /// Whether dropping the data before its end fails the transfer.
+    fails_if_dropped: bool,
     /// See [`Outgoing::corrupt`].
     corrupt: Arc<AtomicU64>,
 }
@@ -76,8 +79,8 @@ impl OutgoingSnapshot {
     /// Closes the snapshot without failing its transfer. The node waits for
     /// [`Node::report_snapshot`], after which it offers a snapshot again.
     #[doc(hidden)]
-    pub fn postpone(self) {
-        self.data.postpone();
+    pub fn postpone(mut self) {
+        self.fails_if_dropped = false;
     }
 
     /// Whether the sender has stopped leading, so that the member would discard the snapshot.
@@ -96,6 +99,9 @@ impl OutgoingSnapshot {
         let mut data = Vec::new();
         self.read_to_end(&mut data)?;
         let mut message = std::mem::take(&mut self.message);
+        if data.is_empty() {
+            empty_snapshot::declare(&mut message);
+        }
         #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
         let data = data.into();
         message.mut_snapshot().data = data;
@@ -111,6 +117,14 @@ impl Read for OutgoingSnapshot {
                 self.corrupt.store(self.message.get_snapshot().get_metadata().index, Ordering::Relaxed);
             }
         })
+    }
+}
+
+impl Drop for OutgoingSnapshot {
+    fn drop(&mut self) {
+        if self.fails_if_dropped && self.data.remaining() > 0 {
+            self.data.progress().is_aborted.store(true, Ordering::Relaxed);
+        }
     }
 }
 
@@ -157,7 +171,7 @@ impl Outgoing {
         message: Message,
         data: SnapshotData,
     ) -> OutgoingSnapshot {
-        OutgoingSnapshot { message, data, corrupt: Arc::clone(&self.corrupt) }
+        OutgoingSnapshot { message, data, fails_if_dropped: true, corrupt: Arc::clone(&self.corrupt) }
     }
 
     /// Whether [`Outgoing::take_corrupt`] would return an index.
