@@ -197,7 +197,7 @@ fn any_fields() -> impl Strategy<Value = Fields> {
 enum Step {
     Message(Box<Message>),
     /// The message has the member's term, which arbitrary numbers seldom meet.
-    InTerm(Box<Message>),
+    AtTerm(Box<Message>),
     Campaign,
     /// The member gets the votes of its peers.
     Win,
@@ -212,7 +212,7 @@ enum Step {
 fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => any_message().prop_map(|message| Step::Message(Box::new(message))),
-        16 => any_message().prop_map(|message| Step::InTerm(Box::new(message))),
+        16 => any_message().prop_map(|message| Step::AtTerm(Box::new(message))),
         1 => Just(Step::Campaign),
         2 => Just(Step::Win),
         2 => Just(Step::Propose),
@@ -238,7 +238,7 @@ fn win(member: &mut Member) -> seawall::raft::Result<()> {
 fn take(member: &mut Member, step: Step) -> seawall::raft::Result<()> {
     match step {
         Step::Message(message) => drop(member.step(*message)),
-        Step::InTerm(mut message) => {
+        Step::AtTerm(mut message) => {
             message.term = member.raw.raft.term;
             drop(member.step(*message));
         }
