@@ -10,9 +10,10 @@ fn append(c: &mut Criterion) {
     let mut group = c.benchmark_group("append");
     for size in [64, 256, 4 << 10, 64 << 10] {
         group.throughput(Throughput::Bytes(size as u64));
-        let mut log = Log::new();
+        let mut log = None;
         let record = payload(size, 1);
         group.bench_function(BenchmarkId::from_parameter(size), |b| {
+            let log = log.get_or_insert_with(Log::new);
             b.iter(|| {
                 log.wal.append(&record).unwrap();
                 log.trim(1);

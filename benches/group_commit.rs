@@ -16,9 +16,10 @@ fn blocking_writers(c: &mut Criterion) {
     let mut group = c.benchmark_group("group_commit/writers");
     group.throughput(Throughput::Elements(1));
     for writers in [8u64, 64] {
-        let mut log = Log::new();
+        let mut log = None;
         let record = payload(RECORD, 1);
         group.bench_function(BenchmarkId::from_parameter(writers), |b| {
+            let log = log.get_or_insert_with(Log::new);
             b.iter_custom(|appends| {
                 let each = appends.div_ceil(writers);
                 let start = Instant::now();
@@ -45,13 +46,14 @@ fn tickets(c: &mut Criterion) {
     let mut group = c.benchmark_group("group_commit/tickets");
     for records in [1u64, 64] {
         group.throughput(Throughput::ElementsAndBytes { elements: records, bytes: records * RECORD as u64 });
-        let mut log = Log::new();
+        let mut log = None;
         let record = payload(RECORD, 1);
         let mut batch = Batch::new();
         for _ in 0..records {
             batch.push(&record);
         }
         group.bench_function(BenchmarkId::new("records_in_batch", records), |b| {
+            let log = log.get_or_insert_with(Log::new);
             b.iter_custom(|batches| {
                 let start = Instant::now();
                 let mut left = batches;

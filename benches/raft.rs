@@ -4,6 +4,7 @@
 
 mod support;
 
+use std::cell::LazyCell;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
@@ -60,12 +61,13 @@ fn commit(log: &RaftLog, entries: &[Entry]) {
 fn staging(c: &mut Criterion) {
     let mut group = c.benchmark_group("raft");
     for (groups, count) in [(GROUPS, ENTRIES), (1000, 1)] {
-        let (log, _dir) = new_log(groups);
+        let empty = LazyCell::new(|| new_log(groups));
         let list = entries(1, count);
         let elements = groups * count;
         group.throughput(Throughput::ElementsAndBytes { elements, bytes: elements * RECORD as u64 });
         group.bench_function(format!("stage_{groups}_groups_x_{count}"), |b| {
-            b.iter(|| black_box(stage(&log, groups, &list)));
+            let (log, _dir) = &*empty;
+            b.iter(|| black_box(stage(log, groups, &list)));
         });
     }
     group.finish();
@@ -94,17 +96,22 @@ fn batch(c: &mut Criterion) {
     group.finish();
 }
 
-fn read(c: &mut Criterion) {
+/// A log as after a restart: sealed, with its index in the footers.
+fn reopened_log() -> (RaftLog, TempDir) {
     let (log, dir) = new_log(GROUPS);
     (0..BATCHES).for_each(|n| commit(&log, &entries(n * ENTRIES + 1, ENTRIES)));
     drop(log);
-    // As after a restart: sealed, with its index in the footers.
-    let log = open(&dir);
+    (open(&dir), dir)
+}
+
+fn read(c: &mut Criterion) {
+    let reopened = LazyCell::new(reopened_log);
     let last = BATCHES * ENTRIES;
     let mut pick = Pick::new();
     let mut group = c.benchmark_group("raft");
     group.throughput(Throughput::ElementsAndBytes { elements: 256, bytes: 256 * RECORD as u64 });
     group.bench_function("entries_in_order_256", |b| {
+        let (log, _dir) = &*reopened;
         b.iter(|| {
             let storage = log.group(pick.below(GROUPS) + 1).unwrap();
             let low = pick.below(last - 256) + 1;
@@ -113,6 +120,7 @@ fn read(c: &mut Criterion) {
     });
     group.throughput(Throughput::ElementsAndBytes { elements: 1, bytes: RECORD as u64 });
     group.bench_function("one_random_entry", |b| {
+        let (log, _dir) = &*reopened;
         b.iter(|| {
             let storage = log.group(pick.below(GROUPS) + 1).unwrap();
             let at = pick.below(last) + 1;

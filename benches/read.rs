@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::cell::LazyCell;
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
@@ -24,11 +25,12 @@ fn filled() -> (Log, Vec<Lsn>) {
 }
 
 fn read(c: &mut Criterion) {
-    let (log, lsns) = filled();
+    let filled = LazyCell::new(filled);
     let mut pick = Pick::new();
     let mut group = c.benchmark_group("read");
     group.throughput(Throughput::ElementsAndBytes { elements: 1, bytes: RECORD as u64 });
     group.bench_function("random", |b| {
+        let (log, lsns) = &*filled;
         b.iter(|| {
             let lsn = lsns[pick.below(RECORDS) as usize];
             black_box(log.wal.read(lsn).unwrap());
@@ -37,6 +39,7 @@ fn read(c: &mut Criterion) {
     let run = 10_000;
     group.throughput(Throughput::ElementsAndBytes { elements: run, bytes: run * RECORD as u64 });
     group.bench_function("iterate_10000", |b| {
+        let (log, lsns) = &*filled;
         b.iter(|| {
             let from = lsns[pick.below(RECORDS - run) as usize];
             log.wal.iter_from(from).take(run as usize).for_each(|r| drop(black_box(r.unwrap())));

@@ -3,6 +3,7 @@
 
 mod support;
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
@@ -37,12 +38,13 @@ fn filled(close: bool) -> TempDir {
 
 fn recovery(c: &mut Criterion) {
     let mut group = c.benchmark_group("recovery");
-    group.sample_size(10).throughput(Throughput::Bytes(BYTES));
+    group.throughput(Throughput::Bytes(BYTES));
     for (name, close) in [("after_close", true), ("after_kill", false)] {
-        let master = filled(close);
+        let master = LazyCell::new(|| filled(close));
         group.bench_function(name, |b| {
+            let master = master.path();
             b.iter_batched(
-                || copy(master.path()),
+                || copy(master),
                 |dir| (options().open(dir.path()).unwrap(), dir),
                 BatchSize::PerIteration,
             );
@@ -51,5 +53,5 @@ fn recovery(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group! { name = benches; config = support::criterion(); targets = recovery }
+criterion_group! { name = benches; config = support::criterion().sample_size(10); targets = recovery }
 criterion_main!(benches);

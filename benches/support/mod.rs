@@ -1,4 +1,6 @@
 //! Shared by the benchmarks: logs in temporary directories that do not fill the disk.
+//!
+//! A benchmark creates its log at the first use, so that a filter or `--list` skips that too.
 #![allow(dead_code)] // each benchmark uses its part
 
 use std::path::Path;
@@ -13,12 +15,12 @@ use tempfile::TempDir;
 pub const RECORD: usize = 256;
 
 /// Few, short samples: on a shared machine more samples do not improve the medians.
+/// `criterion_group!` applies the command line afterwards, so its flags take precedence.
 pub fn criterion() -> Criterion {
     Criterion::default()
         .sample_size(20)
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(4))
-        .configure_from_args()
 }
 
 /// An open log and its directory.
