@@ -1,8 +1,8 @@
 //! Helpers shared by Seawall's tests, benchmarks and fuzz targets.
 //!
 //! No feature is on by default, so a benchmark that uses a helper still measures the library as
-//! applications build it. `sim` adds the helpers that need the simulated disk, and `raft-protobuf`
-//! or `raft-prost` adds those for the Raft layer.
+//! applications build it. `sim` adds the helpers that need the simulated disk, `encryption`
+//! those with keys, and `raft-protobuf` or `raft-prost` those for the Raft layer.
 #![allow(missing_docs, clippy::new_without_default)]
 
 pub mod bench_helpers;

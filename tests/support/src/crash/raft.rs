@@ -12,6 +12,7 @@ use seawall::raft::{Error, RaftLog, RaftOptions, Result};
 use seawall::{Options, Wal};
 
 use crate::crash::{Kind, NotOpened, Step, Subject, Wrong};
+#[cfg(feature = "encryption")]
 use crate::encryption::KeyService;
 use crate::raft::conf;
 use crate::raft::model::{self, LOG_KEYS, Model, Models};
@@ -215,15 +216,18 @@ impl Subject for Groups {
 }
 
 /// [`Groups`] in an encrypted log. Some steps rotate between two keys, and re-encrypt the log.
+#[cfg(feature = "encryption")]
 #[derive(Debug)]
 pub struct EncryptedGroups(Groups);
 
+#[cfg(feature = "encryption")]
 impl EncryptedGroups {
     pub fn new() -> Self {
         EncryptedGroups(Groups::new())
     }
 }
 
+#[cfg(feature = "encryption")]
 impl Subject for EncryptedGroups {
     type Log = (RaftLog, KeyService);
     type Oracle = Known;

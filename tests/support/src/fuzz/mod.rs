@@ -16,6 +16,7 @@ pub mod cursor;
 pub mod damage;
 pub mod decode;
 pub mod directory;
+#[cfg(feature = "encryption")]
 pub mod encrypted;
 pub mod forge;
 pub mod open_arbitrary;
@@ -37,6 +38,7 @@ pub const TARGETS: &[Target] = &[
     ("open_arbitrary", open_arbitrary::run),
     ("open_mutated", open_mutated::run),
     ("decode", decode::run),
+    #[cfg(feature = "encryption")]
     ("encrypted", encrypted::run),
     ("verify_tool", verify_tool::run),
     #[cfg(feature = "raft")]
