@@ -18,18 +18,19 @@ cargo $toolchain fuzz --version >/dev/null 2>&1 || {
     echo "cargo-fuzz is missing: cargo install cargo-fuzz --locked" >&2
     exit 2
 }
-[ $# -gt 0 ] || set -- open_arbitrary open_mutated decode encrypted raft_ops raft_arbitrary verify_tool archive_manifests \
-    replica_handshake replica_frame replica_envelope replica_admin
+# shellcheck disable=SC2046 # Each name is a word.
+[ $# -gt 0 ] || set -- $(cargo $toolchain fuzz list)
+[ $# -gt 0 ] || exit 2
 # The limit on a single allocation: far more than any input legitimately needs.
 malloc_limit_mb=64
+# The targets share one build, with the features that any of them requires.
+features=--features=
+for target in "$@"; do
+    features=$features$(sed -n "/^name = \"$target\"/,/^\$/s/^required-features = \[\(.*\)\]/,\1/p" Cargo.toml | tr -d '" ')
+done
 found=0 failed=0
 for target in "$@"; do
     log=$(mktemp)
-    mkdir -p "corpus/$target"
-    case $target in
-        replica_*) seeds=../crates/replica/tests/golden ;;
-        *) seeds=../tests/fuzz_seeds/$target ;;
-    esac
     # Targets that parse arbitrary bytes run under AddressSanitizer, only because it enforces the
     # allocation limit (that code has no `unsafe`). The others run several times faster without it.
     case $target in
@@ -38,7 +39,7 @@ for target in "$@"; do
         *) max_len=2048 sanitizer=none ;;
     esac
     echo "$target: built, then fuzzed for $minutes minutes; the output is in $log"
-    cargo $toolchain fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" "$target" "corpus/$target" "$seeds" -- \
+    cargo $toolchain fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" "$features" "$target" -- \
         -max_total_time=$((minutes * 60)) -max_len=$max_len -timeout=20 -rss_limit_mb=2048 \
         -malloc_limit_mb=$malloc_limit_mb -print_final_stats=1 >"$log" 2>&1
     status=$?

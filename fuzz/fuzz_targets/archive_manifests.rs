@@ -1,9 +1,11 @@
-//! Edits the manifests and parts of an archive; see the included file.
+//! Checks and restores an archive after editing its manifests and parts. Nothing may panic, hang or
+//! exhaust memory.
 #![no_main]
 
 #[path = "../../crates/archive/tests/fuzz/mod.rs"]
 mod body;
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    body::archive_manifests(input);
-});
+seawall_fuzz::seeded_target! {
+    seeds: "tests/fuzz_seeds/archive_manifests",
+    body: body::archive_manifests,
+}

@@ -1,4 +1,7 @@
-//! See `seawall_test_support::fuzz::decode`.
+//! Runs each decoder of the log's format. Whatever decodes must encode to the same bytes.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::decode::run(input));
+seawall_fuzz::seeded_target! {
+    seeds: "tests/fuzz_seeds/decode",
+    body: seawall_test_support::fuzz::decode::run,
+}

@@ -1,4 +1,8 @@
-//! See `seawall_test_support::fuzz::encrypted`.
+//! Parses encrypted records, footers, snapshot files and key files. A reader with the key gets the
+//! original data or an error.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::encrypted::run(input));
+seawall_fuzz::seeded_target! {
+    seeds: "tests/fuzz_seeds/encrypted",
+    body: seawall_test_support::fuzz::encrypted::run,
+}

@@ -1,4 +1,8 @@
-//! See `seawall_replica::fuzzing::admin`.
+//! Decodes the admin endpoint's greetings, requests and responses. Nothing may panic, and a
+//! greeting or request must survive a round trip.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_replica::fuzzing::admin(input));
+seawall_fuzz::seeded_target! {
+    seeds: "crates/replica/tests/golden",
+    body: seawall_replica::fuzzing::admin,
+}

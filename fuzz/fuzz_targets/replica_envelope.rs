@@ -1,4 +1,8 @@
-//! See `seawall_replica::fuzzing::envelope`.
+//! Decodes a replica's entries, snapshots, positions and identity files. Whatever decodes must
+//! survive a round trip.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_replica::fuzzing::envelope(input));
+seawall_fuzz::seeded_target! {
+    seeds: "crates/replica/tests/golden",
+    body: seawall_replica::fuzzing::envelope,
+}

@@ -1,4 +1,8 @@
-//! See `seawall_replica::fuzzing::frame`.
+//! Decodes the frames that hosts exchange, in each protocol version. Whatever decodes must survive
+//! a round trip.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_replica::fuzzing::frame(input));
+seawall_fuzz::seeded_target! {
+    seeds: "crates/replica/tests/golden",
+    body: seawall_replica::fuzzing::frame,
+}

@@ -1,4 +1,8 @@
-//! See `seawall_replica::fuzzing::handshake`.
+//! Decodes the messages with which two hosts open a connection. Whatever decodes must survive a
+//! round trip.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_replica::fuzzing::handshake(input));
+seawall_fuzz::seeded_target! {
+    seeds: "crates/replica/tests/golden",
+    body: seawall_replica::fuzzing::handshake,
+}
