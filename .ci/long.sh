@@ -239,7 +239,10 @@ peers() {
 # The fuzz targets build. They are a workspace of their own, and the step `tests` runs only their bodies.
 long+=(fuzz-targets)
 fuzz-targets() {
-    cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz"
+    local check=(cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz")
+    "${check[@]}"
+    "${check[@]}" --features raft
+    "${check[@]}" --all-features
 }
 
 # All code compiles with the oldest Rust that Cargo.toml promises.
@@ -254,7 +257,7 @@ oldest-rust() {
         from_conda rust "$oldest"
     fi
     rustc --version | grep -F "rustc $oldest" || { skip "Rust $oldest" "it is not installed"; return; }
-    cargo check "${workspace[@]}" --all-targets --keep-going --target-dir "$target/oldest"
+    cargo check "${workspace[@]}" "${all_targets[@]}" --keep-going --target-dir "$target/oldest"
 }
 
 # Cross-checks that everything compiles for macOS and Windows, and the log, CLI and archive for FreeBSD.
@@ -267,7 +270,7 @@ other-systems() {
         [[ $triple != *windows* ]] || without=(--exclude seawall-torture)
         if has_target "$triple"; then
             # Nothing is linked, so the C code of dependencies is not needed.
-            TARGET_CC=true TARGET_AR=true cargo check --workspace "${without[@]}" --all-targets --target "$triple"
+            TARGET_CC=true TARGET_AR=true cargo check --workspace "${without[@]}" "${all_targets[@]}" --target "$triple"
         else
             skip "$triple" "its standard library is not installed"
         fi
