@@ -37,6 +37,8 @@ struct Cluster {
 
 impl Cluster {
     fn of_old_members() -> Cluster {
+        let binary = |name| std::fs::read(std::env::var_os(name).expect("run tests/upgrade/run.sh")).unwrap();
+        assert!(binary("OLD_MEMBER") != binary("NEW_MEMBER"), "the old binary is the new one");
         let dir = tempfile::tempdir().unwrap();
         let addresses = [(); 3].map(|()| free_address());
         let mut cluster =
@@ -101,7 +103,6 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
     let old = "OLD_MEMBER";
     let new = "NEW_MEMBER";
     let mut cluster = Cluster::of_old_members();
-    assert!(!cluster.ask(1, "status").contains("awaits_init"), "the old binary is not old");
 
     // Snapshots go from old to new and from new to old. Then an upgraded member is rolled back.
     cluster.replace(1, new, 2);
@@ -137,7 +138,7 @@ fn a_running_cluster_is_upgraded_one_member_at_a_time() {
 fn a_rolling_upgrade_adopts_require_init() {
     let mut cluster = Cluster::of_old_members();
     let status = cluster.ask(1, "status");
-    assert!(status.contains("is_protected: true") && !status.contains("awaits_init"), "{status}");
+    assert!(status.contains("is_protected: true"), "{status}");
 
     // One restart brings both the new build and the option. Member 1 is rolled back once.
     for (id, binary) in

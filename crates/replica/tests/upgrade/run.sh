@@ -2,10 +2,10 @@
 # Tests a rolling upgrade from an earlier commit: run.sh [COMMIT]. Needs the git history.
 set -eu
 commit=${1:-895034d}
-# `require_init` is adopted from the newest release.
-tests=upgrade::a_running_cluster
-case $commit in da96aa3e*) tests=upgrade:: ;; esac
 cd "$(dirname "$0")/../../../.."
+# The test that adopts `require_init` reads a part of the status that releases before da96aa3e lack.
+tests=upgrade::a_running_cluster
+if git merge-base --is-ancestor da96aa3e "$commit"; then tests=upgrade::; fi
 target=${CARGO_TARGET_DIR:-$PWD/target}
 old=$target/upgrade-from-$commit
 if [ ! -d "$old/source" ]; then
