@@ -18,11 +18,11 @@ mutations() {
     SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} "$programs/mutations"
 }
 
-# The newest release's searches, which the step `release-tests` leaves out.
+# The newest release's searches at their full size, including those that the step `release-tests` leaves out.
 long+=(release-searches)
 release-searches() {
     use_shared_build
-    .ci/release-tests --searches "${releases[-1]}" --profile release "${workspace[@]}"
+    SEAWALL_SECONDS=${SEAWALL_SECONDS:-2} .ci/release-tests --searches "${releases[-1]}" --profile release "${workspace[@]}"
 }
 
 # The packages with the features that users select, without those that the tests enable.
@@ -66,12 +66,16 @@ raft-master() {
 }
 
 # The stores with the older versions of openraft that their manifests accept: the storage suite with the
-# oldest ones, and the tests of the release that was written for 0.10.0-alpha.37 with that version.
+# oldest ones, and the tests of two releases with the versions in their lock files. Those of da96aa3e
+# were written for 0.10.0-alpha.37.
 long+=(oldest-openraft)
 oldest-openraft() {
     cargo test --manifest-path tests/oldest_openraft/Cargo.toml --locked --target-dir "$target/oldest-openraft"
-    CARGO_TARGET_DIR=$target/oldest-openraft .ci/release-tests --openraft da96aa3e --profile release \
-        --package seawall-openraft --package seawall-openraft-09
+    local release
+    for release in da96aa3e "${releases[-1]}"; do
+        CARGO_TARGET_DIR=$target/oldest-openraft .ci/release-tests --openraft "$release" --profile release \
+            --package seawall-openraft --package seawall-openraft-09
+    done
 }
 
 # Users do not have our `Cargo.lock`, and get the newest version of each dependency. This step runs the
