@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft::Storage as _;
 use raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 use seawall::io::{Disk, RealDisk};
-use seawall::raft::lost_quorum::{NewMembers, Survey};
+use seawall::raft::lost_quorum::{DirectoryFingerprint, NewMembers, Survey};
 use seawall::raft::{NodeConfig, RaftLog, RaftOptions, SnapshotPolicy, verify_on};
 use seawall::{Options, Verdict};
 use seawall_test_support::codec;
@@ -114,13 +114,47 @@ fn same_history_gives_same_contents() {
     assert_eq!(groups(&old), groups(&new));
 }
 
+/// The context of the entry that ends the recovery of group 1.
+fn context_of_recovery(log: &RaftLog) -> String {
+    let group = log.group(1).unwrap();
+    let index = group.recovered().forced_conf.unwrap().index;
+    let entry = entries(&group, index, index + 1, None).unwrap().remove(0);
+    // The context is the last field of the encoded change.
+    let data = String::from_utf8_lossy(&entry.data);
+    data[data.find("recovery from").unwrap()..].to_owned()
+}
+
+#[test]
+fn released_recovery_names_its_directory() {
+    let copy = golden::copy_of("v2-raft-recovered");
+    let (log, _) = open(copy.path());
+    let context = context_of_recovery(&log);
+    let (_, directory) = context.split_once(", in directory ").unwrap();
+    let (inode, created) = directory.split_once('/').unwrap();
+    let original = DirectoryFingerprint { inode: inode.parse().unwrap(), created: created.parse().unwrap() };
+    let group = log.group(1).unwrap();
+    assert!(original.has_recovered(&group));
+    assert!(!DirectoryFingerprint { inode: original.inode + 1, ..original }.has_recovered(&group));
+
+    // The present code names a directory in the same form.
+    let dir = recovered();
+    let DirectoryFingerprint { inode, created } =
+        DirectoryFingerprint::of(&*disk(dir.path())).unwrap().unwrap();
+    let context = context_of_recovery(&open(dir.path()).0);
+    assert!(context.ends_with(&format!(", in directory {inode}/{created}")), "{context}");
+}
+
 /// Run manually, once for each new format version:
 /// `cargo test --test raft_log golden_ -- --ignored`.
 #[test]
 #[ignore = "writes the golden logs of a new format version; never changes those of a released one"]
 fn write_golden_logs() {
-    let histories: [(_, fn() -> Files); 3] =
-        [("compacted", || files_in(compacted().dir.path())), ("closed", closed), ("killed", killed)];
+    let histories: [(_, fn() -> Files); 4] = [
+        ("compacted", || files_in(compacted().dir.path())),
+        ("closed", closed),
+        ("killed", killed),
+        ("recovered", || files_in(recovered().path())),
+    ];
     for (history, write) in histories {
         let name = golden::name("raft", history);
         if !golden::is_there(&name) {
@@ -222,6 +256,20 @@ fn closed() -> Files {
     let copies = tempfile::tempdir().unwrap();
     survey.apply(&[recovery], Some(&disk(copies.path()))).unwrap();
     files_in(dir.path())
+}
+
+/// A group that was recovered from a lost quorum. Its last entry names the directory.
+fn recovered() -> tempfile::TempDir {
+    let mut node = Node::with(small());
+    node.create(1);
+    node.append_committed(1, 1, 3, 1);
+    node.close();
+    let dir = node.dir;
+    let survey = Survey::of(&disk(dir.path()), &small()).unwrap();
+    let recovery = survey.replica(1).unwrap().recovery(&NewMembers::voters([1])).unwrap();
+    let copies = tempfile::tempdir().unwrap();
+    survey.apply(&[recovery], Some(&disk(copies.path()))).unwrap();
+    dir
 }
 
 /// Copies the files of an open log, which simulates a kill: the newest blocks are unconfirmed, and

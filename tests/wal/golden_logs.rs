@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use seawall::groups::{EntryKind, Field, GroupLog, GroupOptions, KeyScope, Position, ScanOrder, State};
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::io::{Disk, RealDisk};
+use seawall::io::{Disk, Failover, Pair, RealDisk};
 use seawall::repair::{Choice, Plan, undo};
 use seawall::{Compression, Label, Options, Verdict, Wal, verify};
 use seawall_test_support::codec;
@@ -138,6 +138,22 @@ fn released_repair_can_be_undone() {
     }
 }
 
+/// The directories of a log with a standby, after a repair has rebuilt both superblocks.
+const STANDBY_UNDO: &str = "v2-undo-standby";
+
+#[test]
+fn released_repair_of_a_standby_can_be_undone() {
+    let dir = golden::copy_of(STANDBY_UNDO);
+    let repaired = files_in(dir.path());
+    assert_ne!(repaired["standby/superblock"], repaired["undo/superblock.standby"]);
+
+    undo(&primary_and_standby(dir.path()), &real_disk(&dir.path().join("undo"))).unwrap();
+    let undone = files_in(dir.path());
+    assert_eq!(undone["primary/superblock"], repaired["undo/superblock"]);
+    assert_eq!(undone["standby/superblock"], repaired["undo/superblock.standby"]);
+    assert!(!undone.contains_key("primary/superblock.standby"));
+}
+
 #[test]
 fn golden_files_never_change() {
     golden::check_that_none_changed();
@@ -178,6 +194,9 @@ fn write_golden_logs() {
             golden::put(copy.path(), &files);
             golden::write(&name, &files, Some(&dump(copy.path())));
         }
+    }
+    if !golden::is_there(STANDBY_UNDO) {
+        golden::write(STANDBY_UNDO, &rebuilt_superblocks(), None);
     }
 }
 
@@ -295,6 +314,31 @@ fn repaired() -> Files {
         let plan = Plan::of(&disk, Choice::Cut).unwrap();
         assert!(!plan.is_empty());
         plan.apply(None).unwrap();
+    })
+}
+
+fn real_disk(dir: &Path) -> Arc<dyn Disk> {
+    std::fs::create_dir_all(dir).unwrap();
+    Arc::new(RealDisk::open(dir).unwrap())
+}
+
+fn primary_and_standby(dir: &Path) -> Arc<dyn Disk> {
+    Arc::new(Pair::new(real_disk(&dir.join("primary")), real_disk(&dir.join("standby")), Failover::NEVER))
+}
+
+fn rebuilt_superblocks() -> Files {
+    in_a_directory(|dir| {
+        let disk = primary_and_standby(dir);
+        let wal = Options::new().segment_size(32 << 10).spare_segments(0).open_on(Arc::clone(&disk)).unwrap();
+        wal.append(b"one record").unwrap();
+        wal.close().unwrap();
+        drop(wal);
+        // The contents differ, so that an undo which confuses the two files is noticed.
+        for side in ["primary", "standby"] {
+            std::fs::write(dir.join(side).join("superblock"), format!("corrupt on the {side}")).unwrap();
+        }
+        let plan = Plan::of(&disk, Choice::RebuildSuperblock { owner: None, oldest: None }).unwrap();
+        plan.apply(Some(&real_disk(&dir.join("undo")))).unwrap();
     })
 }
 
