@@ -17,7 +17,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 fn main() {
     let most: u64 = argument("--streams", 100_000);
-    for count in [most / 100, most / 10, most] {
+    for count in [most / 100, most / 10, most].into_iter().filter(|count| *count > 0) {
         println!("{count} streams");
         run(count);
     }
