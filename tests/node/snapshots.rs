@@ -100,6 +100,18 @@ fn stored_snapshot_is_streamed() {
 
 /// Otherwise the leader would resend the same corrupt snapshot forever.
 #[test]
+fn step_refuses_the_message_of_a_stream() {
+    let (mut group, index) = left_behind(40);
+    let snapshot = snapshot_for_3(&mut group);
+    let refusal = group.node(3).step(snapshot.message().clone()).unwrap_err();
+    assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
+    assert!(group.node(3).status().last < index);
+    group.node(3).step(snapshot.into_message().unwrap()).unwrap();
+    group.settle();
+    assert_eq!(group.commands(3), group.commands(1));
+}
+
+#[test]
 fn unreadable_snapshot_requests_new_one() {
     for is_reported in [false, true] {
         let (mut group, index) = left_behind(40);

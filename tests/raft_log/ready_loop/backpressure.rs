@@ -1,7 +1,9 @@
 //! With a waker, no call but `next` waits for a stalled log whose buffer is full.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::task::Waker;
+use std::time::{Duration, Instant};
 
 use raft::Config;
 use raft::eraftpb::{ConfChangeType, ConfState, EntryType, MessageType};
@@ -216,4 +218,34 @@ fn a_segment_that_cannot_be_prepared_fails_a_loop_with_a_waker() {
         std::iter::from_fn(|| member.ready_loop.try_next(&mut member.raw).transpose()).find_map(Result::err)
     });
     assert!(failure.as_ref().is_some_and(|error| error.is_full()), "{failure:?}");
+}
+
+#[test]
+fn the_waker_is_woken_when_new_members_are_durable() {
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let log = options(true).open_on(disk).unwrap();
+    let mut member = Member::on(2, &log, &conf(&[1, 2, 3]));
+    member.saves_checkpoints = false;
+    let mut promotion = entry(1, 1);
+    promotion.set_entry_type(EntryType::EntryConfChange);
+    // A `ConfChange` that adds voter 4, in either codec.
+    promotion.data = vec![0x18, 4].into();
+    member.step(append_after(0, &[promotion], 0)).unwrap();
+    member.run();
+    let wakes = Arc::new(Wakes::default());
+    member.ready_loop.set_waker(&mut member.raw, &Waker::from(Arc::clone(&wakes)));
+
+    gate.close("fdatasync", ".seg");
+    member.step(append_after(1, &[], 1)).unwrap();
+    member.run_without_waiting();
+    assert!(wakes.0.swap(0, Ordering::SeqCst) > 0, "the loop asks for the turn that starts the sync");
+    member.run_without_waiting();
+    gate.await_hanging(1);
+    wakes.0.store(0, Ordering::SeqCst);
+    gate.open();
+    let opened = Instant::now();
+    while wakes.0.load(Ordering::SeqCst) == 0 {
+        assert!(opened.elapsed() < DEADLINE, "the end of the sync woke nobody");
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }

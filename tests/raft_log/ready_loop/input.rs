@@ -55,14 +55,15 @@ fn a_member_that_was_emptied_stops_and_does_not_start_again() {
     assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
 }
 
-/// Such a message may be a late one for a removed group that had the same id.
+/// The member runs on a copy from before its leader joined.
 #[test]
-fn a_strangers_heartbeat_beyond_the_log_stops_a_member_only_until_its_restart() {
+fn a_leader_that_the_member_does_not_know_also_proves_lost_data() {
     let mut member = Member::new(2, &conf(&[2, 3]));
     assert!(matches!(member.step(heartbeat(5)), Err(Refusal::Stopped(Error::LostData { .. }))));
     let storage = member.storage();
     drop(member);
-    Member::start(&Config::new(2), storage).run();
+    let started = ReadyLoop::start(&Config::new(2), storage, &logger());
+    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
 }
 
 #[test]

@@ -12,7 +12,7 @@
 //! | `pending_writes` | a message is held until the writes that it depends on are durable |
 //! | `read_rounds` | only a heartbeat that was sent after a read's arrival can confirm that read |
 //! | `install` | a database installs a snapshot before the log does |
-//! | `empty_snapshot` | the sender declares that a snapshot without data is an empty state |
+//! | `snapshot_data` | the sender declares whether a snapshot without data is empty or streamed |
 //! | `transfers` | a lost snapshot is sent again, and the entries after a snapshot are kept for its receiver |
 //! | `configurations` | a snapshot carries the members as of its index |
 //! | `guards` | raft is never put into a state in which it panics |
@@ -20,7 +20,6 @@
 pub(super) mod batching;
 pub(super) mod configurations;
 pub(super) mod data_loss;
-pub(super) mod empty_snapshot;
 pub(super) mod group_write;
 pub(super) mod guards;
 pub(super) mod input;
@@ -30,4 +29,5 @@ pub(super) mod pending_writes;
 pub(super) mod read_rounds;
 pub(super) mod readys;
 pub(super) mod refusal;
+pub(super) mod snapshot_data;
 pub(super) mod transfers;

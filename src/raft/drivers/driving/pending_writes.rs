@@ -81,11 +81,21 @@ impl SharedTicket {
         })
     }
 
-    /// A ticket whose polls start no flush until it is woken.
+    /// A ticket whose polls start no flush until [`SharedTicket::ask_for_poll`].
     fn unrequested(ticket: Ticket) -> Arc<Self> {
         let shared = SharedTicket::new(ticket);
         shared.is_polled.store(true, Ordering::SeqCst);
         shared
+    }
+
+    /// Lets the next poll start the flush, and wakes those who would poll. Their wakers stay
+    /// registered, because the outcome is still to come.
+    fn ask_for_poll(&self) {
+        self.is_polled.store(false, Ordering::SeqCst);
+        let wakers = self.wakers.lock().clone();
+        for waker in wakers {
+            waker.wake();
+        }
     }
 
     /// Starts the flush of a batch that was submitted with `Flush::WithNext`.
@@ -309,7 +319,7 @@ impl<T> Persists<T> {
     /// Records that the driver has no more work for now. Wakes the waker if another turn is needed.
     pub(in crate::raft) fn end_turn(&mut self) {
         if let Some(ticket) = self.unrequested.take() {
-            ticket.wake();
+            ticket.ask_for_poll();
         }
     }
 

@@ -92,8 +92,8 @@ pub enum Refusal {
     /// data is [streamed](crate::raft::GroupStorage::stream_snapshots).
     #[error(
         "group {group}: node {from}'s snapshot at {index} has no data. If that is streamed, call `stream_snapshots` on \
-         every member, and pass the data to `ReadyLoop::step_snapshot`. If the state is empty, let the transport \
-         deliver the message's `context`, and upgrade the sender"
+         every member, and pass the data to `ReadyLoop::step_snapshot`. If no member streams and the state is empty, let \
+         the transport deliver the message's `context`, and upgrade the sender"
     )]
     SnapshotWithoutData {
         /// The group.

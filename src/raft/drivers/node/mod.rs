@@ -332,6 +332,7 @@ impl Node {
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
         self.alive()?;
         self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
+        self.check_has_its_data(&message)?;
         if self.guard().must_ignore(&message) {
             return Ok(());
         }

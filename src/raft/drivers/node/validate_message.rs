@@ -7,9 +7,10 @@ use super::Node;
 use super::error::{NodeError, NodeResult};
 use super::healing::exchange_snapshots::is_peer_snapshot;
 use super::raw_node::NodeLog;
-use crate::raft::Error;
 use crate::raft::drivers::driving::input::InputGuard;
 use crate::raft::drivers::driving::refusal::Refusal;
+use crate::raft::drivers::driving::snapshot_data::{self, Declared};
+use crate::raft::{Error, SnapshotPolicy};
 
 impl Node {
     pub(super) fn guard(&self) -> InputGuard<'_, NodeLog> {
@@ -38,6 +39,21 @@ impl Node {
                 group: self.group,
                 why: "the state machine is installing another snapshot; report when it has done so",
             });
+        }
+        Ok(())
+    }
+
+    /// Refuses the message of a streamed snapshot, which the log would store as an empty state. A
+    /// state machine that keeps its own snapshots may have received the data by itself.
+    pub(super) fn check_has_its_data(&self, m: &Message) -> NodeResult<()> {
+        let lacks_data = m.get_msg_type() == MessageType::MsgSnapshot
+            && m.get_snapshot().data.is_empty()
+            && snapshot_data::is(m, Declared::Streamed);
+        // Raft only answers a snapshot below its commit index, so that one needs no data.
+        let is_needed = m.get_snapshot().get_metadata().index >= self.raft.raft_log.committed;
+        if lacks_data && is_needed && self.storage.snapshot_policy() == SnapshotPolicy::Kept {
+            let why = "its data is streamed; pass it to `Node::receive_snapshot`";
+            return self.guard().refuse(m, why).map_err(NodeError::of_refusal);
         }
         Ok(())
     }

@@ -6,8 +6,8 @@ use ::raft::{RawNode, StateRole, StorageError};
 use super::{ReadyLoop, incoming};
 use crate::groups::Position;
 use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
-use crate::raft::drivers::driving::empty_snapshot;
 use crate::raft::drivers::driving::refusal::Refusal;
+use crate::raft::drivers::driving::snapshot_data::{self, Declared};
 use crate::raft::{Error, Forgotten, ReceivedSnapshot, SafeStorage};
 
 /// Giving raft its input.
@@ -29,7 +29,8 @@ impl ReadyLoop {
             let index = snapshot.get_metadata().index;
             // Raft only answers a snapshot below its commit index, so that one needs no data.
             let is_needed = index >= raw.raft.raft_log.committed;
-            if is_needed && incoming::lacks_data(storage, snapshot, empty_snapshot::is_declared(&message)) {
+            let is_empty_state = snapshot_data::is(&message, Declared::Empty);
+            if is_needed && incoming::lacks_data(storage, snapshot, is_empty_state) {
                 return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
             }
         }
@@ -116,13 +117,7 @@ impl ReadyLoop {
             guard.check_may_elect()?;
         }
         if let Some(proof) = find_proof(&raw.raft, &message) {
-            // The mark cannot be undone, and a stranger's message may be a late one for an earlier
-            // group with this id.
-            let members = raw.raft.prs();
-            let is_stranger = members.get(message.from).is_none() && members.iter().len() > 0;
-            if !is_stranger {
-                self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
-            }
+            self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
             return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
         }
         self.call_raft(raw, |raw| raw.step(message))

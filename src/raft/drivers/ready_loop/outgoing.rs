@@ -7,7 +7,7 @@ use ::raft::eraftpb::Message;
 use ::raft::{INVALID_INDEX, Progress, ProgressState, Raft, RawNode, SnapshotStatus, StateRole};
 
 use super::streamed;
-use crate::raft::drivers::driving::empty_snapshot;
+use crate::raft::drivers::driving::snapshot_data::{self, Declared};
 use crate::raft::drivers::driving::transfers::{HoldLimits, Sent, Transfers};
 use crate::raft::{SafeStorage, SnapshotPolicy};
 
@@ -89,13 +89,14 @@ impl Outgoing {
                 bytes = parked.len;
                 progress = parked.progress;
                 if bytes == 0 {
-                    empty_snapshot::declare(message);
+                    snapshot_data::declare(message, Declared::Empty);
                 } else {
+                    snapshot_data::declare(message, Declared::Streamed);
                     streamed::mark(message.mut_snapshot());
                 }
             }
         } else if bytes == 0 {
-            empty_snapshot::declare(message);
+            snapshot_data::declare(message, Declared::Empty);
         }
         election_timeouts += bytes / BYTES_PER_TIMEOUT;
         let ticks = election_timeouts.saturating_mul(raft.election_timeout() as u64);

@@ -1,6 +1,6 @@
 //! Marks a streamed snapshot for a receiver that calls `RawNode::step` directly.
 //!
-//! `ReadyLoop::step` needs no such mark: see `driving::empty_snapshot`. But raft keeps nothing of a
+//! `ReadyLoop::step` needs no such mark: see `driving::snapshot_data`. But raft keeps nothing of a
 //! message but its `Snapshot`, in which every field has a meaning to a receiver of an earlier
 //! release. So the mark is a field that raft's schema lacks. `protobuf` carries such a field
 //! through encoding and decoding, and `prost` has no place for one.

@@ -371,7 +371,7 @@ impl Node {
     /// rejected message.
     pub(in crate::raft::drivers::node) fn step_received(&mut self) -> NodeResult<()> {
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
-        for Complete { message, received, content } in complete {
+        for Complete { mut message, received, content } in complete {
             let from = message.from;
             let at = position(message.get_snapshot());
             if is_peer_snapshot(&message) {
@@ -390,6 +390,8 @@ impl Node {
                 continue;
             }
             let state_index = if self.config.retains_entries { state_index(&message) } else { at.index };
+            // The context declares that the data is still to come.
+            message.clear_context();
             let stepped = self.step(message);
             let restoring = self.raft.raft_log.unstable_snapshot().as_ref().map(position);
             let accepted = restoring == Some(at);

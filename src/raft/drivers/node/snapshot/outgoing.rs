@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{INVALID_INDEX, ProgressState, SnapshotStatus, StateRole};
 
-use crate::raft::drivers::driving::empty_snapshot;
+use crate::raft::drivers::driving::snapshot_data::{self, Declared};
 use crate::raft::drivers::driving::transfers::{Lost, Sent, Transfers};
 use crate::raft::drivers::node::error::NodeResult;
 use crate::raft::drivers::node::{Node, trace};
@@ -99,8 +99,8 @@ impl OutgoingSnapshot {
         let mut data = Vec::new();
         self.read_to_end(&mut data)?;
         let mut message = std::mem::take(&mut self.message);
-        if data.is_empty() {
-            empty_snapshot::declare(&mut message);
+        if !data.is_empty() {
+            message.clear_context();
         }
         #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
         let data = data.into();
@@ -168,9 +168,11 @@ impl Outgoing {
     /// A transfer that raft does not wait for.
     pub(in crate::raft::drivers::node) fn untracked(
         &self,
-        message: Message,
+        mut message: Message,
         data: SnapshotData,
     ) -> OutgoingSnapshot {
+        let declared = if data.is_empty() { Declared::Empty } else { Declared::Streamed };
+        snapshot_data::declare(&mut message, declared);
         OutgoingSnapshot { message, data, fails_if_dropped: true, corrupt: Arc::clone(&self.corrupt) }
     }
 
