@@ -32,7 +32,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for line in std::io::stdin().lines() {
         match counter.propose(line?.trim().parse().unwrap_or(0)).await {
             Ok(sum) => println!("{sum}"),
-            Err(e) if e.is_transient() => println!("{e}"),
+            // The status knows which command a replica waits for.
+            Err(e) if e.is_transient() => match counter.status().await?.why_no_leader {
+                Some(why) => println!("{e}: {why}"),
+                None => println!("{e}"),
+            },
             Err(e) => return Err(e.into()),
         }
     }

@@ -41,7 +41,7 @@ pub struct Summary {
     pub largest_groups: Vec<GroupSize>,
     /// The present reasons for the verdict.
     pub problems: Vec<Finding>,
-    /// Recent events, which do not affect the verdict.
+    /// Recent events and warnings, which do not affect the verdict.
     pub troubles: Vec<Finding>,
 }
 
@@ -194,6 +194,21 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
     }
 }
 
+/// Names the hosts that lack `require_init`, if others have it. That is no reason for a verdict,
+/// because a cluster adopts the option by restarts that each wait for a healthy one.
+fn find_hosts_without_option(cluster: &Cluster, troubles: &mut Findings) {
+    if !cluster.hosts.values().any(|host| host.overview.requires_init) {
+        return;
+    }
+    for (id, _) in cluster.hosts.iter().filter(|(_, host)| !host.overview.requires_init) {
+        let text = format!(
+            "host {id} runs without `HostOptions::require_init`, which other hosts have. On an empty or \
+             restored directory it can lose acknowledged commands: turn the option on there too"
+        );
+        troubles.add(&text, None);
+    }
+}
+
 /// Lists the hosts of each group that has this id. `others` are outside the group of the view.
 fn several_groups(group: &Group, others: &[u64]) -> String {
     let mut of_view = Vec::new();
@@ -315,6 +330,7 @@ pub fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
     let mut troubles = Findings::default();
     if only.is_none() {
         find_in_hosts(cluster, &mut problems, &mut troubles);
+        find_hosts_without_option(cluster, &mut troubles);
     }
     find_strays(cluster, only, &mut problems);
     let groups = || cluster.groups.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));

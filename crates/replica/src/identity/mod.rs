@@ -46,6 +46,7 @@
 //! other's latest start, and a directory that has forgotten one takes new ids. So does one
 //! whose log `seawall repair` has truncated, or whose last block had a flipped bit.
 
+mod containment;
 mod credentials;
 mod directories;
 mod dormant;
@@ -61,6 +62,7 @@ mod record;
 mod stored_file;
 mod truncation_mark;
 
+pub(crate) use self::containment::{Containment, DisownedReplica};
 pub(crate) use self::directories::Directories;
 pub(crate) use self::dormant::{DormantIdentity, log_of_identity};
 pub(crate) use self::error::IdentityError;
@@ -70,7 +72,7 @@ pub(crate) use self::incarnations::Incarnations;
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::machine::{
     Action, Awaited, Boot, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer, PeerFacts,
-    RaftFacts, Stamps,
+    RaftFacts, SenderLog, Stamps,
 };
 pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing, mix};
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

@@ -8,7 +8,7 @@ use crate::health::liveness::Liveness;
 use crate::identity::{Action, Identity, IdentityEvent, PeerFacts, RaftFacts};
 use crate::mailbox::Mailbox;
 use crate::network::Network;
-use crate::util::fork::fork_of_log;
+use crate::util::fork::fork_term;
 use crate::wire::metadata::Metadata;
 
 pub(crate) struct LedGroup<'a> {
@@ -37,7 +37,7 @@ impl LedGroup<'_> {
             has_entries_to_apply: self.node.has_entries_to_apply(),
             leader: self.node.leader(),
             is_quiescent: false,
-            fork: fork_of_log(self.node),
+            fork_term: fork_term(self.node),
         };
         let mut actions = Vec::new();
         self.identity.step(event, facts, &mut actions);

@@ -10,7 +10,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::identity::{Awaited, FrameKind};
+use crate::identity::{Awaited, FrameKind, SenderLog};
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
@@ -227,6 +227,22 @@ impl EventKind {
             | EventKind::Load { .. } => FrameKind::Response,
             EventKind::Registration(message) => FrameKind::Registration(*message),
             _ => FrameKind::Other,
+        }
+    }
+
+    /// The sender's term and last entry, if the event is a leader's or a candidate's request.
+    pub(crate) fn sender_log(&self) -> Option<SenderLog> {
+        if !matches!(self.frame_kind(), FrameKind::LeaderRequest | FrameKind::VoteRequest) {
+            return None;
+        }
+        match self {
+            EventKind::Raft(message) | EventKind::ReceiveSnapshot { message, .. } => {
+                Some(SenderLog { term: message.term, last_term: message.log_term, last_index: message.index })
+            }
+            EventKind::Heartbeat { heartbeat, .. } => {
+                Some(SenderLog { term: heartbeat.term, last_term: 0, last_index: 0 })
+            }
+            _ => None,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts};
 use crate::mailbox::route::EventKind;
-use crate::util::fork::{fork_of, fork_of_log};
+use crate::util::fork::{fork_of, fork_term};
 use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
@@ -30,6 +30,7 @@ pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<A
         is_only_voter: node.conf_state().voters == [node.id()],
         is_known_as_another: context.directories.is_known_as_another(),
         requires_init: context.settings.requires_init,
+        is_partition: context.invitations.covers(node.group()),
         forced,
         seed: random_id(),
     };
@@ -46,7 +47,7 @@ impl Member {
             // A node that has failed may still name itself.
             leader: self.node.leader().filter(|id| *id != self.node.id() || self.node.is_leader()),
             is_quiescent: self.is_quiescent(),
-            fork: fork_of_log(&self.node),
+            fork_term: fork_term(&self.node),
         }
     }
 
@@ -61,7 +62,7 @@ impl Member {
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
         self.check_data_loss();
         self.check_record_sync();
-        self.tell_identity(IdentityEvent::Frame { sender, kind: event.frame_kind() })
+        self.tell_identity(IdentityEvent::Frame { sender, kind: event.frame_kind(), log: event.sender_log() })
     }
 
     fn check_record_sync(&mut self) {

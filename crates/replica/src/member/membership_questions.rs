@@ -8,6 +8,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::error::Error;
 use crate::mailbox::Mailbox;
+use crate::wire::registration::ForkEvidence;
 use crate::wire::stamp::FrameSender;
 
 /// The ticks after which a question is dropped. Its asker repeats it.
@@ -21,7 +22,7 @@ const MAX_INQUIRIES: usize = 3;
 #[derive(Default)]
 pub(super) struct MembershipQuestions {
     received: Vec<Question>,
-    inquiries: VecDeque<oneshot::Receiver<u64>>,
+    inquiries: VecDeque<oneshot::Receiver<ForkEvidence>>,
     outsiders_asked: usize,
 }
 
@@ -68,7 +69,7 @@ impl MembershipQuestions {
         outsiders.get(self.outsiders_asked.checked_rem(outsiders.len())?).copied()
     }
 
-    pub(super) fn add_inquiry(&mut self, answer: oneshot::Receiver<u64>) {
+    pub(super) fn add_inquiry(&mut self, answer: oneshot::Receiver<ForkEvidence>) {
         self.inquiries.push_front(answer);
         self.inquiries.truncate(MAX_INQUIRIES);
     }

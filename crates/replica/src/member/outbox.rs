@@ -22,7 +22,6 @@ use crate::network::Network;
 use crate::util::hooks::{self, Moment};
 use crate::wire::frame::{Body, Frame};
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
-use crate::wire::protocol::Protocol;
 use crate::wire::registration::Registration;
 use crate::wire::stamp::{FrameSender, Stamp};
 
@@ -72,12 +71,7 @@ impl Outbox {
     }
 
     /// Answers the replica that has sent a frame, even if it is not registered.
-    pub(crate) fn answer(&self, asker: FrameSender, mut message: Registration) {
-        if let Registration::NotAMember { fork } = &mut message
-            && !self.network.versions(asker.member).is_some_and(|its| its.protocol.includes(Protocol::V5))
-        {
-            *fork = 0;
-        }
+    pub(crate) fn answer(&self, asker: FrameSender, message: Registration) {
         if matches!(message, Registration::Announce(_)) {
             hooks::reach(self.group, Moment::Announced);
         }

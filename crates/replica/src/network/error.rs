@@ -61,8 +61,8 @@ pub(crate) enum Refusal {
     OldProtocol { group: u64, required: Protocol, peer: u64, spoken: Protocol },
     #[error(
         "group {group} of member {peer} belongs to another cluster: its cluster id is {theirs}, not {ours}. If \
-         the group was deleted and created again, call `Host::delete_group` and `Host::join` where the earlier \
-         one remains. Otherwise check the addresses"
+         the group was deleted and created again, reset the replicas of the earlier one: see \
+         docs/recover/reset-replica.md. Otherwise check the addresses"
     )]
     OtherClusterId { group: u64, peer: u64, ours: ClusterId, theirs: ClusterId },
     #[error("member {own} cannot store the id of its new directory: check its disk")]

@@ -35,7 +35,7 @@ use crate::wire::group_lookup::GroupLookup;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::MAX_HISTORIES;
 use crate::wire::protocol::Protocol;
-use crate::wire::registration::Registration;
+use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::registry::HistoryId;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 use crate::wire::starts::Start;
@@ -75,8 +75,8 @@ pub(crate) struct Network {
     /// The route to the driver of each local group, by group id.
     routes: RwLock<HashMap<u64, Route>>,
     requests: AwaitedReplies<Reply>,
-    /// A reply is the fork of the group that this host is no member of.
-    membership_questions: AwaitedReplies<u64>,
+    /// A reply is from a group that this host is no member of.
+    membership_questions: AwaitedReplies<ForkEvidence>,
     lookups: Lookups,
     init_exchange: InitExchange,
     snapshots: SnapshotQueue,
@@ -402,7 +402,7 @@ impl Network {
         group: u64,
         cluster_id: Option<ClusterId>,
         to: Addressee,
-    ) -> oneshot::Receiver<u64> {
+    ) -> oneshot::Receiver<ForkEvidence> {
         let asker = ReplicaId::from_hash(random_id());
         let receiver = self.membership_questions.expect_reply(asker.number());
         let stamp = Stamp { cluster_id, sender: Some(asker), to, last_heard: None };
@@ -414,10 +414,10 @@ impl Network {
 
     /// Completes [`Network::ask_membership`] if this frame answers it.
     pub(super) fn check_membership_answer(&self, frame: &Frame) {
-        if let Body::Registration(Registration::NotAMember { fork }) = frame.body
+        if let Body::Registration(Registration::NotAMember(evidence)) = frame.body
             && let Addressee::Replica(asker) = frame.stamp.to
         {
-            self.membership_questions.complete(asker.number(), fork);
+            self.membership_questions.complete(asker.number(), evidence);
         }
     }
 

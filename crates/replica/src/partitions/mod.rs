@@ -27,6 +27,8 @@ use crate::error::Error;
 /// * A group that adds this member, or has it although its directory is new, is joined.
 /// * A replica whose member is removed is deleted, even if it has failed. So is an empty one that
 ///   has no leader for 300 ticks.
+/// * A replica that a forced recovery or a restore has left behind is kept, and fails with
+///   [`OtherHistory`](crate::FailureReason::OtherHistory). It may be the only copy of some commands.
 /// * A replica that the application starts in the range, as with [`Host::join`], joins the set.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its

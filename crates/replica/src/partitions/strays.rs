@@ -4,7 +4,7 @@
 //!
 //! The stored members prove nothing, because the member may have been added again since. A replica
 //! is a stray only if its group says so after a read barrier, and it has received nothing since the
-//! question.
+//! question. It is deleted only if the answer proves that the group has its entries.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,9 @@ use tokio::time::timeout;
 
 use crate::api::running_host::RunningHost;
 use crate::error::Error;
-use crate::identity::ReplicaRecord;
-use crate::util::fork::{fork_of, last_term};
+use crate::identity::{Containment, DisownedReplica, ReplicaRecord};
+use crate::reason::FailureReason;
+use crate::util::fork::last_term;
 use crate::wire::stamp::Addressee;
 
 /// Ticks between two rounds of questions.
@@ -63,6 +64,10 @@ impl Suspect {
             Err(Error::Stopped { .. } | Error::Removed { .. }) => return None,
             Err(_) => true,
         };
+        // These failures ask the operator to keep a copy.
+        if matches!(host.failure(group), Some(FailureReason::OtherHistory | FailureReason::LedAfterRemoval)) {
+            return None;
+        }
         // After a forced recovery, the former members no longer speak for this replica.
         if storage.recovered().forced_conf.is_some() {
             return None;
@@ -84,19 +89,26 @@ impl Suspect {
     }
 
     /// Asks the stored members, and in each round another of the remaining hosts, because the group
-    /// may have moved to them. The result is whether one has answered that this host is no member.
+    /// may have moved to them. The result is whether the replica may be deleted.
     pub(super) fn ask(self, host: &RunningHost, round: usize) -> impl Future<Output = bool> + use<> {
         let network = host.network();
         let storage = host.log(self.group).ok().and_then(|log| log.group(self.group));
-        let own_fork = storage.as_ref().and_then(last_term).map_or(0, fork_of);
+        let of_last_run = network.route(self.group).and_then(|route| route.stamp().cluster_id);
+        let cluster_id = of_last_run.or(self.record.and_then(|record| record.cluster_id));
+        let replica = DisownedReplica {
+            is_empty: self.last_index == 0,
+            fork_term: storage.as_ref().and_then(last_term),
+            has_cluster_id: cluster_id.is_some(),
+            requires_init: host.context().settings.requires_init,
+        };
         let conf = storage.map(|storage| storage.conf_state()).unwrap_or_default();
         let is_member = |id: &u64| conf.voters.contains(id) || conf.learners.contains(id);
         let (mut asked, others): (Vec<_>, Vec<_>) = network.peer_ids().into_iter().partition(is_member);
         asked.extend(round.checked_rem(others.len()).and_then(|turn| others.get(turn)));
-        let cluster_id = self.record.and_then(|record| record.cluster_id);
         let answer = network.ask_membership(&asked, self.group, cluster_id, Addressee::Nobody);
         let answer = timeout(host.context().settings.ticks(ANSWER_TICKS), answer);
-        // A replica that a recovery has left behind may be the only copy of some commands.
-        async move { matches!(answer.await, Ok(Ok(fork)) if fork <= own_fork || self.last_index == 0) }
+        async move {
+            matches!(answer.await, Ok(Ok(evidence)) if replica.containment(evidence) == Containment::Proven)
+        }
     }
 }

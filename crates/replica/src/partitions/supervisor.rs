@@ -4,7 +4,8 @@
 //!
 //! * One operation at a time works on a group. It runs in a task of its own, so that a caller's
 //!   cancellation cannot leave a running replica out of the set.
-//! * A replica with entries is deleted only on the application's call, or after its removal.
+//! * A replica with entries is deleted only on the application's call, or after a removal that its
+//!   own log shows, or whose group has proven that it has those entries.
 //! * The reason of a deletion is in the replica's record before the log loses the group.
 //! * Tasks that wait hold weak references, so that dropping all handles stops the host.
 
@@ -93,11 +94,12 @@ impl<M> Supervisor<M> {
     }
 
     /// Whether the replica's record says that it was removed, and no forced recovery overrides
-    /// that.
+    /// that. A sole voter has that record because it may have led a history of its own.
     fn is_removed(&self, group: u64) -> bool {
-        let storage = self.host.log().and_then(|log| log.group(group));
+        let Some(storage) = self.host.log().and_then(|log| log.group(group)) else { return false };
         self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
-            && storage.is_some_and(|storage| storage.recovered().forced_conf.is_none())
+            && storage.recovered().forced_conf.is_none()
+            && storage.conf_state().voters != [self.host.id()]
     }
 
     /// A rebuilt group is empty too, but its state machine may have data. A reserved founder does

@@ -19,7 +19,7 @@ use crate::wire::init::InitMessage;
 use crate::wire::load::Load;
 use crate::wire::protobuf;
 use crate::wire::protocol::Protocol;
-use crate::wire::registration::Registration;
+use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::stamp::Stamp;
 
 /// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
@@ -192,7 +192,7 @@ impl Frame {
     pub(crate) fn protocol(&self) -> Protocol {
         let of_body = match &self.body {
             Body::Init(_) | Body::Trimmed { .. } => Protocol::V5,
-            Body::Registration(Registration::NotAMember { fork: 1.. }) => Protocol::V5,
+            Body::Registration(Registration::NotAMember(ForkEvidence::Count(_))) => Protocol::V5,
             Body::GroupLookup(_) | Body::ShortOfSpace => Protocol::V4,
             Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
             Body::Outvoted { .. } => Protocol::V3,
@@ -281,7 +281,7 @@ impl Body {
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
             Body::Outvoted { index } | Body::Trimmed { index } => put_u64(to, *index),
             Body::Repair(message) => to.extend(message.encode()),
-            Body::Registration(message) => message.encode(to),
+            Body::Registration(message) => message.encode(protocol, to),
             Body::HostReport(report) => report.encode(to),
             Body::AddressLookup(lookup) => lookup.encode(to),
             Body::GroupLookup(lookup) => lookup.encode(to),
@@ -404,7 +404,7 @@ mod tests {
             for (to, message) in [
                 (Addressee::Founder, Registration::AskMembership),
                 (Addressee::Restored, Registration::Announce(announcement)),
-                (Addressee::Nobody, Registration::NotAMember { fork: 0 }),
+                (Addressee::Nobody, Registration::NotAMember(ForkEvidence::None)),
                 (Addressee::Nobody, Registration::OtherHistory),
             ] {
                 frames.push(Frame {
@@ -434,7 +434,7 @@ mod tests {
         let answers = answers.map(|answer| InitMessage::Answer { number: 8, answer });
         let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
         let trimmed = Frame { group: 1, stamp: stamp(Protocol::V5), body: Body::Trimmed { index: 10 } };
-        let body = Body::Registration(Registration::NotAMember { fork: 2 });
+        let body = Body::Registration(Registration::NotAMember(ForkEvidence::Count(2)));
         let left_behind = Frame { group: 1, stamp: stamp(Protocol::V5), body };
         requests.into_iter().chain(answers).map(frame).chain([trimmed, left_behind]).collect()
     }

@@ -1,7 +1,9 @@
 //! The messages by which a replica is registered, or learns that it never will be.
 
 use super::cursor::{Cursor, put_u64};
+use super::protocol::Protocol;
 use super::registry::HistoryId;
+use crate::util::fork::fork_of;
 
 /// A replica's answer to a request that was meant for another replica of its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -13,17 +15,49 @@ pub(crate) struct Announcement {
     pub(crate) restored_index: Option<u64>,
 }
 
+/// The fork of the group that disowns a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ForkEvidence {
+    /// The sender is of an earlier release, or cannot read its last entry.
+    None,
+    /// The [`fork_of`] the sender's last entry, which an earlier release sends in protocol 5.
+    Count(u64),
+    /// The sender's [`fork_term`](crate::util::fork::fork_term).
+    Term(u64),
+}
+
+impl ForkEvidence {
+    /// The term comes last, where earlier releases ignore it. Hosts without `require_init` need it
+    /// too, and never negotiate more than protocol 4.
+    fn encode(self, protocol: Protocol, to: &mut Vec<u8>) {
+        match self {
+            ForkEvidence::None => to.push(3),
+            ForkEvidence::Count(forks) => {
+                to.push(7);
+                put_u64(to, forks);
+            }
+            ForkEvidence::Term(term) => {
+                let has_count = fork_of(term) > 0 && protocol.includes(Protocol::V5);
+                let head = if has_count { ForkEvidence::Count(fork_of(term)) } else { ForkEvidence::None };
+                head.encode(protocol, to);
+                put_u64(to, term);
+            }
+        }
+    }
+
+    /// Reads the term that may follow this evidence.
+    fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
+        from.u64().map_or(self, ForkEvidence::Term)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Registration {
     Announce(Announcement),
     /// The sender has heard no leader for a while, and may have been removed.
     AskMembership,
     /// The receiver's member was not in the group at some time after it asked.
-    /// `fork` is the [`fork_of`](crate::util::fork::fork_of) the sender's last entry. It is always
-    /// 0 before protocol 5.
-    NotAMember {
-        fork: u64,
-    },
+    NotAMember(ForkEvidence),
     /// The announced replica is of a history that the group has left.
     OtherHistory,
     /// The sender is not the replica that the receiver has last heard, if it has heard any.
@@ -33,7 +67,7 @@ pub(crate) enum Registration {
 }
 
 impl Registration {
-    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
             Registration::Announce(Announcement { history, restored_index }) => {
                 to.push(1);
@@ -41,14 +75,10 @@ impl Registration {
                 put_u64(to, history.map_or(0, |history| history.0));
             }
             Registration::AskMembership => to.push(2),
-            Registration::NotAMember { fork: 0 } => to.push(3),
+            Registration::NotAMember(evidence) => evidence.encode(protocol, to),
             Registration::OtherHistory => to.push(4),
             Registration::Replaced => to.push(5),
             Registration::EarlierGroup => to.push(6),
-            Registration::NotAMember { fork } => {
-                to.push(7);
-                put_u64(to, *fork);
-            }
         }
     }
 
@@ -59,11 +89,11 @@ impl Registration {
                 history: Some(from.u64()?).filter(|number| *number != 0).map(HistoryId),
             }),
             2 => Registration::AskMembership,
-            3 => Registration::NotAMember { fork: 0 },
+            3 => Registration::NotAMember(ForkEvidence::None.or_term(from)),
             4 => Registration::OtherHistory,
             5 => Registration::Replaced,
             6 => Registration::EarlierGroup,
-            7 => Registration::NotAMember { fork: from.u64()? },
+            7 => Registration::NotAMember(ForkEvidence::Count(from.u64()?).or_term(from)),
             _ => return None,
         })
     }

@@ -11,6 +11,7 @@ mod empty_replicas;
 mod encryption;
 mod identity;
 mod init;
+mod left_behind;
 mod location;
 mod membership;
 mod mesh;

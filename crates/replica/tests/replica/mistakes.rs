@@ -590,7 +590,7 @@ async fn a_member_that_missed_the_deletion_of_its_group_is_told_what_to_do() {
     once(cluster.replica(1).clone(), 1).await.unwrap();
     cluster.start(3, absent, How::Open).await;
     for id in [cluster.leader().await, 3] {
-        status_says(cluster.replica(id), "`Host::join` on member 3").await;
+        status_says(cluster.replica(id), "reset the replica of member 3").await;
     }
     let late = cluster.servers.get_mut(&3).unwrap();
     late.host.delete_group(GROUP).await.unwrap();

@@ -32,7 +32,7 @@ pub fn recover(disk: Arc<dyn Disk>, member: u64, members: &NewMembers) {
 }
 
 /// The result of `seawall cluster status`.
-async fn summary_of(cluster: &Cluster) -> Summary {
+pub async fn summary_of(cluster: &Cluster) -> Summary {
     summary_of_hosts(cluster.servers.values().map(|server| &server.host)).await
 }
 
@@ -250,7 +250,7 @@ async fn old_members_that_start_together_fail_for_good_before_they_elect_a_leade
 }
 
 /// Starts a host whose `Partitions` manage `GROUP`.
-async fn partitioned(cluster: &Cluster, id: u64, disk: &SimDisk) -> (Host, Partitions<Journal>, Syncing) {
+pub async fn partitioned(cluster: &Cluster, id: u64, disk: &SimDisk) -> (Host, Partitions<Journal>, Syncing) {
     let (host, syncing) =
         host_among(&cluster.mesh, id, disk, (cluster.options)(id), &cluster.addresses).await;
     let partitions = Partitions::start(&host, GROUP.., |_| Journal::default()).await.unwrap();

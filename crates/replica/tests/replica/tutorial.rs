@@ -89,4 +89,12 @@ fn the_commands_of_the_tutorial_work() {
     let mut restarted = Member::start(&program, dir.path(), "1");
     restarted.wait_until_up();
     assert_eq!(restarted.sum(), 7);
+
+    // Without its identity file, a directory counts as a copy.
+    drop((members, restarted));
+    std::fs::remove_file(dir.path().join("counter-2/replica/identity")).unwrap();
+    let mut copy = Member::start(&program, dir.path(), "2");
+    copy.wait_until_up();
+    let answer = copy.add(1);
+    assert!(answer.contains("`seawall recover --restored`"), "{answer}");
 }

@@ -65,13 +65,13 @@ pub(crate) enum IdentityTrouble {
     Displaced,
     #[error(
         "member {of_later} has created this group anew, and member {of_earlier} still has the earlier one. If that \
-         was to be deleted, call `Host::delete_group` and `Host::join` on member {of_earlier}"
+         was to be deleted, reset the replica of member {of_earlier}: see docs/recover/reset-replica.md"
     )]
     TwoGroups { of_earlier: u64, of_later: u64 },
     #[error(
         "host {host} leads another history of this group, from a backup or a new directory, and is ignored. If \
          that is a mistake, stop its replica. If the group was restored there on purpose, keep a copy of this \
-         directory, then call `Host::delete_group` and `Host::join` here"
+         directory, then reset this replica: see docs/recover/reset-replica.md"
     )]
     OtherHistory { host: u64 },
     #[error(
@@ -79,6 +79,12 @@ pub(crate) enum IdentityTrouble {
          members that the recovery has removed, because they acknowledge commands that this group lacks"
     )]
     OldMembers { leader: u64 },
+    #[error(
+        "`seawall recover` has run on this replica, but member {leader} still leads the group without that \
+         recovery, and is ignored. If that recovery was a mistake, keep a copy of this directory, and start this \
+         host on an empty one. Otherwise stop all members, and repeat it with only this member in `--voters`"
+    )]
+    RecoveredAlone { leader: u64 },
 }
 
 /// A reason to end the replica.
@@ -87,13 +93,13 @@ pub(crate) enum IdentityFailure {
     #[error(
         "this member is the only voter of the group here, but member {leader} leads another group with this id, \
          which also lists this member. If this member's directory was replaced or restored, keep a copy of it, \
-         then call `Host::delete_group` and `Host::join`"
+         then reset this replica: see docs/recover/reset-replica.md"
     )]
     Rivalled { leader: u64 },
     #[error(
         "member {leader} leads the group from a restored backup, or has created it anew, and this replica may \
-         have entries that the group lacks. Keep a copy of its directory, then call `Host::delete_group` and \
-         `Host::join`"
+         have entries that the group lacks. Keep a copy of its directory, then reset this replica: see \
+         docs/recover/reset-replica.md"
     )]
     OtherHistory { leader: u64 },
     #[error(
@@ -115,6 +121,7 @@ impl IdentityTrouble {
             IdentityTrouble::Displaced => TroubleReason::LostData,
             IdentityTrouble::TwoGroups { .. }
             | IdentityTrouble::OtherHistory { .. }
+            | IdentityTrouble::RecoveredAlone { .. }
             | IdentityTrouble::OldMembers { .. } => TroubleReason::OtherHistory,
         }
     }

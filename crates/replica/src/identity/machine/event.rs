@@ -20,6 +20,8 @@ pub(crate) struct Boot {
     /// A peer has remembered another directory of this member.
     pub(crate) is_known_as_another: bool,
     pub(crate) requires_init: bool,
+    /// `Partitions` deletes the replica if it ends as removed.
+    pub(crate) is_partition: bool,
     pub(crate) forced: Option<ForcedMembers>,
     /// A random number, from which the replica derives all others.
     pub(crate) seed: u64,
@@ -45,8 +47,17 @@ pub(crate) struct RaftFacts {
     pub(crate) has_entries_to_apply: bool,
     pub(crate) leader: Option<u64>,
     pub(crate) is_quiescent: bool,
-    /// How often the group was recovered or restored, as far as the log shows.
-    pub(crate) fork: u64,
+    /// See [`fork_term`](crate::util::fork::fork_term).
+    pub(crate) fork_term: Option<u64>,
+}
+
+/// The state of a leader or a candidate, as its request shows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SenderLog {
+    pub(crate) term: u64,
+    /// The last entry, which only a candidate shows.
+    pub(crate) last_term: u64,
+    pub(crate) last_index: u64,
 }
 
 /// The part that a frame plays in Raft.
@@ -101,6 +112,8 @@ pub(crate) enum IdentityEvent<'a> {
     Frame {
         sender: FrameSender,
         kind: FrameKind,
+        /// `None` unless the frame is a request.
+        log: Option<SenderLog>,
     },
     /// Raft is given an append with this commit index.
     Append {

@@ -2,7 +2,7 @@
 
 use super::action::IdentityTrouble;
 use super::stamps::HeardReplica;
-use super::{Action, FrameKind, Identity, StepContext};
+use super::{Action, FrameKind, Identity, SenderLog, StepContext};
 use crate::identity::credentials::{Electorate, Judgement, MessageClass};
 use crate::identity::record::Standing;
 use crate::util::mutant::mutant;
@@ -10,7 +10,18 @@ use crate::wire::registration::Registration;
 use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 
 impl Identity {
-    pub(super) fn receive(&mut self, sender: FrameSender, kind: FrameKind, step: &mut StepContext<'_>) {
+    pub(super) fn receive(
+        &mut self,
+        sender: FrameSender,
+        kind: FrameKind,
+        log: Option<SenderLog>,
+        step: &mut StepContext<'_>,
+    ) {
+        if let Some(log) = log
+            && self.is_across_recovery(sender, kind, log, step)
+        {
+            return;
+        }
         if kind == FrameKind::VoteRequest {
             self.hear_candidate(step);
         }

@@ -8,6 +8,7 @@
 //! | module | decides |
 //! |---|---|
 //! | `frames` | which frames reach Raft |
+//! | `forks` | which requests must not cross a forced recovery |
 //! | `operator` | what a replica leaves to `init` and `recover` |
 //! | `registration` | when a replica announces itself, and what it makes of the answers |
 //! | `registrar` | the leader's changes to the registry |
@@ -16,6 +17,7 @@
 
 pub(super) mod action;
 mod event;
+mod forks;
 mod frames;
 mod only_voter;
 mod operator;
@@ -39,7 +41,9 @@ use crate::wire::registry::Registry;
 use crate::wire::stamp::Stamp;
 
 pub(crate) use self::action::Action;
-pub(crate) use self::event::{Boot, ForcedMembers, FrameKind, IdentityEvent, PeerFacts, RaftFacts};
+pub(crate) use self::event::{
+    Boot, ForcedMembers, FrameKind, IdentityEvent, PeerFacts, RaftFacts, SenderLog,
+};
 pub(crate) use self::operator::Awaited;
 pub(crate) use self::stamps::Stamps;
 pub(crate) use self::timer::IdentityTimer;
@@ -158,7 +162,7 @@ impl Identity {
                 self.review(voters, step);
             }
             IdentityEvent::RemovalApplied => self.removal.note_applied(),
-            IdentityEvent::Frame { sender, kind } => self.receive(sender, kind, step),
+            IdentityEvent::Frame { sender, kind, log } => self.receive(sender, kind, log, step),
             IdentityEvent::Append { commit } => self.removal.note_commit(commit),
             IdentityEvent::LeaderHeard => self.hear_leader(step),
             IdentityEvent::Answered => self.last_heard.set_answered(),

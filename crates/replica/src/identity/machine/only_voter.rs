@@ -106,10 +106,15 @@ impl Identity {
         }
     }
 
+    /// Whether a stray may have acknowledged commands.
+    pub(super) fn may_have_led(&self) -> bool {
+        self.only_voter != OnlyVoter::OnProbation && self.may_lead()
+    }
+
     /// Ends a sole voter whose real group has removed it. The record keeps it from leading after a
     /// restart.
     pub(super) fn stop_as_stray(&mut self, step: &mut StepContext<'_>) {
-        let may_have_led = self.only_voter != OnlyVoter::OnProbation && self.may_lead();
+        let may_have_led = self.may_have_led();
         self.set_removed(true, step);
         if may_have_led {
             return self.fail_when_synced(IdentityFailure::LedAfterRemoval, step);

@@ -135,15 +135,15 @@ impl Identity {
             (Registration::Announce(_) | Registration::AskMembership, _) => {
                 self.receive_question(sender, message, step);
             }
-            (Registration::NotAMember { fork }, _) if is_addressed => {
-                self.receive_removal(sender.member, fork, step)
+            (Registration::NotAMember(evidence), _) if is_addressed => {
+                self.receive_removal(sender.member, evidence, step)
             }
             (Registration::OtherHistory, _) if is_addressed => self.receive_refusal(sender, step),
             (Registration::EarlierGroup, _) => {
                 let of_later = self.credentials.member;
                 step.push(Action::Report(IdentityTrouble::TwoGroups { of_earlier: sender.member, of_later }));
             }
-            (Registration::NotAMember { .. } | Registration::OtherHistory | Registration::Replaced, _) => {}
+            (Registration::NotAMember(_) | Registration::OtherHistory | Registration::Replaced, _) => {}
         }
     }
 

@@ -6,9 +6,11 @@
 
 use super::action::IdentityFailure;
 use super::{Action, Boot, Identity, IdentityTimer, StepContext};
+use crate::identity::containment::{Containment, DisownedReplica};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
-use crate::wire::registration::Registration;
+use crate::util::mutant::mutant;
+use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::stamp::{Addressee, FrameSender};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -20,11 +22,17 @@ pub(super) struct Removal {
     /// The replica has neither heard a leader nor asked since it started. Its first question comes
     /// before its first election, which members that a recovery has removed could win together.
     is_first_question_due: bool,
+    /// `Partitions` deletes the replica if it ends as removed.
+    is_partition: bool,
 }
 
 impl Removal {
     pub(super) fn at(boot: &Boot) -> Removal {
-        Removal { is_first_question_due: boot.requires_init, ..Removal::default() }
+        Removal {
+            is_first_question_due: boot.requires_init,
+            is_partition: boot.is_partition,
+            ..Removal::default()
+        }
     }
 
     pub(super) fn note_commit(&mut self, commit: u64) {
@@ -92,24 +100,44 @@ impl Identity {
 
     /// Takes the word of `host` that this member is not in the group. A host that was restored by
     /// mistake says that of every real member, so a replica whose group works does not believe it.
-    pub(super) fn receive_removal(&mut self, host: u64, fork: u64, step: &mut StepContext<'_>) {
+    pub(super) fn receive_removal(&mut self, host: u64, evidence: ForkEvidence, step: &mut StepContext<'_>) {
         if !self.may_be_removed() {
             return;
         }
+        let replica = DisownedReplica {
+            is_empty: step.is_log_empty(),
+            fork_term: step.raft.fork_term,
+            has_cluster_id: self.stamp().cluster_id.is_some(),
+            requires_init: self.credentials.requires_init,
+        };
+        let containment = mutant!(replica.containment(evidence), AnyRemoval => Containment::Proven);
+        let needs_proof = self.removal.is_partition && containment != Containment::Proven;
         if self.may_be_stray() {
+            // A stray must stop in any case. One that may have led fails, and is therefore kept.
+            if needs_proof && !self.may_have_led() {
+                return self.stop_as_left_behind(host, step);
+            }
             return self.stop_as_stray(step);
         }
         if self.leads(step) || (!self.is_peer(host) && self.has_leader_besides(host, step)) {
             return;
         }
-        if self.credentials.requires_init && fork > step.raft.fork && !step.is_log_empty() {
-            // `Partitions` deletes a removed replica, and this one may have the only copy of
-            // commands that a recovery has given up.
-            self.set_standing(Standing::Rivalled { leader: host }, step);
-            return self.fail_when_synced(IdentityFailure::LeftBehind { host }, step);
+        // Programs with neither `Partitions` nor the option rely on `Error::Removed`.
+        if containment == Containment::Refuted && (needs_proof || self.credentials.requires_init) {
+            return self.stop_as_left_behind(host, step);
+        }
+        // A removal in the replica's own log is proof too. Without either, it asks again.
+        if needs_proof && !self.removal.is_unconfirmed {
+            return;
         }
         self.set_removed(!self.removal.is_unconfirmed, step);
         step.push(Action::EndAsRemoved);
+    }
+
+    /// Fails a replica that may have the only copy of commands which a recovery has discarded.
+    fn stop_as_left_behind(&mut self, host: u64, step: &mut StepContext<'_>) {
+        self.set_standing(Standing::Rivalled { leader: host }, step);
+        self.fail_when_synced(IdentityFailure::LeftBehind { host }, step);
     }
 }
 
@@ -145,10 +173,8 @@ impl Identity {
         // asker that knows this very replica shares its history.
         let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
         if is_credible && !self.is_peer(asker.member) {
-            step.push(Action::Answer {
-                to: asker,
-                message: Registration::NotAMember { fork: step.raft.fork },
-            });
+            let evidence = step.raft.fork_term.map_or(ForkEvidence::None, ForkEvidence::Term);
+            step.push(Action::Answer { to: asker, message: Registration::NotAMember(evidence) });
         }
     }
 }

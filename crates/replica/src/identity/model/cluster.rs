@@ -42,6 +42,7 @@ pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica 
         is_only_voter: false,
         is_known_as_another: false,
         requires_init: false,
+        is_partition: false,
         forced: None,
         seed: 0,
     };

@@ -57,6 +57,7 @@ impl<'a> Transition<'a> {
             // The worst case: the process meets no peer in time.
             is_known_as_another: false,
             requires_init,
+            is_partition: false,
             forced: None,
             seed,
         };
@@ -96,7 +97,7 @@ impl<'a> Transition<'a> {
         if self.cluster.replica(member).role == Role::Ended {
             return false;
         }
-        let is_delivered = self.tell(member, IdentityEvent::Frame { sender, kind });
+        let is_delivered = self.tell(member, IdentityEvent::Frame { sender, kind, log: None });
         self.tell(member, IdentityEvent::Answered);
         is_delivered || self.cluster.replica(member).wrongly_admits(sender, kind, self.scenario)
     }

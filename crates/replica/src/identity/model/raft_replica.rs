@@ -145,7 +145,7 @@ impl RaftReplica {
             has_entries_to_apply: self.applied < self.commit,
             leader: self.is_leader().then(|| self.member()),
             is_quiescent: false,
-            fork: 0,
+            fork_term: Some(0),
         }
     }
 
@@ -176,7 +176,11 @@ impl RaftReplica {
         let kind = if from.is_leader() { FrameKind::LeaderRequest } else { FrameKind::VoteRequest };
         let sender = from.sender_to(self.member());
         let mut actions = Vec::new();
-        self.identity.clone().step(IdentityEvent::Frame { sender, kind }, self.facts(), &mut actions);
+        self.identity.clone().step(
+            IdentityEvent::Frame { sender, kind, log: None },
+            self.facts(),
+            &mut actions,
+        );
         self.role != Role::Ended
             && (actions.contains(&Action::Deliver) || self.wrongly_admits(sender, kind, scenario))
     }

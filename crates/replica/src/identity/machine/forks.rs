@@ -1,0 +1,55 @@
+//! Keeps a recovered replica and the members that have continued without it from harming each
+//! other.
+//!
+//! A forced recovery commits entries in a term above all others. Raft would elect that replica, and
+//! every member that has committed other entries would then fail.
+
+use super::action::IdentityTrouble;
+use super::{Action, FrameKind, Identity, SenderLog, StepContext};
+use crate::identity::credentials::Electorate;
+use crate::util::fork::{are_of_one_fork, fork_of};
+use crate::wire::registry::Registry;
+use crate::wire::stamp::{Addressee, FrameSender};
+
+impl Identity {
+    /// Whether a request must be dropped, because its sender is on the other side of a recovery. It
+    /// gets no answer, whose term would depose the sender's leader.
+    pub(super) fn is_across_recovery(
+        &self,
+        sender: FrameSender,
+        kind: FrameKind,
+        log: SenderLog,
+        step: &mut StepContext<'_>,
+    ) -> bool {
+        if self.has_abandoned(log.term, step) {
+            if kind == FrameKind::LeaderRequest {
+                step.push(Action::Report(IdentityTrouble::RecoveredAlone { leader: sender.member }));
+            }
+            return true;
+        }
+        if kind != FrameKind::VoteRequest {
+            return false;
+        }
+        // A restored host without `require_init` campaigns although no operator has chosen it.
+        let is_unrecovered = sender.stamp.to == Addressee::Restored && fork_of(log.last_term) == 0;
+        (is_unrecovered && self.credentials.needs_recovery()) || self.has_outgrown(log, step)
+    }
+
+    /// Whether this replica has a recovery that no leader has completed, and `term` is of a history
+    /// without it. For a sole voter, `only_voter` decides.
+    fn has_abandoned(&self, term: u64, step: &StepContext<'_>) -> bool {
+        let (Some(forced), Some(own)) = (self.forced, step.raft.fork_term) else { return false };
+        let is_pending = forced.index > self.credentials.registry.as_ref().map_or(0, Registry::index);
+        let is_apart = fork_of(term) <= fork_of(own) && !are_of_one_fork(term, own);
+        is_pending && is_apart && !self.credentials.is_only_voter
+    }
+
+    /// Whether a recovered candidate's log ends at or before an entry that this original replica
+    /// has applied.
+    fn has_outgrown(&self, candidate: SenderLog, step: &StepContext<'_>) -> bool {
+        let Some(own) = step.raft.fork_term else { return false };
+        self.credentials.electorate() == Electorate::Registered
+            && fork_of(candidate.last_term) > fork_of(own)
+            && candidate.last_index <= step.raft.applied
+    }
+}
