@@ -55,7 +55,7 @@ pub fn frame(mut input: &[u8]) {
 }
 
 fn frame_body(input: &[u8]) {
-    for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5] {
+    for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5, Protocol::V6] {
         let mut bytes = Vec::new();
         if let Ok(frame) = Frame::decode(protocol, input)
             && frame.encode(protocol, &mut bytes).is_ok()

@@ -237,12 +237,13 @@ impl HostOptions {
         self
     }
 
-    /// The highest protocol version to speak; by default 5 with [`HostOptions::require_init`], and
+    /// The highest protocol version to speak; by default 6 with [`HostOptions::require_init`], and
     /// otherwise 4. A group switches to protocol 2 or 3 for good as soon as all its members are up
     /// and speak it. Set the old one during an upgrade to keep a rollback possible. Stored
     /// addresses, application versions, digests and the repair of corruption need protocol 2, and
     /// replica ids protocol 3. [`Host::locate`], the reports of nearly full disks and snapshots on
-    /// demand need protocol 4, and [`Host::init`] protocol 5. No group switches to those for good.
+    /// demand need protocol 4, [`Host::init`] protocol 5, and a founding while a host is down
+    /// protocol 6. No group switches to those for good.
     pub fn max_protocol(mut self, version: u8) -> Self {
         self.max_protocol = Some(Protocol(version));
         self

@@ -17,11 +17,12 @@ use crate::api::membership;
 use crate::api::running_host::RunningHost;
 use crate::context::telemetry::event;
 use crate::error::Error;
-use crate::init::init;
+use crate::init::{Founding, init};
 use crate::network::Source;
 use crate::reason::TroubleReason;
 use crate::util::deadline::after;
 use crate::wire::admin_request::{Operation, Request};
+use crate::wire::init::InitScope;
 use crate::wire::introduction::MAX_TEXT;
 
 fn json(value: impl Serialize) -> Result<Value, Error> {
@@ -68,7 +69,9 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
         AdminCall::Init { group, ref voters } => {
             let network = Arc::clone(host.network());
             drop(host);
-            json(init(&network, group, voters.iter().copied().collect(), limit).await?)
+            let founding =
+                Founding { group, voters: voters.iter().copied().collect(), scope: InitScope::AllHosts };
+            json(init(&network, &founding, limit).await?)
         }
         AdminCall::Retired { member } => {
             host.network().set_listed(member, false);

@@ -17,10 +17,11 @@ use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::error::Error;
 use crate::identity::GroupStart;
-use crate::init;
+use crate::init::{self, Founding};
 use crate::mailbox::view::View;
 use crate::network::{self, Source};
 use crate::reason::FailureReason;
+use crate::wire::init::InitScope;
 
 /// One process of a cluster: a log, connections to the other members, and any number of groups.
 /// Clones are handles on the same host.
@@ -74,7 +75,8 @@ impl Host {
     /// The hosts need [`require_init`](crate::HostOptions::require_init). Each voter must run an
     /// empty replica ([`Host::open`]), or [`Partitions`](crate::Partitions) for this id. Every host
     /// in the address list must answer, because it might have the group. A host answers only if its
-    /// own address list has the one that asks.
+    /// own address list has the one that asks. To found a partition while a host is down, use
+    /// [`Partitions::init_new`](crate::Partitions::init_new).
     ///
     /// The call can be repeated, or made on several hosts at once. But make it only for a group
     /// that you know to be new, and never at every start: if all hosts have lost the group,
@@ -85,11 +87,15 @@ impl Host {
     /// [`Error::Refused`] if another host lacks the option, or has met a group with this id that no
     /// host has any more; [`Error::Unavailable`] if a host has not answered, or not started the
     /// group, within the [timeout](crate::HostOptions::timeout); [`Error::Undecided`] if the
-    /// founding has begun and not finished.
+    /// founding has begun and not finished, as when the group has never elected a leader. The call
+    /// may then have founded the group, although its repetition returns false.
     pub async fn init(&self, group: u64, voters: impl IntoIterator<Item = u64>) -> Result<bool, Error> {
-        let voters = voters.into_iter().collect();
-        self.runtime.log(group)?;
-        init::init(self.runtime.network(), group, voters, self.runtime.context().settings.timeout).await
+        self.found(Founding { group, voters: voters.into_iter().collect(), scope: InitScope::AllHosts }).await
+    }
+
+    pub(crate) async fn found(&self, founding: Founding) -> Result<bool, Error> {
+        self.runtime.log(founding.group)?;
+        init::init(self.runtime.network(), &founding, self.runtime.context().settings.timeout).await
     }
 
     /// Starts this member of a group, and creates the group if the log does not have it. All

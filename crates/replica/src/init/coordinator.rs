@@ -6,57 +6,61 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::first_entries::{self, FirstEntries};
 use super::responder::InitResponder;
 use super::survey::{Obstacle, Survey, SurveyResult};
-use super::{INIT_RESEND_TICKS, first_entries};
+use super::{Founding, INIT_RESEND_TICKS};
 use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::InitQuestion;
 use crate::util::deadline::after;
+use crate::wire::cluster_id::ClusterId;
 use crate::wire::init::{InitAnswer, InitRequest};
 use crate::wire::stamp::ReplicaId;
 
 /// The ticks that the other hosts get for each step.
 const STEP_TICKS: u64 = 40;
 
-pub(super) async fn coordinate(host: &InitResponder, group: u64, voters: BTreeSet<u64>) -> InitAnswer {
-    let founding = async {
-        inspect(host, group, &voters).await?;
-        let replicas = reserve(host, group, &voters).await?;
-        write(host, group, replicas).await
+/// `call` is the number of the request.
+pub(super) async fn coordinate(host: &InitResponder, founding: &Founding, call: u64) -> InitAnswer {
+    let steps = async {
+        let ready = inspect(host, founding).await?;
+        let replicas = reserve(host, founding, &ready).await?;
+        let voters = founding.voters.iter().copied().collect();
+        write(host, founding.group, FirstEntries { cluster_id: ClusterId::for_call(call), voters, replicas })
+            .await
     };
-    founding.await.break_value().unwrap_or(InitAnswer::Founded)
+    steps.await.break_value().unwrap_or(InitAnswer::Founded)
 }
 
-async fn inspect(host: &InitResponder, group: u64, voters: &BTreeSet<u64>) -> ControlFlow<InitAnswer> {
+/// Returns the voters that are ready.
+async fn inspect(host: &InitResponder, founding: &Founding) -> ControlFlow<InitAnswer, BTreeSet<u64>> {
     let context = host.network().context();
-    if voters.first() != Some(&context.id) {
-        return Break(InitAnswer::Failed(format!("host {} is not the first of the voters", context.id)));
+    if !founding.voters.contains(&context.id) {
+        return Break(InitAnswer::Failed(format!("host {} is none of the voters", context.id)));
     }
-    if host.inspect(group) == InitAnswer::Exists {
-        return Break(InitAnswer::Exists);
+    if let exists @ InitAnswer::Exists(_) = host.inspect(founding.group) {
+        return Break(exists);
     }
     let deadline = after(context.settings.ticks(STEP_TICKS));
-    match Survey::of_coordinator(host.network(), group, voters).run(deadline).await {
-        SurveyResult::Unknown => Continue(()),
-        SurveyResult::Exists => Break(InitAnswer::Exists),
-        SurveyResult::Blocked(Obstacle::Busy { .. }) => Break(InitAnswer::Busy),
-        SurveyResult::Blocked(obstacle) => {
-            Break(InitAnswer::Failed(format!("for host {}, {obstacle}", context.id)))
-        }
+    match Survey::of_coordinator(host.network(), founding).run(deadline).await {
+        SurveyResult::Unknown { ready } => Continue(ready),
+        SurveyResult::Exists(known) => Break(InitAnswer::Exists(known)),
+        SurveyResult::Blocked(obstacle) => Break(obstacle.into_answer(context.id)),
     }
 }
 
 async fn reserve(
     host: &InitResponder,
-    group: u64,
+    founding: &Founding,
     voters: &BTreeSet<u64>,
 ) -> ControlFlow<InitAnswer, BTreeMap<u64, ReplicaId>> {
     let context = host.network().context();
-    let listed: Vec<u8> = voters.iter().flat_map(|voter| voter.to_le_bytes()).collect();
-    let own = match host.reserve(group, crc32fast::hash(&listed).into()).await {
-        InitAnswer::Reserved(replica) => replica,
-        refusal => return Break(refusal),
+    let group = founding.group;
+    let listed: Vec<u8> = founding.voters.iter().flat_map(|voter| voter.to_le_bytes()).collect();
+    let own = match host.reserve(group, context.id, crc32fast::hash(&listed).into()).await {
+        Some(InitAnswer::Reserved(replica)) => replica,
+        refusal => return Break(refusal.unwrap_or(InitAnswer::Busy)),
     };
     let mut replicas = BTreeMap::from([(context.id, own)]);
     // The coordinator's id differs for other voters, and in another directory.
@@ -78,7 +82,7 @@ async fn reserve(
                 InitAnswer::Reserved(replica) if voters.contains(&voter) => {
                     _ = replicas.insert(voter, replica)
                 }
-                InitAnswer::Exists | InitAnswer::Busy | InitAnswer::Failed(_) => return Break(answer),
+                InitAnswer::Exists(_) | InitAnswer::Busy | InitAnswer::Failed(_) => return Break(answer),
                 _ => {}
             }
         }
@@ -86,11 +90,7 @@ async fn reserve(
     Continue(replicas)
 }
 
-async fn write(
-    host: &InitResponder,
-    group: u64,
-    replicas: BTreeMap<u64, ReplicaId>,
-) -> ControlFlow<InitAnswer> {
+async fn write(host: &InitResponder, group: u64, entries: FirstEntries) -> ControlFlow<InitAnswer> {
     let context = host.network().context();
     let own = context.id;
     let failed = |why: &dyn std::fmt::Display| {
@@ -98,7 +98,7 @@ async fn write(
     };
     // No other replica of the group may start here before the entries are written.
     let lock = host.locks().lock(group).await;
-    let (Some(route), Some(&replica)) = (host.network().route(group), replicas.get(&own)) else {
+    let (Some(route), Some(&replica)) = (host.network().route(group), entries.replicas.get(&own)) else {
         return failed(&"its replica was deleted");
     };
     let (reply, paused) = oneshot::channel();
@@ -106,7 +106,7 @@ async fn write(
     let outcome = match paused.await {
         Ok(term) => {
             let log = host.log().clone();
-            match context.tasks.block(move || first_entries::write(&log, group, own, term, replicas)).await {
+            match context.tasks.block(move || first_entries::write(&log, group, own, term, entries)).await {
                 Ok(Ok(())) => Continue(()),
                 Ok(Err(e)) => failed(&e),
                 Err(e) => failed(&e),

@@ -16,6 +16,14 @@ use crate::wire::stamp::ReplicaId;
 /// The cluster id, and the registry.
 pub(crate) const FIRST_ENTRIES: u64 = 2;
 
+/// The contents of a new group.
+pub(super) struct FirstEntries {
+    pub(super) cluster_id: ClusterId,
+    pub(super) voters: Vec<u64>,
+    /// The reserved replicas, of a majority of the voters at least.
+    pub(super) replicas: BTreeMap<u64, ReplicaId>,
+}
+
 /// Atomically gives member `own`'s empty replica its voters, and the first entries as committed.
 /// No other replica can have other entries under the new cluster id. Blocks.
 // `Bytes` under one codec of the raft crate, `Vec<u8>` under the other.
@@ -25,9 +33,9 @@ pub(super) fn write(
     group: u64,
     own: u64,
     last_term: u64,
-    replicas: BTreeMap<u64, ReplicaId>,
+    FirstEntries { cluster_id, voters, replicas }: FirstEntries,
 ) -> Result<(), StoreError> {
-    let voters = ConfState::from((replicas.keys().copied().collect::<Vec<_>>(), Vec::new()));
+    let voters = ConfState::from((voters, Vec::new()));
     let mut hard_state = HardState::default();
     hard_state.term = last_term + 1;
     hard_state.vote = own;
@@ -40,7 +48,7 @@ pub(super) fn write(
         entry.data = data.into();
         entry
     };
-    let cluster_id = Payload::Control(Control::SetClusterId(ClusterId::random()));
+    let cluster_id = Payload::Control(Control::SetClusterId(cluster_id));
     let registry = RegistryChange::Begin { history: HistoryId(random_id().max(1)), replicas };
     let entries = [
         entry(1, EntryType::EntryNormal, cluster_id.encode()),

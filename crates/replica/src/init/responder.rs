@@ -1,6 +1,7 @@
 //! Answers the requests of `init` on this host.
 
-use std::collections::HashSet;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -8,10 +9,15 @@ use seawall::raft::RaftLog;
 use tokio::sync::oneshot;
 
 use super::coordinator::coordinate;
+use super::reservation::ReservationKey;
+use super::survey::{Survey, SurveyResult};
+use super::{FIRST_ENTRIES, Founding, INIT_RESEND_TICKS};
+use crate::identity::Standing;
 use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::{IncomingInit, Network, subscribe_to_inits};
+use crate::util::deadline::after;
 use crate::util::group_locks::GroupLocks;
-use crate::wire::init::{InitAnswer, InitRequest};
+use crate::wire::init::{InitAnswer, InitRequest, KnownGroup};
 
 /// The parts of a host that a founding needs. It does not keep the host running.
 pub(super) struct InitResponder {
@@ -20,13 +26,20 @@ pub(super) struct InitResponder {
     locks: Arc<GroupLocks>,
     /// The groups whose founding this host coordinates.
     coordinated: Mutex<HashSet<u64>>,
+    /// By group, the reservation that is being made.
+    reserving: Mutex<HashMap<u64, ReservationKey>>,
 }
 
 /// Answers requests for as long as the host runs.
 pub(crate) fn serve(network: &Arc<Network>, log: RaftLog, locks: Arc<GroupLocks>) {
     let mut requests = subscribe_to_inits(network);
-    let responder =
-        Arc::new(InitResponder { network: Arc::clone(network), log, locks, coordinated: Mutex::default() });
+    let responder = Arc::new(InitResponder {
+        network: Arc::clone(network),
+        log,
+        locks,
+        coordinated: Mutex::default(),
+        reserving: Mutex::default(),
+    });
     network.context().tasks.spawn(async move {
         while let Some(incoming) = requests.recv().await {
             responder.network.context().tasks.spawn(Arc::clone(&responder).answer(incoming));
@@ -55,10 +68,14 @@ impl InitResponder {
             InitRequest::Inspect if is_busy() => InitAnswer::Busy,
             InitRequest::Inspect => self.inspect(group),
             InitRequest::Reserve { .. } if is_busy() => InitAnswer::Busy,
-            InitRequest::Reserve { key } => self.reserve(group, *key).await,
+            InitRequest::Reserve { key } => match self.reserve(group, incoming.sender, *key).await {
+                Some(answer) => answer,
+                None => return,
+            },
             InitRequest::Found { .. } if !self.coordinated.lock().insert(group) => InitAnswer::Busy,
-            InitRequest::Found { voters } => {
-                let answer = coordinate(&self, group, voters.iter().copied().collect()).await;
+            InitRequest::Found { voters, scope } => {
+                let founding = Founding { group, voters: voters.iter().copied().collect(), scope: *scope };
+                let answer = coordinate(&self, &founding, incoming.number).await;
                 self.coordinated.lock().remove(&group);
                 answer
             }
@@ -74,7 +91,7 @@ impl InitResponder {
             // A partition's id is never used again, unless its replica was abandoned unused.
             return match record {
                 _ if !is_partition => InitAnswer::Absent,
-                Some(record) if !record.is_removed => InitAnswer::Exists,
+                Some(record) if !record.is_removed => InitAnswer::Exists(KnownGroup::default()),
                 Some(record) if record.has_met_group() => InitAnswer::Remembered,
                 _ => InitAnswer::Empty,
             };
@@ -82,7 +99,12 @@ impl InitResponder {
         let state = storage.recovered();
         let has_data = state.last_index > 0 || !state.conf_state.voters.is_empty();
         if has_data {
-            InitAnswer::Exists
+            // The second entry of a group from `Host::create` is no registry.
+            let has_registry = record.is_some_and(|record| record.standing != Standing::New);
+            InitAnswer::Exists(KnownGroup {
+                cluster_id: self.network.route(group).and_then(|route| route.stamp().cluster_id),
+                awaits_first_leader: has_registry && state.last_index == FIRST_ENTRIES,
+            })
         } else if record.is_some_and(|record| record.has_met_group()) || context.inventory.is_rebuilt(group) {
             InitAnswer::Remembered
         } else if self.network.route(group).is_some() || is_partition {
@@ -92,13 +114,47 @@ impl InitResponder {
         }
     }
 
-    pub(super) async fn reserve(&self, group: u64, key: u64) -> InitAnswer {
+    /// Returns `None` while an earlier copy of this request is being served.
+    pub(super) async fn reserve(&self, group: u64, coordinator: u64, founding: u64) -> Option<InitAnswer> {
+        let key = ReservationKey::new(coordinator, founding);
+        // One at a time, or the holder could renew its reservation after it has released it.
+        match self.reserving.lock().entry(group) {
+            Entry::Occupied(other) if *other.get() == key => return None,
+            Entry::Occupied(_) => return Some(InitAnswer::Busy),
+            Entry::Vacant(free) => _ = free.insert(key),
+        }
+        let answer = match self.objection_of_holder(group, coordinator).await {
+            Some(objection) => objection,
+            None => self.reserve_replica(group, key).await,
+        };
+        self.reserving.lock().remove(&group);
+        Some(answer)
+    }
+
+    /// Asks the other coordinator for which the replica is reserved, if there is one. The two may
+    /// not list each other, and each may have a majority without this voter.
+    async fn objection_of_holder(&self, group: u64, coordinator: u64) -> Option<InitAnswer> {
+        let context = self.network.context();
+        let Standing::Founding { key } = context.incarnations.record(group)?.standing else { return None };
+        let held = ReservationKey::from_stored(key);
+        let mut others = self.network.peer_ids().into_iter().filter(|host| *host != coordinator);
+        let holder = others.find(|host| held.is_held_by(*host))?;
+        // Shorter than the coordinator's step, so that its error names the holder.
+        let deadline = after(context.settings.ticks(2 * INIT_RESEND_TICKS));
+        match Survey::of_holder(&self.network, group, holder).run(deadline).await {
+            SurveyResult::Unknown { .. } => None,
+            SurveyResult::Exists(known) => Some(InitAnswer::Exists(known)),
+            SurveyResult::Blocked(obstacle) => Some(obstacle.into_answer(context.id)),
+        }
+    }
+
+    async fn reserve_replica(&self, group: u64, key: ReservationKey) -> InitAnswer {
         let context = self.network.context();
         let failed = |why: &dyn std::fmt::Display| {
             InitAnswer::Failed(format!("host {} cannot take part: {why}", context.id))
         };
         match self.inspect(group) {
-            InitAnswer::Exists => return InitAnswer::Exists,
+            exists @ InitAnswer::Exists(_) => return exists,
             InitAnswer::Remembered => return failed(&"it has met a group with this id"),
             _ => {}
         }
@@ -107,7 +163,7 @@ impl InitResponder {
         }
         let (reply, reserved) = oneshot::channel();
         if let Some(route) = self.network.route(group) {
-            route.send(EventKind::Founder(FounderCall::Reserve { key, reply })).await;
+            route.send(EventKind::Founder(FounderCall::Reserve { key: key.stored(), reply })).await;
         } else {
             drop(reply);
         }
@@ -115,8 +171,10 @@ impl InitResponder {
             Ok(replica) => {
                 context.sync_identity().await.map_or_else(|e| failed(&e), |()| InitAnswer::Reserved(replica))
             }
-            Err(_) if self.inspect(group) == InitAnswer::Exists => InitAnswer::Exists,
-            Err(_) => failed(&"its replica does not run"),
+            Err(_) => match self.inspect(group) {
+                exists @ InitAnswer::Exists(_) => exists,
+                _ => failed(&"its replica does not run"),
+            },
         }
     }
 }

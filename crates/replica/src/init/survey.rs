@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
+use super::Founding;
 use crate::error::Error;
 use crate::network::{InitQuestion, Network};
 use crate::util::deadline::after;
-use crate::wire::init::{InitAnswer, InitRequest};
+use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
 use crate::wire::protocol::Protocol;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,9 +20,11 @@ enum HostRole {
 }
 
 pub(super) enum SurveyResult {
-    /// No host knows the group, and all voters are ready.
-    Unknown,
-    Exists,
+    /// No host knows the group. These voters are ready, and are all unless the scope is a majority.
+    Unknown {
+        ready: BTreeSet<u64>,
+    },
+    Exists(KnownGroup),
     Blocked(Obstacle),
 }
 
@@ -59,6 +62,14 @@ fn in_parentheses(why: Option<&str>) -> String {
 }
 
 impl Obstacle {
+    /// The answer of the host that has met this obstacle.
+    pub(super) fn into_answer(self, own: u64) -> InitAnswer {
+        match self {
+            Obstacle::Busy { .. } => InitAnswer::Busy,
+            obstacle => InitAnswer::Failed(format!("for host {own}, {obstacle}")),
+        }
+    }
+
     /// Why a host has not answered.
     pub(super) fn of_unanswered(network: &Network, host: u64) -> Obstacle {
         let why = network.error(host);
@@ -84,6 +95,10 @@ impl Obstacle {
 pub(super) struct Survey<'a> {
     network: &'a Network,
     group: u64,
+    /// The number of ready voters from which hosts that cannot be reached are left out.
+    quorum: Option<usize>,
+    /// The voters that have agreed.
+    ready: BTreeSet<u64>,
     /// The hosts that have yet to agree.
     awaited: BTreeMap<u64, HostRole>,
     /// Their latest answers.
@@ -96,25 +111,46 @@ pub(super) struct Survey<'a> {
 
 impl<'a> Survey<'a> {
     /// Finds, before anything has changed, what would keep the coordinator from founding.
-    pub(super) fn of_caller(network: &'a Network, group: u64, voters: &BTreeSet<u64>) -> Survey<'a> {
-        let mut survey = Survey::of_all(network, group, voters);
+    pub(super) fn of_caller(network: &'a Network, founding: &Founding) -> Survey<'a> {
+        let mut survey = Survey::of_scope(network, founding);
         survey.awaited.entry(network.context().id).or_insert(HostRole::Witness);
         survey
     }
 
     /// The coordinator has inspected itself.
-    pub(super) fn of_coordinator(network: &'a Network, group: u64, voters: &BTreeSet<u64>) -> Survey<'a> {
-        let mut survey = Survey::of_all(network, group, voters);
-        survey.awaited.remove(&network.context().id);
+    pub(super) fn of_coordinator(network: &'a Network, founding: &Founding) -> Survey<'a> {
+        let own = network.context().id;
+        let mut survey = Survey::of_scope(network, founding);
+        survey.awaited.remove(&own);
+        survey.ready.insert(own);
         Survey { yields_to_others: true, ..survey }
     }
 
-    fn of_all(network: &'a Network, group: u64, voters: &BTreeSet<u64>) -> Survey<'a> {
-        let others = network.peer_ids().into_iter().map(|host| (host, HostRole::Witness));
-        let awaited = others.chain(voters.iter().map(|host| (*host, HostRole::Voter))).collect();
+    /// Finds whether the host that has reserved a replica has used that reservation, or still may.
+    pub(super) fn of_holder(network: &'a Network, group: u64, holder: u64) -> Survey<'a> {
+        let survey = Survey::new(network, group, [(holder, HostRole::Witness)].into());
+        Survey { yields_to_others: true, ..survey }
+    }
+
+    fn of_scope(network: &'a Network, founding: &Founding) -> Survey<'a> {
+        let mut awaited = BTreeMap::new();
+        if founding.scope == InitScope::AllHosts {
+            awaited.extend(network.peer_ids().into_iter().map(|host| (host, HostRole::Witness)));
+        }
+        awaited.extend(founding.voters.iter().map(|host| (*host, HostRole::Voter)));
+        let quorum = match founding.scope {
+            InitScope::AllHosts => None,
+            InitScope::Majority => Some(founding.needed_voters()),
+        };
+        Survey { quorum, ..Survey::new(network, founding.group, awaited) }
+    }
+
+    fn new(network: &'a Network, group: u64, awaited: BTreeMap<u64, HostRole>) -> Survey<'a> {
         Survey {
             network,
             group,
+            quorum: None,
+            ready: BTreeSet::new(),
             awaited,
             answers: BTreeMap::new(),
             remembering: None,
@@ -138,9 +174,12 @@ impl<'a> Survey<'a> {
                 }
             }
             self.awaited.retain(|host, role| *role == HostRole::Voter || !has_left(self.network, *host));
+            self.excuse_unreachable_minority();
             let Some(&first) = self.awaited.keys().next() else {
-                let obstacle = self.remembering.map(|host| Obstacle::Remembers { host });
-                return obstacle.map_or(SurveyResult::Unknown, SurveyResult::Blocked);
+                return match self.remembering {
+                    Some(host) => SurveyResult::Blocked(Obstacle::Remembers { host }),
+                    None => SurveyResult::Unknown { ready: self.ready },
+                };
             };
             if Instant::now() >= deadline {
                 return SurveyResult::Blocked(self.obstacle(first));
@@ -148,11 +187,19 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Safety rests on the majority alone. The others are awaited while they can be reached, so
+    /// that a healthy cluster begins with all its replicas, and its callers choose one coordinator.
+    fn excuse_unreachable_minority(&mut self) {
+        if self.quorum.is_some_and(|quorum| self.ready.len() >= quorum) {
+            self.awaited.retain(|host, _| self.network.error(*host).is_none());
+        }
+    }
+
     /// Returns the verdict if this answer decides it.
     fn record(&mut self, host: u64, answer: InitAnswer) -> Option<SurveyResult> {
         let role = *self.awaited.get(&host)?;
         match answer {
-            InitAnswer::Exists => return Some(SurveyResult::Exists),
+            InitAnswer::Exists(known) => return Some(SurveyResult::Exists(known)),
             InitAnswer::Busy if self.yields_to_others => {
                 return Some(SurveyResult::Blocked(Obstacle::Busy { host }));
             }
@@ -160,8 +207,13 @@ impl<'a> Survey<'a> {
                 self.remembering = Some(host);
                 self.awaited.remove(&host);
             }
-            InitAnswer::Empty => _ = self.awaited.remove(&host),
-            InitAnswer::Absent if role != HostRole::Voter => _ = self.awaited.remove(&host),
+            InitAnswer::Empty if role == HostRole::Voter => {
+                self.ready.insert(host);
+                self.awaited.remove(&host);
+            }
+            InitAnswer::Empty | InitAnswer::Absent if role == HostRole::Witness => {
+                _ = self.awaited.remove(&host)
+            }
             _ => _ = self.answers.insert(host, answer),
         }
         None

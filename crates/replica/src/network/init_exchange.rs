@@ -23,8 +23,9 @@ pub(super) struct InitExchange {
 pub(crate) struct IncomingInit {
     pub(crate) group: u64,
     pub(crate) request: InitRequest,
-    sender: u64,
-    number: u64,
+    pub(crate) sender: u64,
+    /// The same for all copies of one question.
+    pub(crate) number: u64,
 }
 
 /// One request to some hosts, which may be sent repeatedly.
@@ -45,6 +46,10 @@ impl<'a> InitQuestion<'a> {
     pub(crate) fn new(network: &'a Network, group: u64, request: InitRequest) -> InitQuestion<'a> {
         let pending = network.init_exchange().pending.begin(2 * (network.peer_ids().len() + 1));
         InitQuestion { network, group, request, pending }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        self.pending.number()
     }
 
     pub(crate) fn send_to(&self, host: u64) {

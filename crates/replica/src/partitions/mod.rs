@@ -19,6 +19,8 @@ use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::error::Error;
+use crate::init::Founding;
+use crate::wire::init::InitScope;
 
 /// A host's replicas of a range of groups, which follow the groups' membership. Clones are handles
 /// on the same set.
@@ -28,7 +30,8 @@ use crate::error::Error;
 /// * A replica whose member is removed is deleted, even if it has failed. So is an empty one that
 ///   has no leader for 300 ticks.
 /// * A replica that a forced recovery or a restore has left behind is kept, and fails with
-///   [`OtherHistory`](crate::FailureReason::OtherHistory). It may be the only copy of some commands.
+///   [`OtherHistory`](crate::FailureReason::OtherHistory). It may be the only copy of some
+///   commands.
 /// * A replica that the application starts in the range, as with [`Host::join`], joins the set.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its
@@ -132,8 +135,37 @@ impl<M: StateMachine> Partitions<M> {
         self.0.replicas().subscribe()
     }
 
+    /// Founds a partition whose id the application knows to be new. Unlike [`Host::init`], the call
+    /// asks only the voters, and succeeds while a minority of them is down. Those join when they
+    /// return. Returns whether this call has founded the partition, in which case a majority of the
+    /// voters has it by then. Any host may make the call, and several may at once.
+    ///
+    /// The hosts that are not asked cannot object, so the knowledge must come from a replicated
+    /// record, such as a metadata group's list of partitions:
+    ///
+    /// 1. The record assigns the id, which it never assigns again, and the voters. All calls for
+    ///    that id pass those voters.
+    /// 2. After a call has succeeded, the record marks the partition as created. Call this only if
+    ///    a [linearizable read](Replica::read) shows no such mark.
+    /// 3. Clients use the partition only once it has the mark. Before that, the loss of one voter's
+    ///    directory while another is down can lead to a second group with this id.
+    ///
+    /// If a host stops while it coordinates the founding, the partition waits until that host
+    /// returns or is retired.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the group is outside the range; otherwise as [`Host::init`].
+    pub async fn init_new(&self, group: u64, voters: impl IntoIterator<Item = u64>) -> Result<bool, Error> {
+        let groups = self.0.groups();
+        if !groups.contains(&group) {
+            return Err(Error::invalid(format!("group {group} is outside the range {groups:?}")));
+        }
+        let founding = Founding { group, voters: voters.into_iter().collect(), scope: InitScope::Majority };
+        self.0.host().found(founding).await
+    }
+
     /// Creates a group on hosts without [`require_init`](crate::HostOptions::require_init). Prefer
-    /// that option, and [`Host::init`].
+    /// that option, and [`Partitions::init_new`].
     ///
     /// The group has these first voters. Call it on all of them, with the same list; a
     /// majority is enough, and the others then join.

@@ -81,6 +81,10 @@ impl<M> Supervisor<M> {
         &self.groups
     }
 
+    pub(super) fn host(&self) -> &Host {
+        &self.host
+    }
+
     pub(super) fn replicas(&self) -> &watch::Sender<BTreeMap<u64, Replica<M>>> {
         &self.replicas
     }
@@ -94,12 +98,15 @@ impl<M> Supervisor<M> {
     }
 
     /// Whether the replica's record says that it was removed, and no forced recovery overrides
-    /// that. A sole voter has that record because it may have led a history of its own.
+    /// that.
     fn is_removed(&self, group: u64) -> bool {
         let Some(storage) = self.host.log().and_then(|log| log.group(group)) else { return false };
+        // Without the option, a sole voter gets that record even if it has led its own history.
+        let may_have_led =
+            !self.context().settings.requires_init && storage.conf_state().voters == [self.host.id()];
         self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
             && storage.recovered().forced_conf.is_none()
-            && storage.conf_state().voters != [self.host.id()]
+            && !may_have_led
     }
 
     /// A rebuilt group is empty too, but its state machine may have data. A reserved founder does

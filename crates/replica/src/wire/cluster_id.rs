@@ -6,12 +6,26 @@ use std::num::NonZeroU64;
 use super::cursor::{Cursor, put_u64};
 use crate::util::random::random_id;
 
+const CALL_BITS: u64 = u64::MAX << 32;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {
     pub(crate) fn random() -> ClusterId {
         ClusterId(NonZeroU64::new(random_id()).unwrap_or(NonZeroU64::MIN))
+    }
+
+    /// A random id whose upper half is that of the number of a call of `init`, so that the call can
+    /// recognize its group. The call's request may be carried out again on an emptied coordinator,
+    /// which must then draw another id.
+    pub(crate) fn for_call(call: u64) -> ClusterId {
+        let number = (call & CALL_BITS) | (random_id() & !CALL_BITS);
+        ClusterId(NonZeroU64::new(number).unwrap_or(NonZeroU64::MIN))
+    }
+
+    pub(crate) fn is_of_call(self, call: u64) -> bool {
+        self.0.get() & CALL_BITS == call & CALL_BITS
     }
 
     /// Encodings use 0 for a group that has no id yet.

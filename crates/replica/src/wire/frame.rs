@@ -286,7 +286,7 @@ impl Body {
             Body::AddressLookup(lookup) => lookup.encode(to),
             Body::GroupLookup(lookup) => lookup.encode(to),
             Body::ShortOfSpace => {}
-            Body::Init(message) => message.encode(to),
+            Body::Init(message) => message.encode(protocol, to),
             Body::Heartbeats { number, heartbeats } => {
                 let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
@@ -322,7 +322,7 @@ impl Body {
             18 => Body::Outvoted { index: from.u64()? },
             19 => Body::GroupLookup(GroupLookup::decode(from)?),
             20 => Body::ShortOfSpace,
-            21 => Body::Init(InitMessage::decode(from)?),
+            21 => Body::Init(InitMessage::decode(protocol, from)?),
             22 => Body::Trimmed { index: from.u64()? },
             14 => {
                 let number = from.u64()?;
@@ -344,6 +344,7 @@ mod tests {
     use crate::wire::golden;
     use crate::wire::group_lookup::Whereabouts;
     use crate::wire::host_report::Availability;
+    use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
     use crate::wire::registration::Announcement;
     use crate::wire::registry::HistoryId;
     use crate::wire::stamp::{Addressee, ReplicaId};
@@ -365,6 +366,10 @@ mod tests {
     }
 
     fn frames(protocol: Protocol) -> Vec<Frame> {
+        // Only what has changed: the time to mutate a golden file is quadratic in its length.
+        if protocol == Protocol::V6 {
+            return frames_of_protocol_6().into();
+        }
         let mut message = Box::new(Message::default());
         message.to = 2;
         message.term = 7;
@@ -423,14 +428,49 @@ mod tests {
         frames
     }
 
+    fn frames_of_protocol_6() -> [Frame; 4] {
+        let request = InitRequest::Found { voters: vec![1, 2, 3], scope: InitScope::Majority };
+        let known = KnownGroup { cluster_id: ClusterId::new(9), awaits_first_leader: true };
+        let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
+        [
+            frame(InitMessage::Request { number: 8, request }),
+            frame(InitMessage::Answer { number: 8, answer: InitAnswer::Exists(known) }),
+            disowning(ForkEvidence::Term(0)),
+            disowning(ForkEvidence::Term((2 << 32) + 7)),
+        ]
+    }
+
+    fn disowning(evidence: ForkEvidence) -> Frame {
+        Frame {
+            group: 1,
+            stamp: stamp(Protocol::V3),
+            body: Body::Registration(Registration::NotAMember(evidence)),
+        }
+    }
+
+    #[test]
+    fn the_term_of_a_removal_follows_the_bytes_that_earlier_releases_read() {
+        let term = (2 << 32) + 7;
+        for (protocol, earlier) in
+            [(Protocol::V3, ForkEvidence::None), (Protocol::V5, ForkEvidence::Count(2))]
+        {
+            let mut bytes = Vec::new();
+            disowning(ForkEvidence::Term(term)).encode(protocol, &mut bytes).unwrap();
+            assert_eq!(Frame::decode(protocol, &bytes[4..]).unwrap(), disowning(ForkEvidence::Term(term)));
+            assert_eq!(Frame::decode(protocol, &bytes[4..bytes.len() - 8]).unwrap(), disowning(earlier));
+        }
+    }
+
     fn frames_of_protocol_5() -> Vec<Frame> {
         use crate::wire::init::InitAnswer::*;
         use crate::wire::init::InitRequest::*;
 
-        let requests = [Inspect, Reserve { key: 5 }, Found { voters: vec![1, 2, 3] }];
+        let requests =
+            [Inspect, Reserve { key: 5 }, Found { voters: vec![1, 2, 3], scope: InitScope::AllHosts }];
         let requests = requests.map(|request| InitMessage::Request { number: 8, request });
         let reserved = Reserved(ReplicaId::from_hash(22));
-        let answers = [Absent, Empty, Busy, Exists, reserved, Founded, Failed("full".to_owned()), Remembered];
+        let exists = Exists(KnownGroup::default());
+        let answers = [Absent, Empty, Busy, exists, reserved, Founded, Failed("full".to_owned()), Remembered];
         let answers = answers.map(|answer| InitMessage::Answer { number: 8, answer });
         let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
         let trimmed = Frame { group: 1, stamp: stamp(Protocol::V5), body: Body::Trimmed { index: 10 } };
@@ -452,7 +492,7 @@ mod tests {
 
     #[tokio::test]
     async fn frames_match_the_golden_files() {
-        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5] {
+        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5, Protocol::V6] {
             let mut bytes = Vec::new();
             frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
             let bytes = golden::check(&format!("frames-{protocol}"), &bytes);

@@ -1,7 +1,27 @@
 //! The messages by which hosts found a group: see [`init`](crate::init).
 
+use super::cluster_id::ClusterId;
 use super::cursor::{Cursor, put_text, put_u64};
+use super::protocol::Protocol;
 use super::stamp::ReplicaId;
+
+/// The hosts that must agree to a founding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InitScope {
+    /// Every listed host, because any might have the group. Protocol 5 has no other scope.
+    AllHosts,
+    /// The voters that can be reached, if they are a majority. The caller knows that the id is new.
+    Majority,
+}
+
+/// A group that a host has. In protocol 5 it has the default values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KnownGroup {
+    /// `None` if the group has none, or its replica does not run.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// The replica has only the entries that `init` writes.
+    pub(crate) awaits_first_leader: bool,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InitRequest {
@@ -9,8 +29,8 @@ pub(crate) enum InitRequest {
     Inspect,
     /// Asks for the id of the host's empty replica, which the host then keeps.
     Reserve { key: u64 },
-    /// Asks the first of these voters to coordinate the founding.
-    Found { voters: Vec<u64> },
+    /// Asks one of these voters to coordinate the founding.
+    Found { voters: Vec<u64>, scope: InitScope },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +42,7 @@ pub(crate) enum InitAnswer {
     /// The host coordinates a founding of the group.
     Busy,
     /// The host has the group, or its application has deleted this partition.
-    Exists,
+    Exists(KnownGroup),
     /// The host has no entries of the group, but has met a group with this id.
     Remembered,
     Reserved(ReplicaId),
@@ -37,59 +57,73 @@ pub(crate) enum InitMessage {
 }
 
 impl InitMessage {
-    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         let (InitMessage::Request { number, .. } | InitMessage::Answer { number, .. }) = self;
         to.push(u8::from(matches!(self, InitMessage::Answer { .. })));
         put_u64(to, *number);
         match self {
-            InitMessage::Request { request, .. } => request.encode(to),
-            InitMessage::Answer { answer, .. } => answer.encode(to),
+            InitMessage::Request { request, .. } => request.encode(protocol, to),
+            InitMessage::Answer { answer, .. } => answer.encode(protocol, to),
         }
     }
 
-    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<InitMessage> {
+    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitMessage> {
         let is_answer = from.bool()?;
         let number = from.u64()?;
         Some(match is_answer {
-            true => InitMessage::Answer { number, answer: InitAnswer::decode(from)? },
-            false => InitMessage::Request { number, request: InitRequest::decode(from)? },
+            true => InitMessage::Answer { number, answer: InitAnswer::decode(protocol, from)? },
+            false => InitMessage::Request { number, request: InitRequest::decode(protocol, from)? },
         })
     }
 }
 
 impl InitRequest {
-    fn encode(&self, to: &mut Vec<u8>) {
+    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
             InitRequest::Inspect => to.push(1),
             InitRequest::Reserve { key } => {
                 to.push(2);
                 put_u64(to, *key);
             }
-            InitRequest::Found { voters } => {
+            InitRequest::Found { voters, scope } => {
                 to.push(3);
                 put_u64(to, voters.len() as u64);
                 voters.iter().for_each(|voter| put_u64(to, *voter));
+                if protocol.includes(Protocol::V6) {
+                    to.push(u8::from(*scope == InitScope::Majority));
+                }
             }
         }
     }
 
-    fn decode(from: &mut Cursor<'_>) -> Option<InitRequest> {
+    fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitRequest> {
         Some(match from.u8()? {
             1 => InitRequest::Inspect,
             2 => InitRequest::Reserve { key: from.u64()? },
-            3 => InitRequest::Found { voters: from.list(Cursor::u64)? },
+            3 => {
+                let voters = from.list(Cursor::u64)?;
+                let is_by_majority = protocol.includes(Protocol::V6) && from.bool()?;
+                let scope = if is_by_majority { InitScope::Majority } else { InitScope::AllHosts };
+                InitRequest::Found { voters, scope }
+            }
             _ => return None,
         })
     }
 }
 
 impl InitAnswer {
-    fn encode(&self, to: &mut Vec<u8>) {
+    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
             InitAnswer::Absent => to.push(1),
             InitAnswer::Empty => to.push(2),
             InitAnswer::Busy => to.push(3),
-            InitAnswer::Exists => to.push(4),
+            InitAnswer::Exists(known) => {
+                to.push(4);
+                if protocol.includes(Protocol::V6) {
+                    ClusterId::encode(known.cluster_id, to);
+                    to.push(u8::from(known.awaits_first_leader));
+                }
+            }
             InitAnswer::Reserved(replica) => {
                 to.push(5);
                 put_u64(to, replica.number());
@@ -103,12 +137,16 @@ impl InitAnswer {
         }
     }
 
-    fn decode(from: &mut Cursor<'_>) -> Option<InitAnswer> {
+    fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitAnswer> {
         Some(match from.u8()? {
             1 => InitAnswer::Absent,
             2 => InitAnswer::Empty,
             3 => InitAnswer::Busy,
-            4 => InitAnswer::Exists,
+            4 if protocol.includes(Protocol::V6) => InitAnswer::Exists(KnownGroup {
+                cluster_id: ClusterId::decode(from)?,
+                awaits_first_leader: from.bool()?,
+            }),
+            4 => InitAnswer::Exists(KnownGroup::default()),
             5 => InitAnswer::Reserved(ReplicaId::new(from.u64()?)?),
             6 => InitAnswer::Founded,
             7 => InitAnswer::Failed(from.text()?),

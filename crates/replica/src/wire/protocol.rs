@@ -17,7 +17,10 @@ impl Protocol {
     /// Adds the frames that found a group, and that tell a full follower of a trim. Only hosts with
     /// `HostOptions::require_init` speak it.
     pub(crate) const V5: Protocol = Protocol(5);
-    pub(crate) const NEWEST: Protocol = Protocol::V5;
+    /// Adds the founding of a partition by a majority, and details of a group that exists already.
+    /// Only hosts with `HostOptions::require_init` speak it.
+    pub(crate) const V6: Protocol = Protocol(6);
+    pub(crate) const NEWEST: Protocol = Protocol::V6;
     /// The newest version that changes what a group stores. No group requires a later one.
     pub(crate) const NEWEST_STORED: Protocol = Protocol::V3;
 

@@ -1,5 +1,6 @@
 //! Founding with `HostOptions::require_init` and `Host::init`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -7,6 +8,7 @@ use seawall_replica::{Error, Host, HostOptions, Partitions};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, GROUP, How, Journal, Note, host_among, once, status_says, status_when};
+use crate::restores::partitioned;
 
 pub const LONG: Duration = Duration::from_secs(30);
 
@@ -123,6 +125,77 @@ async fn concurrent_calls_found_one_group() {
     }
 }
 
+/// Only host 5 lists all hosts, so neither coordinator can ask the other.
+#[tokio::test(start_paused = true)]
+async fn calls_that_share_only_one_voter_found_one_group() {
+    let lists = [[1, 2, 5], [3, 4, 5]];
+    for head_start in [0, 5, 10, 20, 40] {
+        let mut cluster = planned(5);
+        for id in 1..=5 {
+            let is_listed = |other: u64| lists.iter().any(|list| list.contains(&id) && list.contains(&other));
+            cluster.addresses = planned(5).addresses;
+            cluster.addresses.retain(|(other, _)| is_listed(*other));
+            cluster.start(id, SimDisk::new(), How::Open).await;
+            cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(2));
+        }
+        let first = cluster.servers[&1].host.init(GROUP, lists[0]);
+        let second = async {
+            sleep(Duration::from_millis(head_start)).await;
+            cluster.servers[&3].host.init(GROUP, lists[1]).await
+        };
+        let results = tokio::join!(first, second);
+        let mut cluster_ids = BTreeSet::new();
+        for server in cluster.servers.values() {
+            cluster_ids.extend(server.replica.status().await.unwrap().cluster_id);
+        }
+        assert_eq!(cluster_ids.len(), 1, "{head_start} ms: {results:?}");
+        assert!(results.0.unwrap() != results.1.unwrap(), "{head_start} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_knows_its_own_group_although_the_answer_is_lost() {
+    let cluster = waiting(3).await;
+    let caller = crate::cluster::address(3);
+    cluster.mesh.set_latency(&crate::cluster::address(2), Duration::from_millis(20));
+    let log = cluster.servers[&1].host.log().unwrap();
+    let losing = async {
+        // The file has version 2 once the caller has reserved its replica. Host 2 answers later.
+        while !cluster.servers[&3].disk.contents("replica/incarnations").is_some_and(|file| file[8] == 2) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        sleep(Duration::from_millis(10)).await;
+        assert_eq!(log.group(GROUP).unwrap().recovered().last_index, 0);
+        cluster.mesh.cut(&caller);
+        sleep(Duration::from_millis(300)).await;
+        cluster.mesh.heal();
+    };
+    let (result, ()) = tokio::join!(cluster.servers[&3].host.init(GROUP, 1..=3), losing);
+    assert!(result.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founding_that_can_never_elect_a_leader_is_no_success() {
+    let mut cluster = waiting(3).await;
+    (1..=3).for_each(|id| cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(20)));
+    let log = cluster.servers[&1].host.log().unwrap();
+    let written = async {
+        while log.group(GROUP).unwrap().recovered().last_index == 0 {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        result = cluster.servers[&1].host.init(GROUP, 1..=3) => panic!("{result:?}"),
+        () = written => {}
+    }
+    for id in [2, 3] {
+        cluster.kill(id, CrashStyle::KeepAll);
+        cluster.start(id, SimDisk::new(), How::Open).await;
+    }
+    let error = cluster.servers[&2].host.init(GROUP, 1..=3).await.unwrap_err();
+    assert!(error.to_string().contains("has not elected its first leader"), "{error}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_call_learns_of_the_group_although_its_coordinator_has_stopped() {
     let mut cluster = waiting(3).await;
@@ -228,6 +301,80 @@ async fn a_partition_is_founded_by_any_host_once_all_have_answered() {
         partitions.delete(100).await.unwrap();
     }
     assert!(!caller.init(100, [2, 3]).await.unwrap(), "a deleted partition has returned");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_is_founded_while_a_minority_is_down() {
+    for down in 1..=3 {
+        let cluster = planned(4);
+        let mut hosts = Vec::new();
+        for id in (1..=3).filter(|id| *id != down) {
+            hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
+        }
+        let [first, second] = [&hosts[0].1, &hosts[1].1];
+        assert!(matches!(first.init_new(GROUP - 1, 1..=3).await, Err(Error::Invalid { .. })));
+        let refused = first.init_new(GROUP + 1, [hosts[0].0.id(), down, 4]).await.unwrap_err();
+        assert!(refused.had_no_effect() && first.get(GROUP + 1).is_none(), "{refused}");
+
+        let results = tokio::join!(first.init_new(GROUP, 1..=3), second.init_new(GROUP, 1..=3));
+        assert!(results.0.unwrap() != results.1.unwrap());
+        once(second.get(GROUP).unwrap(), 1).await.unwrap();
+
+        let (_host, returned, _syncing) = partitioned(&cluster, down, &SimDisk::new()).await;
+        assert!(!returned.init_new(GROUP, 1..=3).await.unwrap());
+        sleep(LONG).await;
+        drop(hosts.remove(0));
+        once(returned.get(GROUP).unwrap(), 2).await.unwrap();
+        assert_eq!(returned.get(GROUP).unwrap().read(|journal| journal.0.clone()).await.unwrap(), [1, 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
+    let mut have_waited = BTreeSet::new();
+    for millis in (20..500).step_by(60) {
+        let cluster = planned(3);
+        let disk = SimDisk::new();
+        let coordinator = partitioned(&cluster, 1, &disk).await;
+        let (_second, second, _syncing) = partitioned(&cluster, 2, &SimDisk::new()).await;
+        let (_third, third, _syncing) = partitioned(&cluster, 3, &SimDisk::new()).await;
+        // This connects the hosts.
+        assert!(second.init_new(GROUP + 1, 1..=3).await.unwrap());
+        (1..=3)
+            .for_each(|id| cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(20)));
+        drop(tokio::time::timeout(Duration::from_millis(millis), second.init_new(GROUP, 1..=3)).await);
+        drop(coordinator);
+        let disk = disk.crash(CrashStyle::KeepAll);
+
+        sleep(Duration::from_millis(200)).await;
+        let result = third.init_new(GROUP, 1..=3).await;
+        have_waited.insert(result.is_err_and(|e| e.to_string().contains("host 1 does not answer")));
+        let (_first, first, _syncing) = partitioned(&cluster, 1, &disk).await;
+        sleep(Duration::from_secs(3)).await;
+        third.init_new(GROUP, 1..=3).await.unwrap();
+        sleep(Duration::from_secs(3)).await;
+        once(third.get(GROUP).unwrap(), 1).await.unwrap();
+        let journal = first.get(GROUP).unwrap().read(|journal| journal.0.clone()).await;
+        assert_eq!(journal.unwrap(), [1], "after {millis} ms");
+    }
+    assert_eq!(have_waited.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_of_protocol_5_take_part_in_a_founding() {
+    for old in 1..=3 {
+        let mut cluster = planned(3);
+        cluster.options = Box::new(move |id| {
+            HostOptions::new().require_init(true).max_protocol(if id == old { 5 } else { 6 })
+        });
+        let mut hosts = Vec::new();
+        for id in 1..=3 {
+            hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
+        }
+        assert!(hosts[1].0.init(GROUP, 1..=3).await.unwrap());
+        assert!(hosts[1].1.init_new(GROUP + 1, 1..=3).await.unwrap());
+        assert!(!hosts[2].1.init_new(GROUP + 1, 1..=3).await.unwrap());
+    }
 }
 
 #[tokio::test(start_paused = true)]
