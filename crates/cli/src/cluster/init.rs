@@ -1,13 +1,15 @@
 //! `seawall cluster init`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use seawall_replica::admin::cluster::{AnsweringHost, Cluster, Group, printable};
-use seawall_replica::admin::{AdminCall, AdminError};
+use seawall_replica::admin::{AdminCall, AdminClient, AdminError};
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::ChangeOptions;
-use super::status::list_groups;
+use super::status::{POLL_INTERVAL, list_groups};
 use crate::exit_status::Health;
 use crate::failure::Failure;
 use crate::output::{self, Format, say};
@@ -20,12 +22,13 @@ struct Outcome {
 }
 
 pub(super) async fn run(
-    cluster: &Cluster,
+    clients: &[AdminClient],
     groups: &[u64],
     voters: &[u64],
     options: &ChangeOptions,
     format: Format,
 ) -> Result<Health, Failure> {
+    let cluster = &Cluster::ask(clients).await?;
     let voters = if voters.is_empty() { listed_hosts(cluster) } else { voters.iter().copied().collect() };
     let voters = Vec::from_iter(voters);
     let groups: BTreeSet<u64> = match groups {
@@ -51,7 +54,42 @@ pub(super) async fn run(
         }
     }
     print(&outcome, &voters, options.dry_run, format);
-    failure.map_or(Ok(Health::Good), Err)
+    if let Some(failure) = failure {
+        return Err(failure);
+    }
+    if !options.dry_run {
+        await_leaders(clients, &[outcome.founded, outcome.existing].concat(), options.timeout()).await?;
+    }
+    Ok(Health::Good)
+}
+
+/// Fails unless each group serves. That a host knows a group does not show that it ever will.
+async fn await_leaders(clients: &[AdminClient], groups: &[u64], timeout: Duration) -> Result<(), Failure> {
+    let deadline = Instant::now() + timeout;
+    let mut awaited = groups.to_vec();
+    loop {
+        let cluster = Cluster::ask(clients).await?;
+        let have_all_answered = listed_hosts(&cluster).iter().all(|host| cluster.hosts.contains_key(host));
+        awaited.retain(|id| match cluster.groups.get(id) {
+            Some(group) => group.leader.is_none(),
+            // It may run on hosts whose endpoints were not given.
+            None => have_all_answered,
+        });
+        let Some(first) = awaited.first() else { return Ok(()) };
+        let Some(group) = cluster.groups.get(first) else {
+            return Err(Failure::Undone(format!(
+                "group {first} was founded and then deleted, and a partition's id cannot be used again"
+            )));
+        };
+        if Instant::now() >= deadline {
+            let why = group.view.why_no_leader.as_deref().unwrap_or("see `seawall cluster status`");
+            let groups = list_groups(&awaited);
+            return Err(Failure::Undone(printable(&format!(
+                "{groups}: founded, but without a leader: {why}"
+            ))));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn listed_hosts(cluster: &Cluster) -> BTreeSet<u64> {

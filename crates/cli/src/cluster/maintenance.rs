@@ -164,7 +164,6 @@ pub(super) async fn rotate_key(
         output::warn(
             &"no host has a new key, and no log needs an earlier one. To rotate again, first run `seawall key add` on the key file of each host",
         );
-        return Ok(Health::Degraded);
     }
     Ok(coverage)
 }

@@ -64,7 +64,8 @@ enum Command {
     /// A group that any host knows is left as it is, so the command can be repeated. It changes
     /// nothing unless all hosts answer.
     ///
-    /// Exit status: 0 the groups exist; 2 a group was not founded.
+    /// Exit status: 0 the groups exist and have leaders; 2 a group was not founded, or has no
+    /// leader.
     Init {
         /// The groups, which may be new partitions; by default, all that the hosts have started
         groups: Vec<u64>,
@@ -166,8 +167,8 @@ enum Command {
     },
     /// Have each host load its encryption keys again, and rewrite its log under the newest
     ///
-    /// Exit status: 0 done; 2 a host has failed; 3 a host has not answered, no host has a new key,
-    /// or a log still needs an earlier one.
+    /// Exit status: 0 every log needs only its newest key; 2 a host has failed; 3 a host has not
+    /// answered, or a log still needs an earlier key.
     RotateKey {
         #[command(flatten)]
         options: MaintenanceOptions,
@@ -249,7 +250,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 status::run(&clients, *group, Duration::from_secs((*wait).into()), format).await
             }
             Command::Init { groups, voters, options } => {
-                init::run(&cluster().await?, groups, voters, options, format).await
+                init::run(&clients, groups, voters, options, format).await
             }
             Command::Drain { host, options } => leadership::drain(&clients, *host, options, format).await,
             Command::Resume { host, options } => {

@@ -4,6 +4,8 @@ mod apply;
 mod args;
 mod choose_replica;
 mod print;
+#[cfg(feature = "cluster")]
+mod restored_voters;
 
 use std::collections::BTreeSet;
 
@@ -30,6 +32,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for group in chosen(args, &surveys) {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
+    #[cfg(feature = "cluster")]
+    restored_voters::check(args, &decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {
         say!("{:#}", print::document(args, &decisions, &done));

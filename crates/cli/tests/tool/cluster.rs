@@ -489,7 +489,7 @@ fn the_keys_of_all_hosts_are_rotated_while_they_run() {
     let encrypted = |id| Options::new().encryption(Encryption::from_key_file(file(id)).unwrap());
     let cluster = Cluster::with_logs(|options| options, &[1, 2, 3], encrypted);
     cluster.propose(5, "under the old key");
-    assert!(cluster.run("rotate-key", 3).contains("run `seawall key add`"));
+    assert!(cluster.run("rotate-key", 0).contains("run `seawall key add`"));
 
     let new: Vec<_> = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).collect();
     let mut documents = vec![cluster.json("rotate-key --dry-run", 0), cluster.json("rotate-key", 0)];
@@ -502,6 +502,7 @@ fn the_keys_of_all_hosts_are_rotated_while_they_run() {
     let newest: Vec<_> = (1..=4).map(|id| KeyFile::new(file(id)).add_key().unwrap()).collect();
     let expected = format!("host 1: the log is rewritten under key {}", newest[0]);
     assert!(cluster.run("rotate-key", 0).contains(&expected));
+    assert!(cluster.run("rotate-key", 0).contains("no log needs an earlier one"));
 
     std::fs::write(file(2), "not a key").unwrap();
     documents.push(cluster.json("rotate-key --host 2", 2));
@@ -551,9 +552,16 @@ fn init_founds_the_groups_that_wait_and_can_be_repeated() {
     assert_eq!((cluster.voters(METADATA), cluster.voters(5)), (json!([1, 2, 3]), json!([1, 2, 3, 4])));
     check("cluster init", outputs, [], &[]);
 
+    cluster.run("init 8 --voters 1,4", 0);
+    cluster.run("delete 8", 0);
+    assert!(cluster.run("init 8", 2).contains("was founded and then deleted"));
+
     cluster.stop(4);
     assert!(cluster.run("init 6 --voters 1", 2).contains("its host may have the group"));
     assert!(cluster.run("init", 0).contains("groups 0, 5: founded already"));
+    cluster.stop(3);
+    cluster.run("status --wait 2", 1);
+    assert!(cluster.run("init 5 --timeout 1", 2).contains("group 5: founded, but without a leader"));
     assert!(Cluster::start().run("init 7", 2).contains("runs without `HostOptions::require_init`"));
 }
 
