@@ -80,19 +80,20 @@ impl Broker {
         for topic in catalog.topics.values() {
             self.apply_retention(topic).await?;
         }
-        // This comes last, because it fails while one of a partition's first voters is down.
-        for topic in catalog.topics.values().filter(|topic| topic.awaits(host)) {
+        // This comes last, because it fails while most of a partition's first voters are down.
+        for topic in catalog.topics.values().filter(|topic| !topic.is_created() && topic.awaits(host)) {
             self.create_partitions(topic).await?;
         }
         Ok(())
     }
 
+    /// The catalog shows that the ids are new, so a host that is down need not be asked.
     async fn create_partitions(&self, topic: &Topic) -> Fallible<()> {
         let mut creating = JoinSet::new();
         for partition in topic.partitions.clone() {
-            let host = self.host.clone();
+            let partitions = self.partitions.clone();
             let voters = topic.first_voters(partition);
-            creating.spawn(async move { host.init(partition, voters).await });
+            creating.spawn(async move { partitions.init_new(partition, voters).await });
         }
         creating.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
         let created = Change::Created { first_partition: topic.partitions.start, host: self.host.id() };

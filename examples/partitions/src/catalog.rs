@@ -24,7 +24,7 @@ pub(crate) struct Topic {
     pub(crate) retention: Retention,
     /// The hosts on which the partitions begin. The operator may move them later.
     first_hosts: Vec<u64>,
-    /// The hosts that have seen the partitions founded, and must never call `init` for them again.
+    /// The hosts that have seen the partitions founded. After the first, none may found them again.
     created_on: Vec<u64>,
 }
 
@@ -33,6 +33,10 @@ impl Topic {
         let hosts = self.first_hosts.iter().copied();
         let start = partition as usize % hosts.len().max(1);
         hosts.clone().cycle().skip(start).take(COPIES.min(hosts.len())).collect()
+    }
+
+    pub(crate) fn is_created(&self) -> bool {
+        !self.created_on.is_empty()
     }
 
     pub(crate) fn awaits(&self, host: u64) -> bool {

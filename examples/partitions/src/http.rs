@@ -2,7 +2,7 @@
 //!
 //! | request | does |
 //! |---|---|
-//! | `PUT /topics/news?partitions=4` | creates a topic, unless it exists. `retain_bytes` and `retain_seconds` limit each partition |
+//! | `PUT /topics/news?partitions=4` | creates a topic unless it exists, and answers once its partitions do. `retain_bytes` and `retain_seconds` limit each partition |
 //! | `GET /topics` | lists the topics, with the ids of their partitions |
 //! | `DELETE /topics/news` | deletes a topic on all hosts |
 //! | `POST /7` | appends the body to partition 7, and returns its offset |
@@ -26,11 +26,15 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
 use seawall_replica::{BatchId, Error, Stream, View};
+use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::catalog::{Change, Retention, Topic};
+use crate::catalog::{COPIES, Change, Retention, Topic};
 
 const MAX_PARTITIONS: u64 = 1000;
+
+/// The time for which a request waits until the partitions of its new topic are founded.
+const CREATION_TIME: Duration = Duration::from_secs(20);
 
 pub(crate) struct Rejection(Box<Response>);
 
@@ -149,10 +153,24 @@ async fn create_topic(
     if !(1..=MAX_PARTITIONS).contains(&partitions) {
         return Err(reject(StatusCode::BAD_REQUEST, format!("a topic has 1 to {MAX_PARTITIONS} partitions")));
     }
-    let view = broker.metadata.watch().borrow().clone();
-    let hosts = [view.voters, view.learners].concat();
+    let hosts = hosts_for_new_topic(&broker).await?;
     broker.metadata.propose(Change::CreateTopic { name: name.clone(), partitions, retention, hosts }).await?;
-    Ok(Json(broker.metadata.read(|it| it.state.topics.get(&name).cloned()).await?))
+    // A client must not use a partition before the catalog has recorded its founding.
+    let created = broker.metadata.wait_for(|it| match it.state.topics.get(&name) {
+        Some(topic) if !topic.is_created() => None,
+        topic => Some(topic.cloned()),
+    });
+    let unfinished = |_| unavailable(format!("the partitions of {name} are not founded yet: ask again"));
+    Ok(Json(timeout(CREATION_TIME, created).await.map_err(unfinished)??))
+}
+
+/// Leaves out the hosts that are down, if the others suffice for all copies.
+async fn hosts_for_new_topic(broker: &Broker) -> Result<Vec<u64>, Error> {
+    let mut members = broker.metadata.status().await?.members;
+    if members.iter().filter(|member| member.trouble.is_none()).count() >= COPIES {
+        members.retain(|member| member.trouble.is_none());
+    }
+    Ok(members.iter().map(|member| member.id).collect())
 }
 
 async fn list_topics(State(broker): State<Broker>) -> Reply<Json<BTreeMap<String, Topic>>> {

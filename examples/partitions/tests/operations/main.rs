@@ -8,7 +8,7 @@ mod load;
 mod tutorial;
 
 use std::io::{BufRead as _, BufReader};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -224,9 +224,7 @@ fn three_copies_are_regained_from_one_backup() {
         std::fs::remove_dir_all(cluster.dir(id)).unwrap();
     }
     std::fs::rename(cluster.backups().join("nightly/host-1"), cluster.dir(1)).unwrap();
-    let mut recover = Command::new(cli());
-    recover.arg("recover").arg(cluster.dir(1)).args(["--all-groups", "--voters", "1", "--yes"]);
-    assert!(recover.output().unwrap().status.success());
+    assert!(recover(&cluster, &[1], "--all-groups --voters 1 --yes").status.success());
 
     cluster.start(1, 0);
     wait_until(&cluster, "one host serves", || cluster.status()["verdict"] == "degraded");
@@ -238,6 +236,85 @@ fn three_copies_are_regained_from_one_backup() {
     assert_eq!(cluster.by_host("replicas"), [1, 4, 5].map(|id| (id, FEW_PARTITIONS + 1)).into());
     assert_eq!(http(&hosts[4], "GET /7/0", ""), Some((200, "before the backup".to_owned())));
     load.check_nothing_is_lost();
+}
+
+/// Runs `seawall recover` on the directories of these hosts.
+fn recover(cluster: &Cluster, hosts: &[u64], arguments: &str) -> Output {
+    let dirs = hosts.iter().map(|id| cluster.dir(*id));
+    Command::new(cli()).arg("recover").args(dirs).args(arguments.split(' ')).output().unwrap()
+}
+
+#[test]
+fn a_topic_is_created_while_a_host_is_dead() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 2);
+    let hosts = cluster.http();
+    cluster.kill(1);
+    wait_until(&cluster, "all groups have failed over", || cluster.status()["verdict"] == "degraded");
+    let news = create_topic(&cluster, 2, "news?partitions=3");
+    for partition in news..news + 3 {
+        assert_eq!(http(&hosts[2], &format!("POST /{partition}"), "hello"), Some((200, "0".to_owned())));
+    }
+
+    start_new(&mut cluster, 4);
+    cluster.run("replace 1 4", 3);
+    cluster.run("status --wait 120", 0);
+    assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, 6)).into());
+    assert_eq!(http(&hosts[3], &format!("GET /{news}/0"), ""), Some((200, "hello".to_owned())));
+}
+
+#[test]
+fn a_host_that_a_recovery_has_left_behind_keeps_the_only_copy() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 3);
+    let hosts = cluster.http();
+    cluster.stop(1);
+    let append = || http(&hosts[1], "POST /1", "the only copy");
+    wait_until(&cluster, "a message is acknowledged", || append().is_some_and(|(status, _)| status == 200));
+    (2..=3).for_each(|id| cluster.kill(id));
+    assert!(recover(&cluster, &[1], "--all-groups --voters 1 --yes").status.success());
+    cluster.start_among(1, 1, 0);
+    wait_until(&cluster, "one host serves", || cluster.status()["verdict"] == "degraded");
+
+    // The broker exits when its replica of the metadata has failed.
+    cluster.start(2, 0);
+    sleep(Duration::from_secs(5));
+    cluster.kill(2);
+    let log = seawall::raft::RaftOptions::new().node_id(2).open(cluster.dir(2)).unwrap();
+    assert_eq!(log.groups(), [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_recovery_that_mixes_backups_and_an_original_is_refused_with_one_that_works() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    let hosts = cluster.http();
+    cluster.run("backup nightly", 0);
+    assert_eq!(http(&hosts[0], "POST /1", "after the backup").unwrap().0, 200);
+    (1..=3).for_each(|id| cluster.kill(id));
+    for id in 2..=3 {
+        std::fs::remove_dir_all(cluster.dir(id)).unwrap();
+        std::fs::rename(cluster.backups().join(format!("nightly/host-{id}")), cluster.dir(id)).unwrap();
+    }
+    for dirs in [&[1, 2, 3][..], &[1]] {
+        let refused = recover(&cluster, dirs, "--all-groups --voters 1,2,3 --restored --yes");
+        assert_eq!(refused.status.code(), Some(2));
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("recover with `--voters 1`"),
+            "{refused:?}"
+        );
+    }
+    assert!(recover(&cluster, &[2, 3], "--all-groups --voters 1,2,3 --restored").status.success());
+
+    assert!(recover(&cluster, &[1], "--all-groups --voters 1 --restored --yes").status.success());
+    cluster.start(1, 0);
+    for id in 2..=3 {
+        std::fs::remove_dir_all(cluster.dir(id)).unwrap();
+        start_new(&mut cluster, id);
+    }
+    cluster.run("replicate", 0);
+    cluster.run("status --wait 120", 0);
+    assert_eq!(http(&hosts[2], "GET /1/0", ""), Some((200, "after the backup".to_owned())));
 }
 
 #[test]

@@ -85,9 +85,7 @@ fn the_commands_of_the_tutorial_work() {
             let script = format!("{setup}{}", command.replace("seawall cluster", "\"$CLI\" cluster"));
             let run = || first_line(dir.path(), &script);
             match expected {
-                // The cluster is also healthy before the topic's partitions are founded.
-                Some(expected) if command.contains("status") => wait_until(&expected, || run() == expected),
-                // The topic's last field changes while they are.
+                // The topic's last field names the hosts that were the fastest.
                 Some(expected) => {
                     let stable = expected.split("\"created_on\"").next().unwrap();
                     let line = run();
