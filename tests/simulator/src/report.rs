@@ -20,7 +20,7 @@ pub enum Property {
     EqualStates,
     /// A term has at most one leader.
     OneLeaderPerTerm,
-    /// `init` founds no group that a host has.
+    /// `init` founds no group that a host has, and says whether it has founded one.
     FoundedOnce,
     /// A vote or an acknowledgement is durable before it is sent.
     DurableMessages,
@@ -41,7 +41,7 @@ pub enum Property {
     /// A dropped proposal is not applied after a later one of the same replica.
     DroppedProposalOrder,
     /// A command is refused as overload only if it would miss its timeout or exceed the memory,
-    /// and for lack of space only if a disk has been limited.
+    /// and for lack of space only while a disk is limited.
     JustifiedRefusal,
     /// Under steady overload, a command is refused at once or succeeds within its timeout.
     TimelyRefusal,
@@ -90,6 +90,8 @@ pub enum Property {
     StaysDeleted,
     /// A host with `Partitions` ends without replicas of groups that it is no member of.
     StraysDeleted,
+    /// No host deletes a replica that a forced recovery has left behind.
+    LeftBehindIsKept,
     /// Every member saves snapshots and compacts its log.
     Compacts,
     /// A healthy member serves again soon after a restart.

@@ -1,6 +1,6 @@
 //! The clients of a replica. They run in its process, and show the oracle what they get.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use seawall_replica::hooks::AdmissionRefusal;
@@ -29,11 +29,20 @@ pub fn expect_apply_time(time: Duration) {
     SLOWEST_APPLY.fetch_max(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
 }
 
-static MAY_LACK_SPACE: AtomicBool = AtomicBool::new(false);
+/// The second until which a command may be refused for lack of space.
+static MAY_LACK_SPACE_UNTIL: AtomicU64 = AtomicU64::new(0);
+
+/// The seconds in which the hosts measure their disks again, and their reports expire.
+const SPACE_REPORT_SECONDS: u64 = 10;
 
 /// Tells the oracle that a disk may be full from now on.
 pub fn expect_full_disks() {
-    MAY_LACK_SPACE.store(true, Ordering::Relaxed);
+    MAY_LACK_SPACE_UNTIL.store(u64::MAX, Ordering::Relaxed);
+}
+
+/// Tells the oracle that no disk is limited any more.
+pub fn expect_free_disks() {
+    MAY_LACK_SPACE_UNTIL.fetch_min(kernel::now().as_secs() + SPACE_REPORT_SECONDS, Ordering::Relaxed);
 }
 
 /// A command that has no outcome yet. Dropping it tells the oracle that its proposal is dropped, so
@@ -82,9 +91,10 @@ pub(super) fn check_refusal(boot: &Boot, group: &Incarnation, refusal: Admission
     let Some(mut history) = group.live_history().filter(|history| !history.is_stray(boot.id)) else { return };
     match refusal {
         AdmissionRefusal::Pending => report::reached("a command is refused as overload"),
-        AdmissionRefusal::Space if MAY_LACK_SPACE.load(Ordering::Relaxed) => {}
+        AdmissionRefusal::Space if kernel::now().as_secs() < MAY_LACK_SPACE_UNTIL.load(Ordering::Relaxed) => {
+        }
         AdmissionRefusal::Space => {
-            fail(Property::JustifiedRefusal, format!("{group} lacks space, but no disk has been limited"))
+            fail(Property::JustifiedRefusal, format!("{group} lacks space, but no disk is limited"))
         }
         AdmissionRefusal::Backlog { timeout } => {
             let slowest = Duration::from_micros(SLOWEST_APPLY.load(Ordering::Relaxed));

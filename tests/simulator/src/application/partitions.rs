@@ -120,6 +120,15 @@ impl Process {
         }
     }
 
+    pub async fn init_new_partition(
+        &self,
+        incarnation: &Incarnation,
+    ) -> Option<Result<bool, seawall_replica::Error>> {
+        let partitions = self.partitions().await?;
+        report::called("Partitions::init_new");
+        Some(partitions.init_new(incarnation.group, incarnation.founders.clone()).await)
+    }
+
     pub(super) async fn delete_partition(&'static self, group: u64) -> Result<(), seawall_replica::Error> {
         let partitions = self.partitions().await.ok_or(seawall_replica::Error::Stopped { group })?;
         report::called("Partitions::delete");

@@ -82,8 +82,15 @@ async fn call_init(world: &'static World, group: &'static Incarnation, caller: &
     let voters = group.founders.clone();
     let calling = async move { Some(process.service()?.host.init(group.group, voters).await) };
     report::called("Host::init");
+    group.placement().init_calls += 1;
     let result = process.call(calling).await??;
     note(format_args!("{} founds {group}: {result:?}", caller.site));
+    // A host may still have an earlier group with this id.
+    let is_only_call =
+        group.placement().init_calls == 1 && Incarnation::first_of(group.group).number == group.number;
+    if is_only_call && matches!(result, Ok(false)) && !group.is_retired() {
+        fail(Property::FoundedOnce, format!("the only call of `init` says that another has founded {group}"));
+    }
     group.placement().has_init_finished |= matches!(result, Ok(true));
     if let Err(Error::Refused { why, .. }) = &result
         && awaits_init(world, group)

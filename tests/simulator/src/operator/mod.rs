@@ -5,6 +5,7 @@ mod assessment;
 mod founding;
 mod leader_placement;
 mod membership_calls;
+mod old_members;
 mod recovery;
 mod runbooks;
 mod server;

@@ -75,7 +75,7 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
         }
         for group in lost {
             check_loss_is_reported(world, group, &all).await;
-            runbooks::force_recovery(world, group);
+            runbooks::force_recovery(world, group, &all).await;
         }
     }
     fail(Property::ElectsLeader, "a group has no quorum after a forced recovery");
@@ -91,6 +91,9 @@ async fn heal(world: &'static World, hosts: &BTreeSet<u64>, random: &mut Random)
     network::change_faults(|faults| *faults = NetworkFaults::default());
     network::end_congestion();
     heal_hosts(world, hosts);
+    if hosts.len() == world.servers.len() {
+        clients::expect_free_disks();
+    }
     // A process that is still opening its log is left alone, unless it was told to stop.
     sleep(random.millis(500..=1000)).await;
 }

@@ -9,6 +9,7 @@ use seawall::raft::lost_quorum::{NewMembers, RecoverError, Replica, Survey};
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
 
 use super::membership_calls::{Insistence, request};
+use super::old_members::{check_return, may_return};
 use super::server::Server;
 use super::world::World;
 use crate::application::{command_in, stored_position};
@@ -112,14 +113,19 @@ pub fn survey(world: &World, member: u64, volume: &Volume, group: &Incarnation) 
     Some((survey, replica))
 }
 
-/// Recovers a group from a lost quorum: its most advanced survivor becomes the only member. The
-/// group is deleted if there is no survivor.
-pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
+/// Recovers a group from a lost quorum: the most advanced survivor among `hosts` becomes the only
+/// member, and some of the others return. The group is deleted if there is no survivor.
+pub async fn force_recovery(world: &'static World, group: &'static Incarnation, hosts: &BTreeSet<u64>) {
     report::reached("a forced recovery");
     world.servers.iter().for_each(|server| server.stop(Death::Kill));
     world.discard_copies();
-    let survivors =
-        world.servers.iter().filter(|server| !group.history().is_stranded(server.id)).filter_map(|server| {
+    let mut returning: Vec<_> =
+        world.servers.iter().filter(|server| may_return(world, server, group)).collect();
+    let survivors = hosts
+        .iter()
+        .map(|id| world.server(*id))
+        .filter(|server| !group.history().is_stranded(server.id))
+        .filter_map(|server| {
             let volume = server.volume().clone();
             let (survey, replica) = survey(world, server.id, &volume, group)?;
             let members = &replica.members;
@@ -129,7 +135,13 @@ pub fn force_recovery(world: &'static World, group: &'static Incarnation) {
             (is_member && is_whole && !volume.has_bit_rot).then_some((server, survey, replica))
         });
     match survivors.max_by_key(|(_, _, replica)| replica.progress()) {
-        Some((server, survey, replica)) => recover_on(world, server, group, &survey, &replica),
+        Some((server, survey, replica)) => {
+            recover_on(world, server, group, &survey, &replica);
+            returning.retain(|old| old.id != server.id);
+            for old in returning.into_iter().take(2) {
+                check_return(world, group, server, old).await;
+            }
+        }
         None => {
             note(format_args!("{group} has no survivor"));
             group.placement().is_retired = true;

@@ -340,6 +340,14 @@ impl History {
         self.stranded = stranded;
     }
 
+    pub fn set_stranded(&mut self, member: u64, is_stranded: bool) {
+        if is_stranded {
+            self.stranded.insert(member);
+        } else {
+            self.stranded.remove(&member);
+        }
+    }
+
     pub fn set_may_precede_fork(&mut self, member: u64) {
         self.may_precede_fork.insert(member);
     }

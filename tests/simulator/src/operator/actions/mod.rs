@@ -158,6 +158,8 @@ pub enum Action {
     DrillFormerOnlyVoter,
     /// Fills the disk of one follower of a stream, and then trims the stream.
     DrillFullFollower,
+    /// Founds a partition while a host is down.
+    DrillNewPartition,
     /// Breaks a member while it receives a snapshot, and then lets another member need one.
     DrillStalledReceiver,
     /// Corrupts an entry that a member needs at its start, and that its peers have compacted.
@@ -166,6 +168,8 @@ pub enum Action {
     DrillKeptDatabase,
     /// Corrupts an entry of the leader that a follower is about to need.
     DrillCorruptLeader,
+    /// Recovers a group on a member that lags, and lets the old members return.
+    DrillLostQuorum,
     /// Offers five times the commands that the state machines can apply.
     DrillOverload,
     /// Replaces a voter, perhaps by two hosts at once.
@@ -312,6 +316,8 @@ impl Action {
             Action::MoveAddress => step.move_address().await,
             Action::CrossAddress => step.cross_address().await,
             Action::DrillReplacement => step.drill_replacement().await,
+            Action::DrillNewPartition => step.drill_new_partition().await,
+            Action::DrillLostQuorum => step.drill_lost_quorum().await,
             Action::DrillOverload => step.drill_overload().await,
             Action::DrillFullFollower => step.drill_full_follower().await,
             Action::DrillStalledReceiver => step.drill_stalled_receiver().await,

@@ -7,6 +7,8 @@
 mod corruption;
 mod former_only_voter;
 mod full_follower;
+mod lost_quorum;
+mod new_partition;
 mod overload;
 mod replacement;
 mod stalled_receiver;
