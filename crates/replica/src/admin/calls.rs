@@ -17,7 +17,7 @@ use crate::api::membership;
 use crate::api::running_host::RunningHost;
 use crate::context::telemetry::event;
 use crate::error::Error;
-use crate::init::{Founding, init};
+use crate::init::{InitCall, init};
 use crate::network::Source;
 use crate::reason::TroubleReason;
 use crate::util::deadline::after;
@@ -70,7 +70,7 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
             let network = Arc::clone(host.network());
             drop(host);
             let founding =
-                Founding { group, voters: voters.iter().copied().collect(), scope: InitScope::AllHosts };
+                InitCall { group, voters: voters.iter().copied().collect(), scope: InitScope::AllHosts };
             json(init(&network, &founding, limit).await?)
         }
         AdminCall::Retired { member } => {

@@ -17,7 +17,7 @@ use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::error::Error;
 use crate::identity::GroupStart;
-use crate::init::{self, Founding};
+use crate::init::{self, InitCall};
 use crate::mailbox::view::View;
 use crate::network::{self, Source};
 use crate::reason::FailureReason;
@@ -90,10 +90,10 @@ impl Host {
     /// founding has begun and not finished, as when the group has never elected a leader. The call
     /// may then have founded the group, although its repetition returns false.
     pub async fn init(&self, group: u64, voters: impl IntoIterator<Item = u64>) -> Result<bool, Error> {
-        self.found(Founding { group, voters: voters.into_iter().collect(), scope: InitScope::AllHosts }).await
+        self.found(InitCall { group, voters: voters.into_iter().collect(), scope: InitScope::AllHosts }).await
     }
 
-    pub(crate) async fn found(&self, founding: Founding) -> Result<bool, Error> {
+    pub(crate) async fn found(&self, founding: InitCall) -> Result<bool, Error> {
         self.runtime.log(founding.group)?;
         init::init(self.runtime.network(), &founding, self.runtime.context().settings.timeout).await
     }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::first_entries::{self, FirstEntries};
 use super::responder::InitResponder;
 use super::survey::{Obstacle, Survey, SurveyResult};
-use super::{Founding, INIT_RESEND_TICKS};
+use super::{INIT_RESEND_TICKS, InitCall};
 use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::InitQuestion;
@@ -22,7 +22,7 @@ use crate::wire::stamp::ReplicaId;
 const STEP_TICKS: u64 = 40;
 
 /// `call` is the number of the request.
-pub(super) async fn coordinate(host: &InitResponder, founding: &Founding, call: u64) -> InitAnswer {
+pub(super) async fn coordinate(host: &InitResponder, founding: &InitCall, call: u64) -> InitAnswer {
     let steps = async {
         let ready = inspect(host, founding).await?;
         let replicas = reserve(host, founding, &ready).await?;
@@ -34,7 +34,7 @@ pub(super) async fn coordinate(host: &InitResponder, founding: &Founding, call: 
 }
 
 /// Returns the voters that are ready.
-async fn inspect(host: &InitResponder, founding: &Founding) -> ControlFlow<InitAnswer, BTreeSet<u64>> {
+async fn inspect(host: &InitResponder, founding: &InitCall) -> ControlFlow<InitAnswer, BTreeSet<u64>> {
     let context = host.network().context();
     if !founding.voters.contains(&context.id) {
         return Break(InitAnswer::Failed(format!("host {} is none of the voters", context.id)));
@@ -52,7 +52,7 @@ async fn inspect(host: &InitResponder, founding: &Founding) -> ControlFlow<InitA
 
 async fn reserve(
     host: &InitResponder,
-    founding: &Founding,
+    founding: &InitCall,
     voters: &BTreeSet<u64>,
 ) -> ControlFlow<InitAnswer, BTreeMap<u64, ReplicaId>> {
     let context = host.network().context();

@@ -53,13 +53,13 @@ use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
 const INIT_RESEND_TICKS: u64 = 10;
 
 /// The arguments of a call.
-pub(crate) struct Founding {
+pub(crate) struct InitCall {
     pub(crate) group: u64,
     pub(crate) voters: BTreeSet<u64>,
     pub(crate) scope: InitScope,
 }
 
-impl Founding {
+impl InitCall {
     /// The number of voters that must take part.
     fn needed_voters(&self) -> usize {
         match self.scope {
@@ -70,7 +70,7 @@ impl Founding {
 }
 
 /// Returns whether this call has founded the group.
-pub(crate) async fn init(network: &Network, founding: &Founding, timeout: Duration) -> Result<bool, Error> {
+pub(crate) async fn init(network: &Network, founding: &InitCall, timeout: Duration) -> Result<bool, Error> {
     let group = founding.group;
     let deadline = after(timeout);
     let undecided = |why| Error::Undecided { group, why };
@@ -93,7 +93,7 @@ pub(crate) async fn init(network: &Network, founding: &Founding, timeout: Durati
     Ok(is_founded)
 }
 
-fn check_arguments(network: &Network, Founding { group, voters, .. }: &Founding) -> Result<(), Error> {
+fn check_arguments(network: &Network, InitCall { group, voters, .. }: &InitCall) -> Result<(), Error> {
     if !network.context().settings.requires_init {
         return Err(Error::invalid(
             "only a host with `HostOptions::require_init` can found a group with `init`",
@@ -115,7 +115,7 @@ fn poll_all_hosts(network: &Network, group: u64) -> GroupPoll<'_> {
 /// Returns whether the group is this call's.
 async fn ask_coordinator(
     network: &Network,
-    founding: &Founding,
+    founding: &InitCall,
     coordinator: u64,
     deadline: Instant,
 ) -> Result<bool, String> {
@@ -160,7 +160,7 @@ async fn ask_coordinator(
 }
 
 /// Waits until the voters have the group, so that any one of them may fail afterwards.
-async fn await_replicas(network: &Network, founding: &Founding, deadline: Instant) -> Result<(), String> {
+async fn await_replicas(network: &Network, founding: &InitCall, deadline: Instant) -> Result<(), String> {
     let mut poll = GroupPoll::new(network, founding.group, founding.voters.iter().copied());
     if poll.wait_for(deadline, |holders| holders.len() >= founding.needed_voters()).await {
         return Ok(());

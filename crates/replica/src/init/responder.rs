@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::coordinator::coordinate;
 use super::reservation::ReservationKey;
 use super::survey::{Survey, SurveyResult};
-use super::{FIRST_ENTRIES, Founding, INIT_RESEND_TICKS};
+use super::{FIRST_ENTRIES, INIT_RESEND_TICKS, InitCall};
 use crate::identity::Standing;
 use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::{IncomingInit, Network, subscribe_to_inits};
@@ -74,7 +74,7 @@ impl InitResponder {
             },
             InitRequest::Found { .. } if !self.coordinated.lock().insert(group) => InitAnswer::Busy,
             InitRequest::Found { voters, scope } => {
-                let founding = Founding { group, voters: voters.iter().copied().collect(), scope: *scope };
+                let founding = InitCall { group, voters: voters.iter().copied().collect(), scope: *scope };
                 let answer = coordinate(&self, &founding, incoming.number).await;
                 self.coordinated.lock().remove(&group);
                 answer

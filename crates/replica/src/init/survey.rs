@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::Founding;
+use super::InitCall;
 use crate::error::Error;
 use crate::network::{InitQuestion, Network};
 use crate::util::deadline::after;
@@ -111,14 +111,14 @@ pub(super) struct Survey<'a> {
 
 impl<'a> Survey<'a> {
     /// Finds, before anything has changed, what would keep the coordinator from founding.
-    pub(super) fn of_caller(network: &'a Network, founding: &Founding) -> Survey<'a> {
+    pub(super) fn of_caller(network: &'a Network, founding: &InitCall) -> Survey<'a> {
         let mut survey = Survey::of_scope(network, founding);
         survey.awaited.entry(network.context().id).or_insert(HostRole::Witness);
         survey
     }
 
     /// The coordinator has inspected itself.
-    pub(super) fn of_coordinator(network: &'a Network, founding: &Founding) -> Survey<'a> {
+    pub(super) fn of_coordinator(network: &'a Network, founding: &InitCall) -> Survey<'a> {
         let own = network.context().id;
         let mut survey = Survey::of_scope(network, founding);
         survey.awaited.remove(&own);
@@ -132,7 +132,7 @@ impl<'a> Survey<'a> {
         Survey { yields_to_others: true, ..survey }
     }
 
-    fn of_scope(network: &'a Network, founding: &Founding) -> Survey<'a> {
+    fn of_scope(network: &'a Network, founding: &InitCall) -> Survey<'a> {
         let mut awaited = BTreeMap::new();
         if founding.scope == InitScope::AllHosts {
             awaited.extend(network.peer_ids().into_iter().map(|host| (host, HostRole::Witness)));

@@ -19,7 +19,7 @@ use crate::api::replica::Replica;
 use crate::api::running_host::RunningHost;
 use crate::application::state_machine::StateMachine;
 use crate::error::Error;
-use crate::init::Founding;
+use crate::init::InitCall;
 use crate::wire::init::InitScope;
 
 /// A host's replicas of a range of groups, which follow the groups' membership. Clones are handles
@@ -160,7 +160,7 @@ impl<M: StateMachine> Partitions<M> {
         if !groups.contains(&group) {
             return Err(Error::invalid(format!("group {group} is outside the range {groups:?}")));
         }
-        let founding = Founding { group, voters: voters.into_iter().collect(), scope: InitScope::Majority };
+        let founding = InitCall { group, voters: voters.into_iter().collect(), scope: InitScope::Majority };
         self.0.host().found(founding).await
     }
 

@@ -161,7 +161,7 @@ async fn a_call_knows_its_own_group_although_the_answer_is_lost() {
     let log = cluster.servers[&1].host.log().unwrap();
     let losing = async {
         // The file has version 2 once the caller has reserved its replica. Host 2 answers later.
-        while !cluster.servers[&3].disk.contents("replica/incarnations").is_some_and(|file| file[8] == 2) {
+        while cluster.servers[&3].disk.contents("replica/incarnations").is_none_or(|file| file[8] != 2) {
             sleep(Duration::from_millis(1)).await;
         }
         sleep(Duration::from_millis(10)).await;
