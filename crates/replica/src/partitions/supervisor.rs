@@ -4,7 +4,8 @@
 //!
 //! * One operation at a time works on a group. It runs in a task of its own, so that a caller's
 //!   cancellation cannot leave a running replica out of the set.
-//! * A replica with entries is deleted only on the application's call, or after its removal.
+//! * A replica with entries is deleted only on the application's call, or after a removal that its
+//!   own log shows, or whose group has proven that it has those entries.
 //! * The reason of a deletion is in the replica's record before the log loses the group.
 //! * Tasks that wait hold weak references, so that dropping all handles stops the host.
 
@@ -80,6 +81,10 @@ impl<M> Supervisor<M> {
         &self.groups
     }
 
+    pub(super) fn host(&self) -> &Host {
+        &self.host
+    }
+
     pub(super) fn replicas(&self) -> &watch::Sender<BTreeMap<u64, Replica<M>>> {
         &self.replicas
     }
@@ -95,9 +100,13 @@ impl<M> Supervisor<M> {
     /// Whether the replica's record says that it was removed, and no forced recovery overrides
     /// that.
     fn is_removed(&self, group: u64) -> bool {
-        let storage = self.host.log().and_then(|log| log.group(group));
+        let Some(storage) = self.host.log().and_then(|log| log.group(group)) else { return false };
+        // Without the option, a sole voter gets that record even if it has led its own history.
+        let may_have_led =
+            !self.context().settings.requires_init && storage.conf_state().voters == [self.host.id()];
         self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
-            && storage.is_some_and(|storage| storage.recovered().forced_conf.is_none())
+            && storage.recovered().forced_conf.is_none()
+            && !may_have_led
     }
 
     /// A rebuilt group is empty too, but its state machine may have data. A reserved founder does
