@@ -9,17 +9,20 @@
 //! The file is empty until the Raft layer has recorded the loss in the groups. Afterwards it holds
 //! the durable LSN of that moment, as a `u64`. If the log ever ends below that LSN again, as after
 //! undoing a repair, the loss is recorded again.
+//!
+//! A repair that discards records without reading them leaves the file `lost-data` for the same
+//! purpose. That file is removed once the loss is recorded, and an undo saves and restores it.
 
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::format::record::RecordHeader;
 use crate::format::segment::{Generation, Predecessor, SegmentHeader};
-use crate::io::{Access, read_full_at, write_all_at};
+use crate::io::{Access, read_full_at, sync_names, write_all_at};
 use crate::lsn::Lsn;
 use crate::util::random::random_u64;
 use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::Wal;
-use crate::wal::recovery::RESTORED;
+use crate::wal::recovery::{LOST_DATA, RESTORED};
 use crate::wal::segment::{check_block, decompress_block, move_block};
 
 impl Wal {
@@ -48,6 +51,24 @@ impl Wal {
         let written: Result<()> =
             write_all_at(&*mark, &end, 0).and_then(|()| mark.sync_all()).map_err(failed("write"));
         Ok(written?)
+    }
+
+    /// Calls `declare` if a repair has discarded records and no earlier call has recorded that
+    /// loss. `declare` must make its changes durable, and is repeated after a crash.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))]
+    pub(crate) fn if_repair_lost_data<E: From<Error>>(
+        &self,
+        declare: impl FnOnce() -> std::result::Result<(), E>,
+    ) -> std::result::Result<(), E> {
+        let disk = self.disk();
+        let failed = |op| Error::at(op, disk.path().join(LOST_DATA));
+        match disk.open(LOST_DATA, Access::Read) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            mark => drop(mark.map_err(failed("open"))?),
+        }
+        declare()?;
+        disk.remove(LOST_DATA).map_err(failed("remove"))?;
+        Ok(sync_names(&**disk)?)
     }
 }
 

@@ -9,6 +9,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 use super::batch::WriteBatch;
 use super::codec::state_fields;
 use super::in_progress_file;
+use super::only_voter::{may_be_only_voter, only_voter};
 use super::options::RaftOptions;
 use super::raft_engine_files::holds_only_raft_engine;
 use super::raft_shared::{RaftShared, references};
@@ -340,14 +341,16 @@ impl RaftLog {
     /// # Errors
     /// [`Error::Log`].
     pub fn declare_restored(&self) -> Result<Vec<u64>> {
+        self.declare_loss(|members| only_voter(members).is_some_and(|voter| Some(voter) == self.node_id()))
+    }
+
+    /// Marks all groups as having lost data, except those whose members satisfy `is_exempt`.
+    fn declare_loss(&self, is_exempt: impl Fn(&ConfState) -> bool) -> Result<Vec<u64>> {
         let mut declared = Vec::new();
         let mut batch = self.batch();
         for id in self.groups() {
             let Some(recovered) = self.group(id).map(|group| group.recovered()) else { continue };
-            let members = &recovered.conf_state;
-            let mut voters = members.get_voters().iter().chain(members.get_voters_outgoing()).peekable();
-            // A group without voters was still joining, so it has peers.
-            if voters.peek().is_some() && voters.all(|voter| Some(*voter) == self.node_id()) {
+            if is_exempt(&recovered.conf_state) {
                 continue;
             }
             batch.set_forgotten(id, Some(Forgotten::declared(&recovered)))?;
@@ -401,6 +404,8 @@ impl RaftLog {
     fn opened(shared: RaftShared) -> Result<RaftLog> {
         let log = RaftLog { shared };
         log.wal().if_restored(|| log.declare_restored().map(drop))?;
+        let is_exempt = |members: &ConfState| may_be_only_voter(members, log.node_id());
+        log.wal().if_repair_lost_data(|| log.declare_loss(is_exempt).map(drop))?;
         Ok(log)
     }
 

@@ -24,6 +24,7 @@ pub(super) mod codec;
 pub(super) mod in_progress_file;
 pub(super) mod keys;
 pub(super) mod log;
+pub(super) mod only_voter;
 pub(super) mod options;
 pub(super) mod raft_engine_files;
 pub(super) mod raft_shared;

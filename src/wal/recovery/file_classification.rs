@@ -24,6 +24,9 @@ pub(crate) const LOCK: &str = "lock";
 /// The name of the file that marks a log as restored from an archive.
 pub(crate) const RESTORED: &str = "restored";
 
+/// The name of the file that a repair leaves if any Raft group may have lost acknowledged data.
+pub(crate) const LOST_DATA: &str = "lost-data";
+
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
         // A timeout also counts as locked: the lock's previous holder may have left a stalled call
@@ -41,7 +44,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
     match name.strip_suffix(TEMPORARY) {
         _ if name == UNFINISHED_UNDO => true,
         Some(name) => match name.strip_suffix(UNDO) {
-            Some(name) => of_segment(name) || name == FILE_NAME,
+            Some(name) => of_segment(name) || [FILE_NAME, LOST_DATA].contains(&name),
             None => of_segment(name),
         },
         None => false,
@@ -51,7 +54,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Whether the log uses file names like `name`. Foreign files may have segment names too: see
 /// [`First::is_ours`].
 pub(crate) fn is_log_name(name: &str) -> bool {
-    [LOCK, FILE_NAME, RESERVE_FILE, RESTORED].contains(&name)
+    [LOCK, FILE_NAME, RESERVE_FILE, RESTORED, LOST_DATA].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
         || History::has_file(name)

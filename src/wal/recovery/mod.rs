@@ -73,7 +73,7 @@ use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve
 use scan::BlockBoundary;
 
 pub(crate) use broken_chain::{Unchained, UnchainedSegment, witness};
-pub(crate) use file_classification::{LOCK, RESTORED, is_foreign, is_log_name, is_temporary};
+pub(crate) use file_classification::{LOCK, LOST_DATA, RESTORED, is_foreign, is_log_name, is_temporary};
 pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use history::{History, REWOUND};
 pub(crate) use intact_prefix::{Beyond, FooterState, KeptSegment, Prefix};
