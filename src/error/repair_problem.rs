@@ -95,6 +95,18 @@ pub enum RepairProblem {
          the log. If its copies are gone, delete this file instead, and expect a loss"
     )]
     UnfinishedUndo,
+    /// The log has been written to since the repair, and the undo was not allowed to discard that.
+    #[error(
+        "the log has been written to since the repair, and an undo would discard those writes. Nothing was changed; \
+         add `--accept-loss` to discard them"
+    )]
+    WrittenSince,
+    /// A volume has less free space than the repair needs.
+    #[error(
+        "this volume has less free space than the plan needs, so the log was not changed. Free some space, or keep \
+         the undo copies on another volume (`--undo-dir`)"
+    )]
+    NoSpace,
 }
 
 impl RepairProblem {

@@ -25,10 +25,13 @@
 //!
 //! **A replica that lost acknowledged records must not continue as the same member**: it may have
 //! voted with them, or counted towards a majority. Remove it from its cluster and add it again
-//! under another id. A host of `seawall-replica` takes new replica ids by itself.
+//! under another id. A repair marks such a Raft group, so that a `ReadyLoop` refuses it and a
+//! `Node` does not vote. A host of `seawall-replica` takes new replica ids by itself.
 
 mod backup;
+mod consent;
 mod diagnosis;
+pub(crate) mod later_writes;
 mod loss;
 mod new_segments;
 mod offline;
@@ -42,7 +45,6 @@ mod set_aside;
 mod undo;
 mod undo_dir;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
@@ -58,11 +60,16 @@ use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, R
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, clear_footer};
 
 #[doc(hidden)]
+pub use consent::Consent;
+#[doc(hidden)]
 pub use diagnosis::{Diagnosis, Only, Request};
+#[doc(hidden)]
+pub use later_writes::is_written_since;
 pub use loss::Loss;
 pub(crate) use new_segments::NewSegments;
 pub use offline::OfflineLog;
 pub use repaired::Repaired;
+pub(crate) use repaired::Saved;
 pub(crate) use repairing::Repairing;
 use repairing::{create_superblock, update_superblock};
 #[doc(hidden)]
@@ -70,6 +77,8 @@ pub use restore_bytes::{FileAction, FileStep};
 #[doc(hidden)]
 pub use salvage::Salvage;
 pub use set_aside::LogFiles;
+#[doc(hidden)]
+pub use undo::undo_with;
 pub use undo::{Undone, undo};
 #[doc(hidden)]
 pub use undo_dir::UNFINISHED_LOSS;
@@ -281,10 +290,11 @@ impl Plan {
         let footers = again.footers_to_rebuild();
         let mut done = Repaired { removed, footers, ..Repaired::nothing() };
         if !again.is_empty() {
-            let (at, copied) = again.save(undo_dir)?;
-            done.undo_dir = Some(at);
+            let (undo_dir, copied) = again.save(undo_dir)?;
+            done.undo_dir = Some(undo_dir.path().to_owned());
             done.copied = copied;
             done.written = again.change()?;
+            later_writes::record_end(self.dirs.disk(), &undo_dir)?;
         }
         drop(lock);
         Ok(done)
@@ -314,7 +324,7 @@ impl Plan {
         good.map(|k| k.member.segment.name.as_str()).collect()
     }
 
-    fn save(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<(PathBuf, Vec<String>)> {
+    fn save(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<(Arc<dyn Disk>, Vec<String>)> {
         copy_to_undo_dir(
             self.dirs.disk(),
             undo_dir,
@@ -341,7 +351,10 @@ impl Plan {
         // The segments before `oldest` may not have been released.
         let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
         if self.loss.is_some() || drops_segments {
-            replica_files::mark_truncated(disk)?;
+            replica_files::mark_host(disk)?;
+            if replica_files::is_raft_log(disk)? {
+                replica_files::mark_all_groups(disk)?;
+            }
         }
         for kept in self.footers() {
             let segment = &kept.member.segment;

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::repaired::Repaired;
+use super::repaired::{Repaired, Saved};
 use super::undo_dir::{Layer, Selection, copy_to_undo_dir};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
@@ -50,18 +50,20 @@ impl OfflineLog {
     /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use; `MissingKey` or
     /// `UnknownCodec` when `view` lacks what the open requires;
     /// [`Error::Io`](crate::Error::Io). Nothing was changed.
-    pub fn save(
+    pub(crate) fn save(
         &self,
         view: &LogView,
         undo_dir: Option<&Arc<dyn Disk>>,
         untouched: &[&str],
         layers: &[Layer],
-    ) -> Result<Repaired> {
+    ) -> Result<Saved> {
         // The open would refuse too, but the copy would then look like an interrupted repair.
         view.check_keys_and_codecs()?;
         let selection = Selection { untouched, corrupt: &[], rebuilds_superblock: false };
-        let (at, copied) = copy_to_undo_dir(self.dirs.disk(), undo_dir, view.uuid(), selection, layers)?;
-        Ok(Repaired { undo_dir: Some(at), copied, ..Repaired::nothing() })
+        let disk = self.dirs.disk();
+        let (undo_dir, copied) = copy_to_undo_dir(disk, undo_dir, view.uuid(), selection, layers)?;
+        let done = Repaired { undo_dir: Some(undo_dir.path().to_owned()), copied, ..Repaired::nothing() };
+        Ok(Saved::new(disk, undo_dir, done))
     }
 
     /// Opens the log with the lock already held, so that no other process can open it in between.

@@ -1,6 +1,11 @@
 //! The result of a repair.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::later_writes::record_end;
+use crate::error::Result;
+use crate::io::Disk;
 
 /// A summary of a completed repair.
 #[derive(Clone, Debug)]
@@ -29,5 +34,26 @@ impl Repaired {
             removed: Vec::new(),
             footers: Vec::new(),
         }
+    }
+}
+
+/// A repair that has saved its undo copies, and may still write to the log.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Saved {
+    disk: Arc<dyn Disk>,
+    undo_dir: Arc<dyn Disk>,
+    done: Repaired,
+}
+
+impl Saved {
+    pub(super) fn new(disk: &Arc<dyn Disk>, undo_dir: Arc<dyn Disk>, done: Repaired) -> Saved {
+        Saved { disk: Arc::clone(disk), undo_dir, done }
+    }
+
+    /// Ends the repair. An undo takes all later writes for the application's.
+    pub(crate) fn finish(self) -> Result<Repaired> {
+        record_end(&self.disk, &self.undo_dir)?;
+        Ok(self.done)
     }
 }

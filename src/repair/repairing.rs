@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::diagnosis::{Diagnosis, Only};
 use super::new_segments::NewSegments;
 use super::offline::OfflineLog;
-use super::repaired::Repaired;
+use super::repaired::{Repaired, Saved};
 use super::salvage::Salvage;
-use super::undo_dir::{Layer, Selection, UNFINISHED_LOSS, copy, copy_and_keep_open};
+use super::undo_dir::{Layer, Selection, UNFINISHED_LOSS, copy, copy_to_undo_dir, create_empty};
 use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
@@ -40,6 +40,11 @@ impl Diagnosis {
         // Without the lock, a writer may have changed the log since it was examined.
         let path = self.real_disk().path().to_owned();
         self.take_lock().ok_or(Error::Repair { path, problem: RepairProblem::Changed })
+    }
+
+    /// Whether a host of `seawall-replica` has run on the log.
+    pub(crate) fn is_of_host(&self) -> Result<bool> {
+        Ok(replica_files::directory(self.real_disk())?.is_some())
     }
 
     /// Saves all files for an undo, except the `untouched` ones.
@@ -72,8 +77,7 @@ impl Diagnosis {
             corrupt: &self.corrupt_files(),
             rebuilds_superblock: !has_superblock,
         };
-        let (undo_dir, copied) =
-            copy_and_keep_open(disk, undo_dir, self.superblock().uuid, selection, layers)?;
+        let (undo_dir, copied) = copy_to_undo_dir(disk, undo_dir, self.superblock().uuid, selection, layers)?;
         // An earlier process may have left directory entries unsynced.
         sync_names(&**disk)?;
         let done = Repaired { undo_dir: Some(undo_dir.path().to_owned()), copied, ..Repaired::nothing() };
@@ -119,9 +123,7 @@ impl Repairing<'_> {
     /// Durably records that a replica is about to lose acknowledged data, so that a repeated repair
     /// can still warn of it.
     pub(crate) fn begin_loss(&self) -> Result<UnfinishedLoss> {
-        let path = self.undo_dir.path_of(UNFINISHED_LOSS);
-        self.undo_dir.create(UNFINISHED_LOSS).map_err(Error::at("create", path))?;
-        sync_names(&*self.undo_dir)?;
+        create_empty(&self.undo_dir, UNFINISHED_LOSS)?;
         Ok(UnfinishedLoss(Arc::clone(&self.undo_dir)))
     }
 
@@ -131,8 +133,13 @@ impl Repairing<'_> {
     }
 
     /// Durably records for a host that its replicas are about to lose acknowledged records.
-    pub(crate) fn mark_truncated(&self) -> Result<()> {
-        replica_files::mark_truncated(self.dirs.disk())
+    pub(crate) fn mark_host(&self) -> Result<()> {
+        replica_files::mark_host(self.dirs.disk())
+    }
+
+    /// Durably records for the next open of a Raft log that any group may lose acknowledged records.
+    pub(crate) fn mark_all_groups(&self) -> Result<()> {
+        replica_files::mark_all_groups(self.dirs.disk())
     }
 
     /// Writes the overlay's files and patches.
@@ -232,8 +239,8 @@ impl Repairing<'_> {
     }
 
     /// The log, still locked, and the result so far.
-    pub(crate) fn finish(self) -> (OfflineLog, Repaired) {
-        (self.log, self.done)
+    pub(crate) fn finish(self) -> (OfflineLog, Saved) {
+        (self.log, Saved::new(self.dirs.disk(), self.undo_dir, self.done))
     }
 }
 

@@ -1,21 +1,26 @@
-//! The files in which `seawall-replica` keeps the identity of a log's replicas.
+//! The files that keep a replica from voting after it has lost acknowledged records.
 //!
-//! A replica that has lost acknowledged records must not vote under its old identity. A repair that
-//! drops records therefore leaves a mark among these files first, and the next host that starts
-//! takes new replica ids. Every repair saves the files, so that its undo restores the log together
-//! with the identity that it had.
+//! | log | mark | acted on by |
+//! |---|---|---|
+//! | a host's of `seawall-replica` | `replica/truncated` | its next start, which takes new replica ids |
+//! | any other Raft log | `lost-data` | its next open, which marks the groups |
+//!
+//! A mark is durable before the records are dropped. Every repair saves these files, so that its
+//! undo restores the log together with the identity and the marks that it had.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 
-use super::undo_dir::{Layer, Manifest, existing, fingerprint_of};
-use crate::error::{Error, Result};
-use crate::io::{Disk, sync_names};
+use super::undo_dir::{Layer, Manifest, create_empty, existing, fingerprint_of};
+use crate::error::Result;
+use crate::io::Disk;
+use crate::wal::recovery::LOST_DATA;
 
 const DIRECTORY: &str = "replica";
 /// A host changes this file at every start.
 const INCARNATIONS: &str = "incarnations";
 const TRUNCATED: &str = "truncated";
+/// Every Raft log has this directory, from its first open.
+const SNAPSHOTS: &str = "snapshots";
 
 pub(super) fn layer() -> Layer {
     Layer { directory: DIRECTORY.to_owned(), ending: String::new() }
@@ -34,12 +39,24 @@ pub(super) fn has_no_new_start(disk: &Arc<dyn Disk>, manifest: &Manifest) -> boo
     fingerprint_of(&dir, INCARNATIONS).is_ok_and(|present| present == saved.fingerprint)
 }
 
+/// Whether the directory shows that it holds Raft groups.
+pub(super) fn is_raft_log(disk: &Arc<dyn Disk>) -> Result<bool> {
+    Ok(existing(disk, Some(SNAPSHOTS))?.is_some())
+}
+
 /// Durably records that the log is about to lose records, if a host has run on it.
-pub(super) fn mark_truncated(disk: &Arc<dyn Disk>) -> Result<()> {
-    let Some(dir) = directory(disk)? else { return Ok(()) };
-    match dir.create(TRUNCATED) {
-        Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
-        created => drop(created.map_err(Error::at("create", dir.path_of(TRUNCATED)))?),
+pub(super) fn mark_host(disk: &Arc<dyn Disk>) -> Result<()> {
+    match directory(disk)? {
+        Some(dir) => create_empty(&dir, TRUNCATED),
+        None => Ok(()),
     }
-    sync_names(&*dir)
+}
+
+/// Durably records that any group of a Raft log is about to lose records. A host's groups are not
+/// marked, because its replicas must still vote for one that an operator has recovered.
+pub(super) fn mark_all_groups(disk: &Arc<dyn Disk>) -> Result<()> {
+    match directory(disk)? {
+        Some(_) => Ok(()),
+        None => create_empty(disk, LOST_DATA),
+    }
 }

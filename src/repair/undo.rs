@@ -7,16 +7,18 @@
 
 use std::sync::Arc;
 
-use super::replica_files;
+use super::consent::Consent;
 use super::undo_dir::{
-    Entry, Layer, MANIFEST, Manifest, STANDBY_SUPERBLOCK, copy, existing, fingerprint_of, is_ours, place,
+    Entry, Layer, MANIFEST, Manifest, STANDBY_SUPERBLOCK, copy, create_empty, existing, fingerprint_of,
+    is_ours, place,
 };
+use super::{later_writes, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO, UNFINISHED_UNDO};
 use crate::io::{Dirs, Disk, Side, names, sync_names};
-use crate::wal::recovery::{History, is_foreign, standby_of, take_lock};
+use crate::wal::recovery::{History, LOST_DATA, is_foreign, standby_of, take_lock};
 use crate::wal::segment::SuperblockFile;
 
 /// The result of an undo.
@@ -31,13 +33,23 @@ pub struct Undone {
 
 /// Restores the files that [`Plan::apply`](super::Plan::apply) saved in `undo_dir`, and removes
 /// newer segments. All data written to the repaired log is lost, so [streams](crate::streams) get
-/// new ids. `undo_dir` cannot be used again.
+/// new ids, and a Raft member that has written is marked as having lost data. `undo_dir` cannot be
+/// used again.
 ///
 /// # Errors
 /// [`Error::Locked`] when the log is open; [`Error::Repair`] when the saved copy is incomplete or
 /// corrupt, or when the repaired log has since released a file that was not saved. Nothing is
 /// changed in these cases. After [`Error::Io`], run the undo again.
 pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
+    undo_with(disk, undo_dir, Consent::Loss)
+}
+
+/// Like [`undo`], but discards later writes only with [`Consent::Loss`].
+///
+/// # Errors
+/// As [`undo`]; [`RepairProblem::WrittenSince`].
+#[doc(hidden)]
+pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consent) -> Result<Undone> {
     let dirs = Dirs::of(disk);
     let lock = take_lock(&dirs)?;
     let manifest = Manifest::read(undo_dir)?;
@@ -46,6 +58,16 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     }
     for entry in &manifest.entries {
         check(disk, undo_dir, entry)?;
+    }
+    let discards_writes = later_writes::is_written_since(disk, undo_dir)?;
+    if discards_writes {
+        if consent != Consent::Loss {
+            return Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::WrittenSince });
+        }
+        later_writes::record_discard(undo_dir)?;
+        if replica_files::is_raft_log(disk)? {
+            replica_files::mark_all_groups(disk)?;
+        }
     }
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
@@ -65,6 +87,10 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
+    if !discards_writes {
+        remove_mark_of_repair(disk, &manifest)?;
+    }
+    later_writes::remove_end(undo_dir)?;
     disk.remove(UNFINISHED_UNDO).map_err(Error::at("remove", disk.path_of(UNFINISHED_UNDO)))?;
     sync_names(&**disk)?;
     let used = format!("{MANIFEST}.undone");
@@ -74,12 +100,16 @@ pub fn undo(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<Undone> {
     Ok(done)
 }
 
-fn mark_unfinished(disk: &Arc<dyn Disk>) -> Result<()> {
-    match disk.create(UNFINISHED_UNDO) {
-        Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => {}
-        created => drop(created.map_err(Error::at("create", disk.path_of(UNFINISHED_UNDO)))?),
+/// Removes the lost-data mark, unless the log had it before the repair. The discarded records must
+/// be back, and durable.
+fn remove_mark_of_repair(disk: &Arc<dyn Disk>, manifest: &Manifest) -> Result<()> {
+    if manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
+        return Ok(());
     }
-    sync_names(&**disk)
+    match disk.remove(LOST_DATA) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(Error::at("remove", disk.path_of(LOST_DATA))),
+    }
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,
@@ -180,7 +210,7 @@ fn restore(
         copied().for_each(|e| drop(to.remove(&temporary(&e.name))));
     }
     restored?;
-    mark_unfinished(disk)?;
+    create_empty(disk, UNFINISHED_UNDO)?;
     for entry in copied() {
         let name = temporary(&entry.name);
         if layer.is_none() && entry.name == SUPERBLOCK && replica_files::has_no_new_start(disk, manifest) {
@@ -195,7 +225,8 @@ fn restore(
     for name in names(&*to)? {
         let is_of_standby =
             standby.as_ref().is_some_and(|standby| to.path_of(&name) == standby.path_of(SUPERBLOCK));
-        let known = is_of_standby || name == UNFINISHED_UNDO || here.iter().any(|e| e.name == name);
+        let is_mark = [UNFINISHED_UNDO, LOST_DATA].contains(&name.as_str());
+        let known = is_of_standby || is_mark || here.iter().any(|e| e.name == name);
         // An unreadable file may belong to someone else, so leave it alone.
         let foreign = || layer.is_none() && is_foreign(&to, &name, manifest.uuid).unwrap_or(true);
         if !known && is_ours(layer, &name) && !foreign() {

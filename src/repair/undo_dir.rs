@@ -9,6 +9,7 @@
 //!   replica/              as it was, if a host has run on the log
 //!   manifest              written last: with it, the copy is complete
 //!   unfinished-loss       empty; exists while a repair discards a replica's acknowledged data
+//!   end-<LSN>             empty; the end of the log when the repair had finished
 //! ```
 //!
 //! Until the copy is complete, the manifest has a temporary name, which marks an interrupted copy.
@@ -17,7 +18,6 @@
 //! Sealed segments with a valid footer are not copied, because they are immutable. The manifest
 //! records their length and checksum, so that an undo can check that they are unchanged.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use crc32fast::Hasher;
@@ -30,7 +30,7 @@ use crate::format::{TEMPORARY, crc32};
 use crate::io::{
     Access, Dirs, Disk, File, PIECE, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
-use crate::wal::recovery::{is_foreign, is_temporary};
+use crate::wal::recovery::{LOST_DATA, is_foreign, is_temporary};
 
 /// Prefix of the names of undo directories in the log's directory; a number follows.
 pub const UNDO_DIR_PREFIX: &str = "repair-";
@@ -105,7 +105,9 @@ pub(super) struct Selection<'a> {
 /// `layer`.
 pub(super) fn is_ours(layer: Option<&Layer>, name: &str) -> bool {
     match layer {
-        None => name == FILE_NAME || parse_file_name(name).is_some() || is_temporary(name),
+        None => {
+            [FILE_NAME, LOST_DATA].contains(&name) || parse_file_name(name).is_some() || is_temporary(name)
+        }
         Some(layer) => layer.has_named(name),
     }
 }
@@ -128,23 +130,20 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
     }
 }
 
+/// Durably creates an empty file, unless it exists.
+pub(super) fn create_empty(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
+    match disk.create(name) {
+        Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => {}
+        created => drop(created.map_err(Error::at("create", disk.path_of(name)))?),
+    }
+    sync_names(&**disk)
+}
+
 /// Saves the files that [`undo`](super::undo()) must restore: the selected files of the log,
 /// plus the files in `directories` and a host's identity. The target is `undo_dir`, which must be
 /// empty, or a new subdirectory of the log. Returns that directory and the copied files, all
 /// synced. The log's lock must be held.
 pub(super) fn copy_to_undo_dir(
-    disk: &Arc<dyn Disk>,
-    undo_dir: Option<&Arc<dyn Disk>>,
-    uuid: LogUuid,
-    selection: Selection<'_>,
-    directories: &[Layer],
-) -> Result<(PathBuf, Vec<String>)> {
-    let (undo_dir, copied) = copy_and_keep_open(disk, undo_dir, uuid, selection, directories)?;
-    Ok((undo_dir.path().to_owned(), copied))
-}
-
-/// Like [`copy_to_undo_dir`], but returns the directory itself.
-pub(super) fn copy_and_keep_open(
     disk: &Arc<dyn Disk>,
     undo_dir: Option<&Arc<dyn Disk>>,
     uuid: LogUuid,

@@ -177,6 +177,23 @@ mod tests {
     }
 
     #[test]
+    fn an_undo_knows_the_kinds_that_no_application_writes() {
+        use crate::repair::later_writes::{MARK_KIND, is_relocation};
+        for raw in 0..=u8::MAX {
+            let expected = matches!(
+                Kind::from_u8(raw),
+                Ok(Some(
+                    Kind::Relocated(_)
+                        | Kind::State(StateKind::Restated)
+                        | Kind::Key(KeyKind { action: KeyAction::Relocate, .. })
+                ))
+            );
+            assert_eq!(is_relocation(raw), expected, "{raw:#x}");
+        }
+        assert_eq!(Kind::Field(Field::ALL[1]).to_u8(), MARK_KIND);
+    }
+
+    #[test]
     fn the_numbers_of_the_kinds_never_change() {
         let kind = |n| EntryKind::new(n).unwrap();
         let key = |action, is_of_log| Kind::Key(KeyKind { action, is_of_log });

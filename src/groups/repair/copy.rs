@@ -16,7 +16,7 @@ use crate::groups::log::GroupLog;
 use crate::groups::options::GroupOptions;
 use crate::groups::position::Position;
 use crate::io::Disk;
-use crate::repair::{Layer, OfflineLog, Repaired};
+use crate::repair::{Layer, OfflineLog, Repaired, Saved};
 use crate::{Options, SegmentReader};
 
 /// An unreadable entry or snapshot, and whether the repair's source log (another member's, or a
@@ -116,7 +116,8 @@ impl CopyPlan {
             |below, summarizer, accept| log.open(below, &self.damage.view, summarizer, accept),
         )?;
         self.replace_entries(&log)?;
-        log.close().map(|()| saved)
+        log.close()?;
+        Ok(saved.finish()?)
     }
 
     /// Locks the log, checks that it is unchanged, and makes the undo copies.
@@ -124,7 +125,7 @@ impl CopyPlan {
         &self,
         undo_dir: Option<&Arc<dyn Disk>>,
         directories: &[Layer],
-    ) -> Result<(OfflineLog, Repaired)> {
+    ) -> Result<(OfflineLog, Saved)> {
         let log = OfflineLog::lock(&self.damage.disk)?;
         let again = Damage::of(&self.damage.disk, &self.damage.options)?;
         if !again.is_same(&self.damage) {

@@ -117,7 +117,7 @@ impl Damage {
         let untouched: Vec<&str> = self.untouched.iter().map(String::as_str).collect();
         let saved = log.save(&self.view, undo_dir, &untouched, directories)?;
         self.remove(log, groups)?;
-        Ok(saved)
+        Ok(saved.finish()?)
     }
 
     /// Writes the removal records. The WAL is opened with an empty group table, so pending footers

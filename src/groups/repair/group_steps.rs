@@ -50,6 +50,14 @@ impl GroupSteps {
         let mut sources = sources.collect::<Result<Vec<_>>>()?;
         let refused_sources = contradicting_sources(diagnosis, &view, &remains, protocol, &sources);
         sources.retain(|source| !refused_sources.contains_key(source.disk.path()));
+        for source in &mut sources {
+            let groups = remains.groups.iter();
+            source.compare_with(groups.map(|(id, it)| StoredGroup {
+                id: *id,
+                view: &view,
+                contents: &it.contents,
+            }));
+        }
         let problems = diagnosis.problems_left();
         // If the chain is broken, verification does not read every part of every segment.
         let is_corrupt = |segment: &&SegmentReader| {
@@ -60,6 +68,8 @@ impl GroupSteps {
         let gaps = remains.gaps.clone();
         let cx = Context { view: &view, sources: &sources, gaps: &gaps, corrupt: &corrupt };
         let adopted = adopt_lost_groups(&mut remains, protocol, cx);
+        // A host's replicas take new ids instead, and a restricted repair only drops groups.
+        let marks_groups = request.only.is_none() && !diagnosis.is_of_host()?;
         let mut drafts = Vec::new();
         for (id, group) in remains.groups {
             let mut draft = Draft::of(id, group, cx)?;
@@ -67,6 +77,9 @@ impl GroupSteps {
                 draft.mark_as_from_source();
             }
             plan_group(&mut draft, protocol, request.only, cx)?;
+            if marks_groups && draft.outline().kept.is_some() && draft.outline().loses_acknowledged() {
+                protocol.mark_lost_data(&mut draft, cx)?;
+            }
             drafts.push(draft);
         }
         let mut outlines: Vec<_> = drafts.iter().map(|draft| draft.outline().clone()).collect();
@@ -149,7 +162,7 @@ impl GroupSteps {
     pub fn loses_content(&self) -> bool {
         !self.gaps.is_empty()
             || self.log_key_outline.may_be_missing
-            || self.groups().any(GroupOutline::has_loss)
+            || self.groups().any(GroupOutline::needs_consent)
     }
 
     /// Whether the log opens once its files are restored.

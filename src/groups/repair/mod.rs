@@ -60,6 +60,8 @@ use crate::repair::{OfflineLog, Repaired};
 use crate::{Lsn, Options};
 use damage::Damage;
 
+#[doc(hidden)]
+pub use crate::repair::Consent;
 pub use copy::{CopyPlan, Wanted};
 #[doc(hidden)]
 pub use group_steps::GroupSteps;
@@ -67,7 +69,7 @@ pub use lost_entries::LostEntries;
 #[doc(hidden)]
 pub use outline::{AuxiliaryOutline, GroupOutline, KeyOutline, NewSnapshot, ReplicaOutline};
 #[doc(hidden)]
-pub use plan::{Consent, RepairPlan};
+pub use plan::RepairPlan;
 #[doc(hidden)]
 pub use rules::{GroupProblem, Rules};
 

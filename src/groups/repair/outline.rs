@@ -126,6 +126,19 @@ impl GroupOutline {
         self.loses_acknowledged() || self.keys.may_be_missing
     }
 
+    /// Whether the group takes a snapshot of a source that may be of another cluster.
+    #[must_use]
+    pub fn has_unconfirmed_snapshot(&self) -> bool {
+        let new_snapshot = self.replica.as_ref().and_then(|replica| replica.new_snapshot);
+        matches!(new_snapshot, Some(NewSnapshot::Copied { is_confirmed: false, .. }))
+    }
+
+    /// Whether the operator must accept the group's changes as a loss.
+    #[must_use]
+    pub fn needs_consent(&self) -> bool {
+        self.has_loss() || self.has_unconfirmed_snapshot()
+    }
+
     /// Whether the repair leaves the group as it is.
     #[must_use]
     pub fn is_unchanged(&self) -> bool {

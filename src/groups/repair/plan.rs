@@ -22,22 +22,12 @@ use crate::groups::error::{Error, Result};
 use crate::groups::log::GroupLog;
 use crate::groups::options::GroupOptions;
 use crate::io::Disk;
-use crate::repair::{Choice, Diagnosis, OfflineLog, Only, Plan, Repaired, Repairing, Salvage};
+use crate::repair::{Choice, Consent, Diagnosis, OfflineLog, Only, Plan, Repaired, Repairing, Salvage};
 use crate::report::Cut;
 use crate::{LogView, Lsn, Options, verify_on};
 
 /// A source that is in use may release an entry or a snapshot while it is read.
 const SOURCE_READS: usize = 4;
-
-/// The steps that the operator allows a repair to take.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Consent {
-    /// Only the steps that lose nothing.
-    Lossless,
-    /// All steps.
-    Loss,
-}
 
 /// The steps that make a log open and verify. Creating the plan changes nothing.
 #[derive(Debug)]
@@ -263,7 +253,11 @@ impl RepairPlan {
             repairing.mark_rewound()?;
         }
         if is_truncated {
-            repairing.mark_truncated()?;
+            repairing.mark_host()?;
+            // A plan that decides about each group has marked the affected ones.
+            if self.groups.is_none() && layer.is_some() {
+                repairing.mark_all_groups()?;
+            }
         }
         let options = &self.diagnosis.request().options;
         if let (Some(steps), Some(Rules(protocol))) = (&mut self.groups, &mut self.rules) {
@@ -282,7 +276,7 @@ impl RepairPlan {
             }
         }
         let disk = Arc::clone(repairing.disk());
-        let (log, done) = repairing.finish();
+        let (log, saved) = repairing.finish();
         match &self.groups {
             Some(steps) if !is_whole && !steps.opens() => drop(log),
             None if !is_whole || !opens_log => drop(log),
@@ -292,7 +286,7 @@ impl RepairPlan {
             OfflineLog::lock(&disk)?.erase_torn_tail()?;
         }
         loss.map_or(Ok(()), |loss| loss.finish())?;
-        Ok(done)
+        Ok(saved.finish()?)
     }
 
     fn rewrite(&self, repairing: &mut Repairing<'_>) -> Result<()> {

@@ -76,6 +76,11 @@ pub(crate) trait Protocol: fmt::Debug {
     /// Removes the holes that the sources could not fill, with the least loss.
     fn settle(&mut self, draft: &mut Draft, cx: Context<'_>) -> Result<()>;
 
+    /// Keeps a group that may have lost a vote or an acknowledged entry out of elections.
+    fn mark_lost_data(&self, _draft: &mut Draft, _cx: Context<'_>) -> Result<()> {
+        Ok(())
+    }
+
     /// Writes the files that these drafts need, and makes their states refer to them.
     fn write_files(
         &mut self,

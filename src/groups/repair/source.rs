@@ -19,6 +19,9 @@ use crate::{LogView, Lsn, Options, Record, SegmentReader};
 /// log and the source log, if readable.
 const NEIGHBORS: u64 = 8;
 
+/// The number of entries that are compared to tell whether two groups have the same history.
+const COMPARED: usize = 16;
+
 pub(crate) const NO_SUCH_GROUP: &str = "the other log does not have the group";
 pub(crate) const OTHER_CLUSTER: &str =
     "the other log has different entries around it, so it is not of the same cluster";
@@ -29,6 +32,7 @@ pub(crate) struct SourceLog {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) view: LogView,
     pub(crate) groups: BTreeMap<u64, GroupContents>,
+    is_of_same_cluster: bool,
 }
 
 impl SourceLog {
@@ -37,7 +41,18 @@ impl SourceLog {
         let view = LogView::open_damaged_on(disk)?.with_codecs_of(options);
         view.check_keys()?;
         let groups = salvage(view.segments(), States::Decoded)?.groups.into_iter().collect();
-        Ok(SourceLog { disk: Arc::clone(disk), view, groups })
+        Ok(SourceLog { disk: Arc::clone(disk), view, groups, is_of_same_cluster: false })
+    }
+
+    /// Looks for evidence that the source is of the same cluster as the log with these groups.
+    pub(super) fn compare_with<'a>(&mut self, mut ours: impl Iterator<Item = StoredGroup<'a>>) {
+        self.is_of_same_cluster =
+            ours.any(|ours| self.group(ours.id).is_some_and(|theirs| ours.shares_data_with(theirs)));
+    }
+
+    /// Whether any group has the same data in both logs.
+    pub(crate) fn is_of_same_cluster(&self) -> bool {
+        self.is_of_same_cluster
     }
 
     pub(crate) fn group(&self, id: u64) -> Option<StoredGroup<'_>> {
@@ -107,12 +122,14 @@ impl<'a> StoredGroup<'a> {
     /// Checks that both groups have the same history around `index`. Equal ids, indexes and terms
     /// also occur in unrelated clusters.
     pub(crate) fn check_neighbors(self, theirs: StoredGroup<'_>, index: u64) -> Result<(), &'static str> {
-        let mut around = index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS);
-        if around.any(|index| self.has_same_entry(theirs, index) == Some(false)) {
-            Err(OTHER_CLUSTER)
-        } else {
-            Ok(())
+        for index in index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS) {
+            if let Some((ours, theirs)) = self.both_entries(theirs, index)
+                && ours.payload() != theirs.payload()
+            {
+                return Err(OTHER_CLUSTER);
+            }
         }
+        Ok(())
     }
 
     /// Two logs may have given one id to different streams.
@@ -126,18 +143,39 @@ impl<'a> StoredGroup<'a> {
         if self.is_other_stream(theirs) {
             return Some(false);
         }
-        let common =
-            self.contents.positions.overlaps(theirs.contents.first_index(), theirs.contents.end_index());
-        let common: Vec<_> = common.collect();
-        let compared =
-            common.into_iter().flatten().rev().filter_map(|index| self.has_same_entry(theirs, index));
-        compared.zip(0..2 * NEIGHBORS).map(|(is_same, _)| is_same).reduce(|all, is_same| all && is_same)
+        let mut is_same = None;
+        for (ours, theirs) in self.newest_common_entries(theirs) {
+            if ours.payload() != theirs.payload() {
+                return Some(false);
+            }
+            is_same = Some(true);
+        }
+        is_same
+    }
+
+    /// Whether the groups have the same history, and data in it. Unrelated clusters have equal
+    /// empty entries, because every leader begins its term with one.
+    pub(crate) fn shares_data_with(self, theirs: StoredGroup<'_>) -> bool {
+        self.has_same_history(theirs) == Some(true)
+            && self.newest_common_entries(theirs).any(|(ours, _)| !ours.payload().is_empty())
+    }
+
+    /// The newest entries that both groups can read.
+    fn newest_common_entries(self, theirs: StoredGroup<'_>) -> impl Iterator<Item = (Record, Record)> {
+        let their = theirs.contents;
+        let common: Vec<_> =
+            self.contents.positions.overlaps(their.first_index(), their.end_index()).collect();
+        let indexes = common.into_iter().flatten().rev();
+        indexes.filter_map(move |index| self.both_entries(theirs, index)).take(COMPARED)
     }
 
     /// `None` unless both groups can read an entry with this index and the same term.
-    fn has_same_entry(self, theirs: StoredGroup<'_>, index: u64) -> Option<bool> {
-        let term = self.contents.term(index).filter(|term| theirs.contents.term(index) == Some(*term))?;
+    fn both_entries(self, theirs: StoredGroup<'_>, index: u64) -> Option<(Record, Record)> {
+        let term = self.contents.term(index)?;
+        if theirs.contents.term(index) != Some(term) {
+            return None;
+        }
         let at = Position { index, term };
-        Some(self.read(at)?.record.payload() == theirs.read(at)?.record.payload())
+        Some((self.read(at)?.record, theirs.read(at)?.record))
     }
 }

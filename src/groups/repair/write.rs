@@ -107,7 +107,7 @@ impl Rewriter<'_> {
 /// Whether [`edit`] brings the group to its planned state. Otherwise it only replaces entries.
 pub(super) fn is_edited(draft: &Draft, may_lose: bool) -> bool {
     let outline = draft.outline();
-    !outline.is_unchanged() && can_edit(outline) && (may_lose || !outline.has_loss())
+    !outline.is_unchanged() && can_edit(outline) && (may_lose || !outline.needs_consent())
 }
 
 /// Makes the changes to a group that an open log allows.

@@ -86,7 +86,8 @@ impl CopyPlan {
             group.replace_snapshot(&metadata, copy.clone())?;
         }
         self.entries.replace_entries(log.shared().log())?;
-        log.close().map(|()| saved)
+        log.close()?;
+        Ok(saved.finish()?)
     }
 }
 

@@ -27,10 +27,13 @@ use crate::groups::{Position, Result, State};
 use crate::io::Disk;
 use crate::raft::error::Error;
 use crate::raft::store::codec::conf_state::encode_conf;
-use crate::raft::store::codec::state_fields::{self, APPLIED, CONF, DURABLE, HARD, ON_DEMAND, SNAPSHOT};
+use crate::raft::store::codec::state_fields::{
+    self, APPLIED, CONF, DURABLE, FORGOTTEN, HARD, ON_DEMAND, SNAPSHOT,
+};
+use crate::raft::store::only_voter::may_be_only_voter;
 use crate::raft::store::options::{RaftOptions, SNAPSHOT_CHUNK};
 use crate::raft::store::snapshot::{self, FileWriter, Meta, SnapshotDir, SnapshotFiles, SnapshotSource};
-use crate::raft::store::state::{Durable, Fixed, SnapshotRef, Snapshots};
+use crate::raft::store::state::{Durable, Fixed, Forgotten, SnapshotRef, Snapshots};
 use crate::raft::store::validate_batch;
 use crate::repair::Layer;
 use crate::{LogView, Options};
@@ -181,6 +184,21 @@ impl Protocol for RaftRules {
         Ok(())
     }
 
+    fn mark_lost_data(&self, draft: &mut Draft, cx: Context<'_>) -> Result<()> {
+        let members = state_fields::conf_of(draft.state()).unwrap_or_default();
+        if may_be_only_voter(&members, cx.view.owner()) {
+            return Ok(());
+        }
+        let Fixed { hard, forgotten, .. } = decode(draft, cx)?;
+        let earlier = forgotten.unwrap_or(Forgotten::at_least(0, 0));
+        // The repair may have lowered the commit index, together with the end of the log.
+        let index = draft.replica().commit.max(hard.commit).max(earlier.index);
+        let mark = Forgotten::at_least(index, hard.term.max(earlier.term));
+        let (at, bytes) = state_fields::forgotten(Some(mark));
+        draft.set(FORGOTTEN, at, bytes);
+        Ok(())
+    }
+
     fn write_files(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -289,8 +307,10 @@ impl RaftRules {
         let covered = |at: Position| flaws.iter().take_while(|flaw| flaw.last <= at.index).count();
         candidates.retain(|it| base.is_none_or(|base| covered(it.at()) > covered(base)));
         let compacted = draft.before().unwrap_or_default();
-        let rank = |at: Position| (flaws.len() - covered(at), at.index < compacted.index, at.index);
-        candidates.sort_by_key(|candidate| rank(candidate.at()));
+        candidates.sort_by_key(|candidate| {
+            let at = candidate.at();
+            (flaws.len() - covered(at), !candidate.is_confirmed, at.index < compacted.index, at.index)
+        });
         for candidate in candidates {
             let theirs =
                 candidate.source.and_then(|n| Some((n, cx.sources.get(n)?.whole_group(draft.id())?)));
@@ -347,10 +367,11 @@ impl RaftRules {
         }
         let conf = state_fields::conf_of(theirs.contents.state()).unwrap_or_default();
         let is_stranger = |node| !is_member(&conf, node) && !is_member(file.conf_state(), node);
-        let is_confirmed = is_backup || is_same.is_some();
-        if !is_confirmed && cx.view.owner().is_some_and(is_stranger) {
+        let is_same_group = is_backup || draft.found(cx.view).shares_data_with(theirs);
+        if !is_same_group && cx.view.owner().is_some_and(is_stranger) {
             return Ok(Err("this node is no member of the other log's group"));
         }
+        let is_confirmed = is_same_group || source.is_of_same_cluster();
         Ok(Ok(Candidate { file, source: Some(number), is_confirmed }))
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use seawall::repair::Only;
+use seawall::repair::{Consent, Only};
 
 const RESTRICTIONS: &str = "Restrict the repair to one kind of step";
 
@@ -29,8 +29,9 @@ pub(crate) struct Args {
     /// Apply the steps that lose nothing, or the step that the repair is restricted to
     #[arg(long, visible_alias = "apply")]
     pub(super) yes: bool,
-    /// With --yes: also apply the steps that lose data
-    #[arg(long, conflicts_with = "mode")]
+    /// With --yes: also apply the steps that lose data. With --undo: discard what was written since
+    /// the repair
+    #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "rebuild_superblock", "give_up_standby"])]
     pub(super) accept_loss: bool,
     /// If the superblock is lost: the owner of the log (for a Raft log: its node id); the segments
     /// do not record it
@@ -43,8 +44,8 @@ pub(crate) struct Args {
     /// segment is corrupt or missing. Older segments are discarded
     #[arg(long, conflicts_with_all = ["cut", "drop_groups", "rebuild_footers", "undo"])]
     pub(super) oldest: Option<u64>,
-    /// Restore every file to its state before the last repair. Anything written to the log since is
-    /// lost
+    /// Restore every file to its state before the last repair. If the log has been written to
+    /// since, this needs --accept-loss
     #[arg(long)]
     pub(super) undo: bool,
     /// The directory for the undo copies, to write or (with --undo) to read; by default
@@ -71,6 +72,11 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    /// A restricted repair applies its step even if that loses data.
+    pub(super) fn consent(&self) -> Consent {
+        if self.accept_loss || self.only().is_some() { Consent::Loss } else { Consent::Lossless }
+    }
+
     pub(super) fn only(&self) -> Option<Only> {
         let flags = [
             (self.cut, Only::Cut),

@@ -39,7 +39,7 @@ fn quoted_keys(keys: &[Vec<u8>]) -> String {
     format!("{} {}", if keys.len() == 1 { "key" } else { "keys" }, names.join(", "))
 }
 
-/// The steps that lose nothing. `is_applied` chooses the tense.
+/// The steps that keep or restore the group's data. `is_applied` chooses the tense.
 pub(super) fn steps(group: &GroupOutline, is_applied: bool) -> Vec<String> {
     let mut lines = Vec::new();
     let Some(kept) = &group.kept else { return lines };
@@ -65,9 +65,10 @@ pub(super) fn steps(group: &GroupOutline, is_applied: bool) -> Vec<String> {
                 at.index, at.term
             ),
         });
-        if matches!(new, NewSnapshot::Copied { is_confirmed: false, .. }) {
+        if group.has_unconfirmed_snapshot() {
             lines.push(format!(
-                "{title}: the two logs have no entry in common, so check that they are of one cluster"
+                "{title}: the two logs have no data in common, so that snapshot may be another cluster's. Check the \
+                 directory that you gave to --from"
             ));
         }
     }

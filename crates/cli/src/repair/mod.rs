@@ -15,7 +15,6 @@ use std::path::Path;
 
 use seawall::Verdict;
 use seawall::error::quoted;
-use seawall::groups::repair::Consent;
 use seawall::repair::Repaired;
 
 pub(crate) use self::args::Args;
@@ -60,7 +59,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         return undo(args, &disk, format);
     }
     let mut planned = Planned::of(args, &disk)?;
-    let consent = if args.accept_loss || args.only().is_some() { Consent::Loss } else { Consent::Lossless };
+    let consent = args.consent();
     let applies = args.yes && planned.plan().has_steps(consent);
     if format == Format::Text {
         // Before the first change, so that even an interrupted repair has named its loss.

@@ -145,7 +145,8 @@ fn lossless_steps(planned: &Planned, is_applied: bool) -> Vec<String> {
     }
     let torn = plan.torn().iter().filter(|cut| !cut.has_flipped_bit);
     lines.extend(torn.map(|cut| format!("truncate the torn tail, as any open would: {cut}")));
-    lines.extend(planned.groups().flat_map(|group| group_text::steps(group, is_applied)));
+    let confirmed = planned.groups().filter(|group| !group.has_unconfirmed_snapshot());
+    lines.extend(confirmed.flat_map(|group| group_text::steps(group, is_applied)));
     if plan.rewrites() && !plan.has_loss() {
         lines.push(REWRITE.to_owned());
     }
@@ -209,6 +210,9 @@ fn loss(args: &Args, planned: &Planned) -> Vec<String> {
     let has_gap = !steps.gaps().is_empty();
     lines.extend(group_text::keys(KeyScope::Log, steps.log_keys(), has_gap));
     for group in steps.groups() {
+        if group.has_unconfirmed_snapshot() {
+            lines.extend(group_text::steps(group, args.yes && args.accept_loss));
+        }
         lines.extend(group_text::loss(group));
         lines.extend(group_text::keys(KeyScope::Group(group.group), &group.keys, has_gap));
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use seawall::LogView;
 use seawall::error::quoted;
 use seawall::io::Disk;
-use seawall::repair::{UNDO_DIR_PREFIX, Undone};
+use seawall::repair::{UNDO_DIR_PREFIX, Undone, is_written_since, undo_with};
 use serde_json::json;
 
 use super::args::Args;
@@ -55,14 +55,15 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<
     let undo_dir = open(&path)?;
     let has_replicas = has_replicas(&args.dir, disk);
     let earlier = earlier_undo_dir(&args.dir, &path);
+    let is_late = is_written_since(disk, &undo_dir)?;
     let done = match args.yes {
-        true => seawall::repair::undo(disk, &undo_dir)?,
+        true => undo_with(disk, &undo_dir, args.consent())?,
         false => Undone::default(),
     };
     if format == Format::Json {
         say!(
             "{:#}",
-            json!({ "done": args.yes, "undo_dir": path.display().to_string(), "restored": done.restored, "removed": done.removed })
+            json!({ "done": args.yes, "undo_dir": path.display().to_string(), "loses_data": is_late, "restored": done.restored, "removed": done.removed })
         );
         return Ok(Health::Good);
     }
@@ -70,7 +71,10 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<
         say!("restored from {}: {}", path.display(), done.restored.join(", "));
         say!("removed newer files: {}", list(&done.removed));
     } else {
-        say!("would restore the files in {}; what was written since is lost", path.display());
+        say!("would restore the files in {}", path.display());
+    }
+    if is_late {
+        say!("{}", style::wrong("the undo discards what was written to the log since the repair"));
     }
     if has_replicas {
         say!("{}", style::wrong(UNDO_LOSES));
@@ -84,7 +88,8 @@ pub(super) fn undo(args: &Args, disk: &Arc<dyn Disk>, format: Format) -> Result<
         say!("  {}{standby}", command(&args.dir, &earlier));
     }
     if !args.yes {
-        say!("nothing was changed; add --yes to apply");
+        let flags = if is_late { "--yes --accept-loss" } else { "--yes" };
+        say!("nothing was changed; add {flags} to apply");
     }
     Ok(Health::Good)
 }

@@ -182,14 +182,14 @@ impl Survey {
         let ended = again.view.segments().split_last().map_or(&[][..], |(_, ended)| ended);
         let untouched: Vec<&str> =
             ended.iter().filter(|s| s.summary().is_some()).map(|s| s.file_name()).collect();
-        let done =
+        let saved =
             log.save(&again.view, undo_dir, &untouched, &[files_beside_the_log()]).map_err(Error::from)?;
         let log = RaftLog::open_offline(log, &self.options, &again.view)?;
         for recovery in recoveries {
             write(&log, recovery)?;
         }
         log.close()?;
-        Ok(done)
+        Ok(saved.finish().map_err(Error::from)?)
     }
 }
 
