@@ -54,6 +54,8 @@ mod repair_from;
 #[cfg(feature = "raft-protobuf")]
 mod repair_hazards;
 #[cfg(feature = "raft-protobuf")]
+mod repair_refusals;
+#[cfg(feature = "raft-protobuf")]
 mod report;
 #[cfg(feature = "raft-protobuf")]
 mod restore;

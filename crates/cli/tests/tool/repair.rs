@@ -101,8 +101,11 @@ fn a_plain_log_is_truncated_appended_to_and_restored() {
     assert_eq!(options().open(dir.path()).unwrap().iter().count(), 8);
     let look = seawall(&["repair", &at, "--undo"]);
     assert_eq!(look.status.code(), Some(0), "{}", text(&look));
-    assert!(contents(dir.path()) != before);
-    assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(0));
+    assert!(text(&look).contains("add --yes --accept-loss"), "{}", text(&look));
+    let written = contents(dir.path());
+    assert_eq!(seawall(&["repair", &at, "--undo", "--yes"]).status.code(), Some(2));
+    assert!(contents(dir.path()) == written && written != before);
+    assert_eq!(seawall(&["repair", &at, "--undo", "--yes", "--accept-loss"]).status.code(), Some(0));
     let mut after = contents(dir.path());
     after.insert("reserve".to_owned(), before["reserve"].clone());
     assert!(after == before, "{:?} {:?}", after.keys(), before.keys());

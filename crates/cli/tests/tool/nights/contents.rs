@@ -9,6 +9,8 @@ use seawall::io::Disk;
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Options, Wal};
 
+use crate::tool_support::is_refused_for_lost_data;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
     Records,
@@ -92,6 +94,12 @@ impl Log {
             Log::Groups(log) => log.close().unwrap(),
             Log::Raft(log) => log.close().unwrap(),
         }
+    }
+
+    /// Tries to start every Raft group. Returns those that are refused because they have lost data.
+    pub fn refused_groups(&self) -> Vec<u64> {
+        let Log::Raft(log) = self else { return Vec::new() };
+        log.groups().into_iter().filter(|group| is_refused_for_lost_data(log, *group)).collect()
     }
 
     pub fn contents(&self) -> Contents {

@@ -1,7 +1,8 @@
 //! A search for dead ends in the repair commands.
 //!
 //! A *night* builds a log of a random layer, damages one to three of its files, and then does what
-//! the CLI says. It must end with a log that opens, verifies and can be written to.
+//! the CLI says. It must end with a log that opens, verifies and can be written to. A Raft
+//! group that has lost data must not start, and an undo must not discard later writes unasked.
 
 mod contents;
 mod crashes;
@@ -18,7 +19,7 @@ use seawall::io::sim::Rng;
 use seawall_test_support::search;
 use serde_json::Value;
 
-use self::contents::{Contents, Layer};
+use self::contents::{Layer, Log};
 use self::damage::{Damage, Harm, damage};
 use self::member::Member;
 use self::operator::Session;
@@ -45,8 +46,9 @@ fn has_lost_the_evidence(world: &World, damage: &[Damage]) -> bool {
     damage.iter().any(Damage::is_superblock) && damage.iter().any(hides_an_end)
 }
 
-fn check_promises(world: &World, text: &str, plan: &Value, after: &Contents) -> Result<(), String> {
+fn check_promises(world: &World, text: &str, plan: &Value, log: &Log) -> Result<(), String> {
     let before = &world.truth;
+    let after = &log.contents();
     if !text.contains("discard all records") {
         promises::only_named_changes(plan, before, after)?;
     } else if plan["loses_data"] != true || !after.groups.is_empty() || !after.keys.is_empty() {
@@ -55,6 +57,11 @@ fn check_promises(world: &World, text: &str, plan: &Value, after: &Contents) -> 
     promises::commits_are_real(before, after)?;
     if promises::has_lost_acknowledged(before, after) && !text.contains("must not vote or rejoin") {
         return Err("the member is not told of its loss".to_owned());
+    }
+    let refused = log.refused_groups();
+    promises::no_replica_starts_after_a_loss(before, after, &refused)?;
+    if !refused.is_empty() && !text.contains("must not vote or rejoin") {
+        return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
     match &world.peer {
         Some(peer) if plan["loses_data"] == true => {
@@ -96,6 +103,31 @@ fn check_undo(
     Ok(())
 }
 
+/// The application has written to the repaired log, and the operator pastes the undo command.
+fn check_late_undo(world: &World, session: &mut Session) -> Result<(), String> {
+    let written = world.files();
+    let mut undo = session.undo.clone();
+    let (status, said) = session.run(&undo);
+    if status != 2 || world.files() != written {
+        return Err("a late undo is not refused".to_owned());
+    }
+    if !said.contains("--accept-loss") {
+        // The application has released a segment that the repair did not copy.
+        return Ok(());
+    }
+    undo.push("--accept-loss".to_owned());
+    if session.run(&undo).0 != 0 {
+        return Err("the late undo fails".to_owned());
+    }
+    session.repair(world)?;
+    let log = world.open("log", NODE).map_err(|e| format!("the log does not open after the undo: {e}"))?;
+    let groups = log.contents().groups.len();
+    if world.setup.layer == Layer::Raft && log.refused_groups().len() < groups {
+        return Err("a group starts after a late undo".to_owned());
+    }
+    Ok(())
+}
+
 fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng) -> Result<Ending, String> {
     session.give_up_empty_standby(world)?;
     let damaged = world.files();
@@ -107,13 +139,13 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
             Err("segments are left".to_owned())
         };
     }
-    if session.plan.is_some() && rng.below(3) == 0 {
+    let is_undone = session.plan.is_some() && rng.below(3) == 0;
+    if is_undone {
         check_undo(world, session, &damaged)?;
     }
     let log = world.open("log", NODE).map_err(|e| format!("the log does not open: {e}"))?;
-    let after = log.contents();
     let (text, plan) = session.plan.clone().unwrap_or_default();
-    let ending = match check_promises(world, &text, &plan, &after) {
+    let ending = match check_promises(world, &text, &plan, &log) {
         Err(_) if has_lost_the_evidence(world, damage) && text.contains("other files are gone too") => {
             Ending::WithoutEvidence
         }
@@ -126,7 +158,13 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     (0..10).for_each(|_| member.act());
     member.write_filler();
     member.log.close();
-    if session.verify(world).0 == 0 { Ok(ending) } else { Err("the log is corrupt again".to_owned()) }
+    if session.verify(world).0 != 0 {
+        return Err("the log is corrupt again".to_owned());
+    }
+    if session.plan.is_some() && !is_undone && rng.below(2) == 0 {
+        check_late_undo(world, session)?;
+    }
+    Ok(ending)
 }
 
 #[test]

@@ -45,7 +45,11 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     if session.is_all_lost {
         return Ok(());
     }
-    let after = world.open("log", NODE).map_err(|e| format!("the log does not open: {e}"))?.contents();
+    let log = world.open("log", NODE).map_err(|e| format!("the log does not open: {e}"))?;
+    let after = log.contents();
+    if !has_lost_the_evidence(world, damage) {
+        promises::no_replica_starts_after_a_loss(&world.truth, &after, &log.refused_groups())?;
+    }
     let is_told = session.transcript.contains("must not vote or rejoin");
     if promises::has_lost_acknowledged(&world.truth, &after)
         && !is_told

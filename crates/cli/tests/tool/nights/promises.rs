@@ -115,17 +115,29 @@ fn is_replaced(old: &Group, new: &Group) -> bool {
 /// Whether a replica has lost a vote, or an entry that it had acknowledged. An entry that a later
 /// leader's committed snapshot has replaced is not lost.
 pub fn has_lost_acknowledged(before: &Contents, after: &Contents) -> bool {
-    before.groups.iter().any(|(id, old)| {
-        let Some(was) = &old.replica else { return false };
-        let Some((new, now)) = after.groups.get(id).and_then(|new| Some((new, new.replica.as_ref()?))) else {
-            return true;
-        };
-        let has_lost_vote = now.term < was.term || (now.term == was.term && now.vote != was.vote);
-        let is_kept = |(index, entry)| {
-            new.entries.get(index) == Some(entry) || *index <= now.base || is_replaced(old, new)
-        };
-        has_lost_vote || !old.entries.iter().all(is_kept)
-    })
+    before.groups.iter().any(|(id, old)| has_group_lost(old, after.groups.get(id)))
+}
+
+fn has_group_lost(old: &Group, new: Option<&Group>) -> bool {
+    let Some(was) = &old.replica else { return false };
+    let Some((new, now)) = new.and_then(|new| Some((new, new.replica.as_ref()?))) else { return true };
+    let has_lost_vote = now.term < was.term || (now.term == was.term && now.vote != was.vote);
+    let is_kept =
+        |(index, entry)| new.entries.get(index) == Some(entry) || *index <= now.base || is_replaced(old, new);
+    has_lost_vote || !old.entries.iter().all(is_kept)
+}
+
+/// No replica that has lost a vote or an acknowledged entry can be started.
+pub fn no_replica_starts_after_a_loss(
+    before: &Contents,
+    after: &Contents,
+    refused: &[u64],
+) -> Result<(), String> {
+    for (id, new) in &after.groups {
+        let has_lost = before.groups.get(id).is_some_and(|old| has_group_lost(old, Some(new)));
+        require!(!has_lost || refused.contains(id), "group {id} starts, although it has lost data");
+    }
+    Ok(())
 }
 
 /// The entries that the plan loses because nothing proves that the peer's are the same: a gap has

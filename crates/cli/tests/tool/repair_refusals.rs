@@ -1,0 +1,175 @@
+//! The steps after a repair that would be unsafe are refused, not only warned of.
+
+use std::path::Path;
+
+use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall::raft::{RaftLog, RaftOptions};
+use seawall::{LogView, Options};
+use tempfile::TempDir;
+
+use crate::tool_support::{contents, edit, is_refused_for_lost_data, seawall, segments, text};
+
+const SHARED: u64 = 1;
+const ALONE: u64 = 2;
+
+fn open_as(node: u64, dir: &Path) -> RaftLog {
+    let wal = Options::new().segment_size(64 << 10).threads(false);
+    RaftOptions::new().node_id(node).wal(wal).open(dir).unwrap()
+}
+
+fn append(log: &RaftLog, group: u64, index: u64, data: &str) {
+    let mut entry = Entry::default();
+    entry.index = index;
+    entry.term = 4;
+    entry.data = data.as_bytes().to_vec().into();
+    let mut hard = HardState::default();
+    hard.term = 4;
+    hard.commit = index;
+    let mut batch = log.batch();
+    batch.append(group, &[entry]).unwrap();
+    batch.set_hard_state(group, &hard).unwrap();
+    batch.set_applied(group, index, 4).unwrap();
+    log.commit(batch).unwrap();
+}
+
+/// A closed log with a group of three, and a group whose only voter is this node.
+fn member(node: u64) -> TempDir {
+    let dir = TempDir::new().unwrap();
+    let log = open_as(node, dir.path());
+    log.create_group(SHARED, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+    log.create_group(ALONE, ConfState::from((vec![node], vec![]))).unwrap();
+    for index in 1..=10 {
+        append(&log, SHARED, index, &format!("shared {index}."));
+        append(&log, ALONE, index, &format!("node {node} alone {index}."));
+    }
+    log.close().unwrap();
+    dir
+}
+
+/// Node 1, which has voted in term 5 and has then lost the segment with that vote.
+fn member_that_lost_its_vote() -> TempDir {
+    let dir = member(1);
+    let log = open_as(1, dir.path());
+    let mut hard = HardState::default();
+    hard.term = 5;
+    hard.vote = 2;
+    hard.commit = 10;
+    let mut batch = log.batch();
+    batch.set_hard_state(SHARED, &hard).unwrap();
+    log.commit(batch).unwrap();
+    log.close().unwrap();
+    drop(log);
+    std::fs::remove_file(segments(dir.path()).pop().unwrap()).unwrap();
+    dir
+}
+
+#[track_caller]
+fn run(status: i32, command: &str, dir: &TempDir, args: &[&str]) -> String {
+    let output = seawall(&[&[command, dir.path().to_str().unwrap()], args].concat());
+    assert_eq!(output.status.code(), Some(status), "{args:?}: {}", text(&output));
+    text(&output)
+}
+
+/// The groups that a `ReadyLoop` refuses to start.
+fn refused(dir: &TempDir) -> Vec<u64> {
+    let log = open_as(1, dir.path());
+    let refused = log.groups().into_iter().filter(|group| is_refused_for_lost_data(&log, *group)).collect();
+    log.close().unwrap();
+    refused
+}
+
+fn corrupt(dir: &TempDir, needle: &str) {
+    let log = LogView::open_damaged(dir.path()).unwrap();
+    edit(log.segments()[0].path(), |bytes| {
+        let at = bytes.windows(needle.len()).position(|window| window == needle.as_bytes()).unwrap();
+        bytes[at] ^= 1;
+    });
+}
+
+#[test]
+fn a_member_that_may_have_lost_a_vote_starts_only_alone_or_after_a_forced_recovery() {
+    for how in ["--accept-loss", "--cut"] {
+        let dir = member_that_lost_its_vote();
+        run(0, "repair", &dir, &["--yes", how]);
+        assert_eq!(refused(&dir), [SHARED], "{how}");
+        assert_eq!(refused(&dir), [SHARED], "{how}");
+        run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
+        assert_eq!(refused(&dir), [0; 0], "{how}");
+    }
+}
+
+#[test]
+fn a_forced_recovery_may_directly_follow_a_cut() {
+    let dir = member_that_lost_its_vote();
+    run(0, "repair", &dir, &["--cut", "--yes"]);
+    run(0, "recover", &dir, &["--group", "1", "--voters", "1", "--yes"]);
+    assert_eq!(refused(&dir), [0; 0]);
+}
+
+#[test]
+fn only_the_group_that_loses_an_entry_is_marked() {
+    let dir = member(1);
+    corrupt(&dir, "alone 5.");
+    run(0, "repair", &dir, &["--yes", "--accept-loss"]);
+    assert_eq!(refused(&dir), [0; 0]);
+}
+
+#[test]
+fn a_refused_start_does_not_keep_an_undo_from_removing_the_mark() {
+    for how in ["--accept-loss", "--cut"] {
+        let dir = member(1);
+        corrupt(&dir, "shared 5.");
+        run(0, "repair", &dir, &["--yes", how]);
+        let log = open_as(1, dir.path());
+        assert!(is_refused_for_lost_data(&log, SHARED), "{how}");
+        log.close().unwrap();
+        drop(log);
+        run(0, "repair", &dir, &["--undo", "--yes"]);
+        corrupt(&dir, "rhared 5.");
+        assert_eq!(refused(&dir), [0; 0], "{how}");
+    }
+}
+
+#[test]
+fn a_late_undo_needs_consent_and_marks_the_member() {
+    let dir = member(1);
+    let peer = member(1);
+    let from_peer = ["--from", peer.path().to_str().unwrap(), "--yes"];
+    corrupt(&dir, "shared 5.");
+    run(0, "repair", &dir, &from_peer);
+    let log = open_as(1, dir.path());
+    (11..=70).for_each(|index| append(&log, SHARED, index, "later"));
+    log.close().unwrap();
+    drop(log);
+    let written = contents(dir.path());
+    let said = run(2, "repair", &dir, &["--undo", "--yes"]);
+    assert!(said.contains("--accept-loss") && contents(dir.path()) == written, "{said}");
+    run(0, "repair", &dir, &["--undo", "--yes", "--accept-loss"]);
+    run(0, "repair", &dir, &from_peer);
+    assert_eq!(refused(&dir), [SHARED]);
+}
+
+#[test]
+fn a_snapshot_that_may_be_another_clusters_needs_consent() {
+    let [ours, other] = [(1, 5), (2, 9)].map(|(node, last)| {
+        let dir = TempDir::new().unwrap();
+        let log = open_as(node, dir.path());
+        let group = log.create_group(SHARED, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+        // Equal empty entries are no evidence.
+        (1..=last).for_each(|index| append(&log, SHARED, index, ""));
+        group.save_snapshot(last, group.conf_state(), b"state").unwrap();
+        let mut batch = log.batch();
+        batch.compact(SHARED, 3).unwrap();
+        log.commit(batch).unwrap();
+        log.close().unwrap();
+        dir
+    });
+    std::fs::remove_dir_all(ours.path().join("snapshots")).unwrap();
+    let from = other.path().to_str().unwrap();
+    let before = contents(ours.path());
+    let said = run(1, "repair", &ours, &["--from", from, "--yes"]);
+    assert!(said.contains("may be another cluster's") && !said.contains("lose nothing"), "{said}");
+    assert!(contents(ours.path()) == before);
+    run(0, "repair", &ours, &["--from", from, "--yes", "--accept-loss"]);
+    assert_eq!(refused(&ours), [0; 0]);
+}
