@@ -380,8 +380,10 @@ pub(crate) fn save_snapshot(
 
 /// Checks that replay produced a group that raft can be started with.
 pub(crate) fn verify_complete(group: u64, contents: &GroupContents) -> Result<()> {
-    let is_plain = contents.state().get(state_fields::CONF).is_none();
-    check_complete(group, contents).map_err(|e| match is_plain {
+    // A Raft group that has lost its State record has lost its members with it.
+    let is_plain =
+        || contents.state().get(state_fields::CONF).is_none() && contents.verify_complete(group).is_ok();
+    check_complete(group, contents).map_err(|e| match is_plain() {
         true => {
             Error::Content { group, index: 0, lsn: contents.state_lsn(), problem: ContentProblem::NotRaft }
         }
