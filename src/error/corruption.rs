@@ -165,10 +165,16 @@ struct WithoutAdvice<'a>(&'a Corruption);
 impl fmt::Display for WithoutAdvice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let WithoutAdvice(corruption) = self;
-        write!(f, "{} at offset {}: ", corruption.file.display(), corruption.offset)?;
+        let file = corruption.file.display();
+        let offset = corruption.offset;
         match corruption.missing {
-            Some(id) => write!(f, "segment {id}, which it refers to, is missing")?,
-            None => write!(f, "{}", corruption.reason)?,
+            // The rest of a segment's name is its first LSN, which only that file records.
+            Some(id) => write!(
+                f,
+                "segment {id} is missing: there is no file {:020}-*.seg, which {file} refers to at offset {offset}",
+                id.get()
+            )?,
+            None => write!(f, "{file} at offset {offset}: {}", corruption.reason)?,
         }
         if !corruption.beside {
             write!(f, " (LSN {} to {})", corruption.lsns.start, corruption.lsns.end)?;
