@@ -240,6 +240,8 @@ fn config(dir: &Path, spill: Option<&Path>) -> Result<Config, Failure> {
         dir: text(dir)?,
         spill_dir: spill.map(text).transpose()?,
         recovery_mode: RecoveryMode::TolerateTailCorruption,
+        // raft-engine's parallel replay misreads some valid histories: "memtable has a hole".
+        recovery_threads: 1,
         ..Config::default()
     })
 }
