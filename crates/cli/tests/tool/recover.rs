@@ -182,6 +182,15 @@ fn all_groups_skips_a_group_that_was_removing_this_node() {
 
 #[test]
 fn a_group_is_recovered_although_another_is_corrupt() {
+    recover_beside_a_corrupt_entry(3);
+}
+
+#[test]
+fn a_group_is_recovered_although_another_is_corrupt_in_the_newest_segment() {
+    recover_beside_a_corrupt_entry(39);
+}
+
+fn recover_beside_a_corrupt_entry(index: u64) {
     let dir = TempDir::new().unwrap();
     let options = RaftOptions::new().node_id(1).wal(seawall::Options::new().segment_size(64 << 10));
     let log = options.clone().open(dir.path()).unwrap();
@@ -201,11 +210,14 @@ fn a_group_is_recovered_although_another_is_corrupt() {
         log.commit(batch).unwrap();
     }
     log.close().unwrap();
-    let needle = b"entry 3 of group 2.";
-    crate::tool_support::edit(&crate::tool_support::segments(dir.path())[0], |bytes| {
-        let at = bytes.windows(needle.len()).position(|window| window == needle).unwrap();
-        bytes[at] ^= 1;
-    });
+    let needle = format!("entry {index} of group 2.").into_bytes();
+    for segment in crate::tool_support::segments(dir.path()) {
+        crate::tool_support::edit(&segment, |bytes| {
+            if let Some(at) = bytes.windows(needle.len()).position(|window| window == needle) {
+                bytes[at] ^= 1;
+            }
+        });
+    }
 
     let recover = |group| seawall(&["recover", &at(&dir), "--group", group, "--voters", "1", "--yes"]);
     let refused = recover("2");

@@ -66,13 +66,13 @@ use ::raft::eraftpb::HardState;
 
 use super::repair::files_beside_the_log;
 use super::view::RaftView;
-use crate::LogView;
-use crate::error::{Error as LogError, RepairProblem};
+use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;
 use crate::raft::error::Error;
 use crate::raft::store::log::RaftLog;
 use crate::raft::store::options::RaftOptions;
 use crate::repair::{OfflineLog, Repaired};
+use crate::{LogView, SegmentReader};
 
 pub use crate::raft::store::state::ForcedConf;
 #[doc(hidden)]
@@ -118,7 +118,12 @@ impl Survey {
         only: Option<BTreeSet<u64>>,
     ) -> RecoverResult<Survey> {
         let below = options.below()?;
-        let view = LogView::open_on(disk).map_err(Error::from)?.with_codecs_of(&below);
+        let view = LogView::open_damaged_on(disk).map_err(Error::from)?.with_codecs_of(&below);
+        if let Some(damage) = view.damage()
+            && (only.is_none() || !is_within_one_record(damage))
+        {
+            return Err(Error::from(LogError::from(damage.clone())).into());
+        }
         below.check_owner(disk.path(), view.owner()).map_err(Error::from)?;
         view.check_keys().map_err(Error::from)?;
         let node = view.owner().or(below.expected_owner());
@@ -193,13 +198,20 @@ impl Survey {
     }
 }
 
-/// The groups of a corrupt log, if the corruption affects none of `needed`. The log has opened, so
-/// the footer of each corrupt segment, or the corrupt record's label, tells what is affected.
+/// Whether an open accepts the corruption even in a segment without a footer.
+fn is_within_one_record(corruption: &Corruption) -> bool {
+    matches!(corruption.reason, CorruptionReason::Payload | CorruptionReason::Padding)
+}
+
+/// The groups of a corrupt log, if the corruption affects none of `needed`. The footer of each
+/// corrupt segment, or the corrupt record's label, must tell what is affected.
 fn despite_corruption(view: &LogView, needed: &BTreeSet<u64>) -> Result<RaftView, Error> {
     let (groups, problems) = RaftView::salvage(view)?;
     let spares_needed = |problem: &Error| match problem {
         Error::Log(LogError::Corruption(corruption)) => {
-            !corruption.hit.iter().any(|hit| needed.contains(&hit.stream))
+            let has_footer = |it: &SegmentReader| it.path() == corruption.file && it.summary().is_some();
+            let is_attributed = is_within_one_record(corruption) || view.segments().iter().any(has_footer);
+            is_attributed && !corruption.hit.iter().any(|hit| needed.contains(&hit.stream))
         }
         _ => false,
     };
