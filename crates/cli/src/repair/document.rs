@@ -66,7 +66,7 @@ pub(super) fn with_outcome<'a>(document: &'a mut Value, outcome: &Outcome) -> &'
     let undo_dir = done.and_then(|done| done.undo_dir.as_ref());
     document["done"] = json!(undo_dir.is_some());
     document["undo_dir"] = json!(undo_dir.map(|dir| dir.display().to_string()));
-    document["copied"] = json!(done.map(|done| &done.copied));
+    document["copied"] = json!(done.map_or(&[][..], |done| &done.copied));
     document["written"] = json!(done.and_then(|done| done.written.as_ref()));
     if let Some(verifies) = document.get_mut("verifies") {
         *verifies = json!(outcome.condition == Condition::Verifies);

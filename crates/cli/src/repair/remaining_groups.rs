@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use seawall::LogView;
 use seawall::format::segment::shrink_count;
 use seawall::groups::{GroupView, KeyScope};
+use seawall::{LogView, Lsn};
 use serde_json::{Value, json};
 
 use crate::output::say;
 use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
 
-const MIXED: &str = "THE LOG WOULD OPEN IN A STATE THAT IT NEVER HAD. Its shrunk segments lack the records that later ones \
-                     had replaced, and those later ones are discarded: old keys can stand beside newer entries";
+const MIXED: &str = "THE LOG MAY OPEN IN A STATE THAT IT NEVER HAD. Purges have removed records that later ones had \
+                     replaced or relocated, and those later ones are discarded: old keys can stand beside newer entries";
 
 /// The groups of a log after the repair.
 pub(super) struct RemainingGroups {
@@ -23,7 +23,7 @@ pub(super) struct RemainingGroups {
     groups: Groups,
     /// The error, if the groups could not be reconstructed from the remaining records.
     unread: Option<String>,
-    /// Whether it discards the records after a shrunk segment.
+    /// Whether it discards the records after a purge.
     is_mixed: bool,
     /// The groups of which no record remains.
     vanished: Vec<u64>,
@@ -68,8 +68,7 @@ impl RemainingGroups {
             loses_data,
             unread: read.as_ref().err().cloned(),
             groups: read.unwrap_or_default(),
-            is_mixed: is_truncated
-                && log.segments().iter().any(|segment| shrink_count(segment.file_name()) > 0),
+            is_mixed: is_truncated && is_purged(log),
             vanished: views.as_ref().map_or(Vec::new(), vanished),
             changed_keys: views.as_ref().map_or(Vec::new(), |(before, after)| changed_keys(before, after)),
         })
@@ -113,6 +112,12 @@ impl RemainingGroups {
         }
         document
     }
+}
+
+/// Whether a purge has released or shrunk a segment, so that a prefix of the log is not its past.
+fn is_purged(log: &LogView) -> bool {
+    let has_released = log.segments().first().is_some_and(|first| first.first_lsn() > Lsn::ZERO);
+    has_released || log.segments().iter().any(|segment| shrink_count(segment.file_name()) > 0)
 }
 
 /// Compares the keys before and after the repair. A purge relocates old keys, so a truncation can
