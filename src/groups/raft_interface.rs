@@ -28,7 +28,7 @@ pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::damage::Damage;
 pub(crate) use super::repair::draft::{Context, Draft};
 pub(crate) use super::repair::rules::Protocol;
-pub(crate) use super::repair::source::{NO_SUCH_GROUP, OTHER_CLUSTER, SourceLog, StoredGroup};
+pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
 pub(crate) use super::scrub::ScrubFiles;
 pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::store::Accept;

@@ -81,7 +81,7 @@ impl CopyPlan {
     pub(crate) fn both(&self, id: u64) -> Result<(StoredGroup<'_>, StoredGroup<'_>), &'static str> {
         let Damage { view, groups, .. } = &self.damage;
         let ours = groups.get(&id).map(|contents| StoredGroup { id, view, contents });
-        ours.zip(self.source.group(id)).ok_or(NO_SUCH_GROUP)
+        ours.zip(self.source.group(id).ok()).ok_or(NO_SUCH_GROUP)
     }
 
     /// The unreadable entries, by ascending group and index.

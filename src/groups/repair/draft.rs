@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::common_history::{Comparison, SourceTerms, compare};
 use super::copy::Wanted;
 use super::lost_entries::is_readable;
 use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, extend_ranges};
 use super::remains::{Doubts, RemainingGroup, Remains};
 use super::runs::{Origin, Run, Runs, Slot};
-use super::source::{EntryCopy, NO_SUCH_GROUP, SourceLog, StoredGroup};
+use super::source::{EntryCopy, NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
 use crate::groups::error::{Error, Result};
 use crate::groups::field::Field;
 use crate::groups::position::Position;
@@ -262,18 +263,36 @@ impl Draft {
             return;
         }
         for (number, source) in cx.sources.iter().enumerate() {
-            let Some(theirs) = source.whole_group(self.id()) else { continue };
-            if self.found(cx.view).has_same_history(theirs) != Some(false) {
-                self.fill_holes(number, theirs, cx.gaps.len());
+            self.outline.missing_problem = self.take_missing(number, source, cx).err();
+        }
+    }
+
+    /// Fills the holes from a source. If one remains, the error says why.
+    fn take_missing(
+        &mut self,
+        number: usize,
+        source: &SourceLog,
+        cx: Context<'_>,
+    ) -> Result<(), &'static str> {
+        let theirs = source.whole_group(self.id())?;
+        if self.found(cx.view).has_same_history(theirs) == Some(false) {
+            return Err(OTHER_CLUSTER);
+        }
+        self.fill_holes(number, theirs, cx.gaps.len());
+        match self.holes().last() {
+            None => Ok(()),
+            Some(hole) if hole.start < theirs.contents.first_index() => {
+                Err("the other log has compacted them")
             }
+            Some(hole) if hole.start >= theirs.contents.end_index() => Err("the other log ends before them"),
+            Some(_) => Err("the other log's are unreadable, or no common term proves that they are the same"),
         }
     }
 
     fn replace_entry(&mut self, at: Position, slot: Slot, cx: Context<'_>) -> Result<(), &'static str> {
-        let mut problem = if cx.sources.is_empty() { "no other log was given" } else { NO_SUCH_GROUP };
+        let mut problem = NO_SOURCE;
         for (number, source) in cx.sources.iter().enumerate() {
-            let Some(theirs) = source.group(self.id()) else { continue };
-            match self.found(cx.view).copy_from(theirs, at) {
+            match source.group(self.id()).and_then(|theirs| self.found(cx.view).copy_from(theirs, at)) {
                 Ok(copy) => {
                     self.copies.insert(at.index, copy);
                     self.runs.set(at.index, Slot { origin: Origin::Source(number), ..slot });
@@ -285,9 +304,7 @@ impl Draft {
         Err(problem)
     }
 
-    /// A log that has an entry of some term equals the log of that term's leader up to that entry.
-    /// So two logs that both have an entry of one term are equal up to the lower of the two
-    /// indexes. Up to the last such index, the source has what the gaps held.
+    /// Copies what the gaps held, as far as the source is known to have the same history.
     fn fill_holes(&mut self, number: usize, theirs: StoredGroup<'_>, last_epoch: usize) {
         let their = theirs.contents;
         if self.before().is_some_and(|ours| their.term(ours.index).is_some_and(|term| term != ours.term)) {
@@ -319,44 +336,43 @@ impl Draft {
     /// The index up to which the source's entries belong into this group. Discards the group's last
     /// entries if they are from before a gap, and the source has newer ones in their place.
     fn end_of_common_history(&mut self, their: &GroupContents, last_epoch: usize) -> u64 {
-        let mut equal_end = self.root.start.first;
-        let mut conflict = None;
+        let term = |index| their.term(index);
+        let theirs = SourceTerms::new(their.first_index()..their.end_index(), &term);
         // A stream's terms are offsets, and terms that decrease do not name leaders either.
-        let their_indexes = their.first_index().saturating_sub(1)..their.end_index();
-        let has_leaders = self.root.state.tag().is_none()
-            && their_indexes.filter_map(|index| their.term(index)).is_sorted();
-        for Run { indexes, slot } in self.runs.iter() {
-            // The source may leave this run's term before the run begins, for example in a hole.
-            let term_end = end_of_term(their, slot.term);
-            if has_leaders && (equal_end..=indexes.start).contains(&term_end) {
-                if term_end.checked_sub(1).and_then(|last| their.term(last)) == Some(slot.term) {
-                    (equal_end, conflict) = (term_end, None);
-                }
-                // An entry of a later term cannot precede this run.
-                if term_end < their.end_index() {
-                    conflict = Some(conflict.unwrap_or(term_end).min(term_end));
-                }
+        let has_leaders = self.root.state.tag().is_none() && theirs.are_sorted();
+        let Comparison { equal_end, conflict } =
+            compare(&self.runs, self.root.start.first, &theirs, has_leaders);
+        let Some(conflict) = conflict else {
+            if self.doubts.is_end_unknown {
+                return their.end_index();
             }
-            let common =
-                indexes.start.max(their.first_index().saturating_sub(1))..indexes.end.min(their.end_index());
-            for index in common {
-                match their.term(index) {
-                    Some(term) if term == slot.term => (equal_end, conflict) = (index + 1, None),
-                    _ => conflict = conflict.or(Some(index)),
-                }
-            }
-        }
-        let end =
-            if self.doubts.is_end_unknown { their.end_index() } else { their.end_index().min(self.end()) };
-        let Some(conflict) = conflict else { return end };
-        let progress = |last: Option<Position>| last.map(|last| (last.term, last.index));
-        let is_old = self.runs.iter().all(|run| run.indexes.end <= conflict || run.slot.epoch < last_epoch);
-        if !(self.doubts.is_end_unknown && is_old && progress(their.last()) > progress(self.last())) {
+            return their.end_index().min(self.end());
+        };
+        if !self.may_have_replaced(conflict, their.last(), last_epoch) {
             return equal_end;
         }
-        self.outline.lost.extend((their.end_index() < self.end()).then(|| their.end_index()..self.end()));
+        if their.end_index() < self.end() {
+            self.outline.lost.push(their.end_index()..self.end());
+        }
         self.runs.remove(conflict..u64::MAX);
-        end
+        their.end_index()
+    }
+
+    /// Whether a gap may have replaced the entries from `conflict` on with those of a source that
+    /// ends at `their_last`.
+    fn may_have_replaced(&self, conflict: u64, their_last: Option<Position>, last_epoch: usize) -> bool {
+        if !self.doubts.is_end_unknown {
+            return false;
+        }
+        for run in self.runs.iter() {
+            if run.indexes.end > conflict && run.slot.epoch >= last_epoch {
+                // No gap follows this run's records.
+                return false;
+            }
+        }
+        // Raft's rule for the more up-to-date log.
+        let progress = |last: Position| (last.term, last.index);
+        their_last.map(progress) > self.last().map(progress)
     }
 
     /// Makes the group begin after `at` again, with a source's copies of the entries that it has
@@ -438,21 +454,6 @@ impl Draft {
     pub(super) fn copy(&self, index: u64) -> Option<&EntryCopy> {
         self.copies.get(&index)
     }
-}
-
-/// The first index at which `group` is known to have a term above `term`, or else its end. The
-/// result is meaningless if the group's terms decrease.
-fn end_of_term(group: &GroupContents, term: u64) -> u64 {
-    let mut candidates = group.first_index().saturating_sub(1)..group.end_index();
-    while !candidates.is_empty() {
-        let middle = candidates.start.midpoint(candidates.end);
-        if group.term(middle).is_some_and(|found| found > term) {
-            candidates.end = middle;
-        } else {
-            candidates.start = middle + 1;
-        }
-    }
-    candidates.start
 }
 
 impl KeyOutline {

@@ -1,15 +1,15 @@
 //! [`GroupSteps`]: the second half of a repair's plan, which decides what each group will hold.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::Path;
 
 use super::consumers;
 use super::draft::{Context, Draft};
 use super::outline::{GroupOutline, KeyOutline};
 use super::remains::{Doubts, RemainingGroup, Remains, other_records};
 use super::rules::Protocol;
-use super::source::{OTHER_CLUSTER, SourceLog, StoredGroup};
+use super::source::{Kinship, SourceLimit, SourceLog, StoredGroup};
 use crate::error::CorruptionReason;
 use crate::groups::error::Result;
 use crate::groups::state::State;
@@ -30,7 +30,7 @@ pub struct GroupSteps {
     drafts: Vec<Draft>,
     /// The outlines of the drafts, with what depends on other groups.
     outlines: Vec<GroupOutline>,
-    refused_sources: BTreeMap<PathBuf, u64>,
+    sources: Vec<SourceLog>,
     log_keys: KeyTable,
     log_key_outline: KeyOutline,
     gaps: Vec<Range<Lsn>>,
@@ -46,17 +46,11 @@ impl GroupSteps {
     pub(super) fn of(diagnosis: &mut Diagnosis, protocol: &mut dyn Protocol) -> Result<GroupSteps> {
         let (view, mut remains) = replay(diagnosis, protocol)?;
         let request = diagnosis.request();
-        let sources = request.sources.iter().map(|source| SourceLog::open(source, &request.options));
-        let mut sources = sources.collect::<Result<Vec<_>>>()?;
-        let refused_sources = contradicting_sources(diagnosis, &view, &remains, protocol, &sources);
-        sources.retain(|source| !refused_sources.contains_key(source.disk.path()));
-        for source in &mut sources {
-            let groups = remains.groups.iter();
-            source.compare_with(groups.map(|(id, it)| StoredGroup {
-                id: *id,
-                view: &view,
-                contents: &it.contents,
-            }));
+        let mut sources = Vec::new();
+        for disk in &request.sources {
+            let mut source = SourceLog::open(disk, &request.options)?;
+            source.set_kinship(kinship(diagnosis, &view, &remains, protocol, &source));
+            sources.push(source);
         }
         let problems = diagnosis.problems_left();
         // If the chain is broken, verification does not read every part of every segment.
@@ -84,9 +78,6 @@ impl GroupSteps {
         }
         let mut outlines: Vec<_> = drafts.iter().map(|draft| draft.outline().clone()).collect();
         consumers::fit_positions(&mut drafts, &mut outlines);
-        if sources.is_empty() && !refused_sources.is_empty() {
-            outlines.iter_mut().for_each(|outline| outline.set_refusals(OTHER_CLUSTER));
-        }
         // An open reads only the footer of a segment that has one, and accepts a corrupt payload.
         let is_accepted = |problem: &crate::error::Corruption| {
             let has_footer = |s: &SegmentReader| s.path() == problem.file && s.summary().is_some();
@@ -101,7 +92,6 @@ impl GroupSteps {
         Ok(GroupSteps {
             drafts,
             outlines,
-            refused_sources,
             log_key_outline: KeyOutline::of(&remains.log_keys, remains.log_keys_below),
             log_keys: remains.log_keys,
             has_corrupt_segment: !problems.is_empty(),
@@ -109,6 +99,7 @@ impl GroupSteps {
             other_records: view.segments().iter().map(|segment| other_records(segment).count()).sum(),
             has_archiver: crate::io::names(&*diagnosis.disk())?.iter().any(|name| name == ARCHIVER),
             has_source_changed: sources.iter().any(|source| source.view.has_changed().unwrap_or(false)),
+            sources,
             gaps,
             view,
         })
@@ -119,10 +110,9 @@ impl GroupSteps {
         self.outlines.iter()
     }
 
-    /// The sources that supply nothing, each with a group in which it contradicts this log.
-    #[must_use]
-    pub fn refused_sources(&self) -> &BTreeMap<PathBuf, u64> {
-        &self.refused_sources
+    /// The sources that are not used in full, by their directory, with each reason.
+    pub fn source_limits(&self) -> impl Iterator<Item = (&Path, SourceLimit)> {
+        self.sources.iter().flat_map(|source| source.limits().into_iter().map(|it| (source.disk.path(), it)))
     }
 
     /// The keys of no group.
@@ -240,34 +230,40 @@ fn replay(diagnosis: &mut Diagnosis, protocol: &dyn Protocol) -> Result<(LogView
     Ok((view, remains))
 }
 
-/// The sources that contradict this log, each with the first group in which it does. Such a source
-/// is of another cluster, so its other groups are foreign too, even if nothing in them shows it.
-fn contradicting_sources(
+/// Compares each group that both logs have. One that contradicts ours suggests another cluster,
+/// whose other groups are foreign too, even if nothing in them shows it.
+fn kinship(
     diagnosis: &Diagnosis,
     view: &LogView,
     remains: &Remains,
     protocol: &dyn Protocol,
-    sources: &[SourceLog],
-) -> BTreeMap<PathBuf, u64> {
-    let mut refused = BTreeMap::new();
-    for source in sources {
-        let path = source.disk.path();
-        // A backup is this log's own past, in which a group may have had other entries.
-        if source.view.uuid() == view.uuid() && !diagnosis.diverged().contains_key(path) {
+    source: &SourceLog,
+) -> Kinship {
+    let mut kinship = Kinship::default();
+    // A backup is this log's own past, in which a group may have had other entries.
+    if source.view.uuid() == view.uuid() && !diagnosis.diverged().contains_key(source.disk.path()) {
+        return kinship;
+    }
+    for (&id, group) in &remains.groups {
+        let Ok(theirs) = source.group(id) else { continue };
+        let ours = StoredGroup { id, view, contents: &group.contents };
+        if ours.is_other_stream(theirs) {
             continue;
         }
-        let contradicts = |(id, group): &(&u64, &RemainingGroup)| {
-            let Some(theirs) = source.group(**id) else { return false };
-            let ours = StoredGroup { id: **id, view, contents: &group.contents };
-            let settled = group.doubts.state_at_gap.as_ref().unwrap_or(group.contents.state());
-            let has_other_commits =
-                source.whole_group(**id).is_some() && protocol.has_other_commits(ours, settled, theirs);
-            !ours.is_other_stream(theirs)
-                && (has_other_commits || ours.has_same_history(theirs) == Some(false))
-        };
-        refused.extend(remains.groups.iter().find(contradicts).map(|(id, _)| (path.to_owned(), *id)));
+        let settled = group.doubts.state_at_gap.as_ref().unwrap_or(group.contents.state());
+        let has_other_commits =
+            source.whole_group(id).is_ok_and(|whole| protocol.has_other_commits(ours, settled, whole));
+        if !has_other_commits && ours.has_same_history(theirs) != Some(false) {
+            if ours.shares_data_with(theirs) {
+                kinship.shared.insert(id);
+            }
+        } else if protocol.has_no_common_member(ours, theirs) {
+            kinship.unrelated.insert(id);
+        } else {
+            kinship.contradiction.get_or_insert(id);
+        }
     }
-    refused
+    kinship
 }
 
 /// Adds an empty group for each group of a source that a gap may have swallowed whole.
@@ -317,7 +313,7 @@ fn plan_group(
     cx: Context<'_>,
 ) -> Result<()> {
     let id = draft.id();
-    for theirs in cx.sources.iter().filter_map(|source| source.whole_group(id)) {
+    for theirs in cx.sources.iter().filter_map(|source| source.whole_group(id).ok()) {
         draft.complete_state(base_state(cx.view, theirs));
     }
     let needs_file = protocol.examine(draft, cx)?;

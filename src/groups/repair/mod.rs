@@ -33,6 +33,7 @@
 //! stores the result.
 
 mod affected_groups;
+mod common_history;
 mod consumers;
 mod copy;
 pub(super) mod damage;
@@ -72,6 +73,8 @@ pub use outline::{AuxiliaryOutline, GroupOutline, KeyOutline, NewSnapshot, Repli
 pub use plan::RepairPlan;
 #[doc(hidden)]
 pub use rules::{GroupProblem, Rules};
+#[doc(hidden)]
+pub use source::SourceLimit;
 
 /// A plan for dropping groups. Creating it changes nothing.
 #[derive(Debug)]

@@ -22,6 +22,8 @@ pub struct GroupOutline {
     pub unreadable: Vec<Wanted>,
     /// The other entries that are copied from a source, because their records are missing.
     pub copied: Vec<Range<u64>>,
+    /// Why no source can supply its missing entries.
+    pub missing_problem: Option<&'static str>,
     /// The entries that are compacted, because a snapshot or the state machine contains them.
     pub covered: Vec<Range<u64>>,
     /// The entries that are lost.
@@ -106,13 +108,6 @@ pub enum NewSnapshot {
 }
 
 impl GroupOutline {
-    /// Gives this reason for every entry and snapshot that could not be copied.
-    pub(super) fn set_refusals(&mut self, why: &'static str) {
-        let of_entries = self.unreadable.iter_mut().filter_map(|wanted| wanted.problem.as_mut());
-        let of_snapshot = self.replica.as_mut().and_then(|replica| replica.refusal.as_mut());
-        of_entries.chain(of_snapshot).for_each(|reason| *reason = why);
-    }
-
     /// Whether the group loses an entry or its state, or may have lost one.
     #[must_use]
     pub fn loses_acknowledged(&self) -> bool {

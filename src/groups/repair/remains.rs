@@ -105,7 +105,9 @@ impl Remains {
             if one.follows_gap || (n == 0 && begins_in_gap) {
                 remains.add_gap(end..segment.first_lsn());
             }
-            remains.add_segment(segment)?;
+            for piece in pieces_of(segment)? {
+                remains.add(piece)?;
+            }
             end = segment.end_lsn();
         }
         if chain.ends_in_gap {
@@ -114,18 +116,35 @@ impl Remains {
         Ok(remains)
     }
 
-    fn add_segment(&mut self, segment: &SegmentReader) -> Result<()> {
-        let footer =
-            segment.summary().and_then(|summary| SegmentSummary::decode(segment.id(), &summary).ok());
-        if let Some(summary) = footer {
-            return self.add_summary(&summary);
-        }
-        for piece in summarize_in_pieces(segment)? {
-            match piece {
-                Piece::Records(summary) => self.add_summary(&summary)?,
-                Piece::Gap(lsns) => self.add_gap(lsns),
-                Piece::Payload(lsn, label) => self.add_unreadable_payload(lsn, label),
+    /// The groups as they were at the first gap, which is the only one in the result.
+    pub(super) fn before_first_gap(view: &LogView, chain: &SalvagedChain) -> Result<Remains> {
+        let mut remains = Remains::default();
+        let mut end = Lsn::ZERO;
+        for (segment, one) in view.segments().iter().zip(&chain.segments) {
+            if one.follows_gap {
+                remains.gaps.push(end..segment.first_lsn());
+                return Ok(remains);
             }
+            for piece in pieces_of(segment)? {
+                if let Piece::Gap(lsns) = piece {
+                    remains.gaps.push(lsns);
+                    return Ok(remains);
+                }
+                remains.add(piece)?;
+            }
+            end = segment.end_lsn();
+        }
+        if chain.ends_in_gap {
+            remains.gaps.push(end..Lsn::MAX);
+        }
+        Ok(remains)
+    }
+
+    fn add(&mut self, piece: Piece) -> Result<()> {
+        match piece {
+            Piece::Records(summary) => self.add_summary(&summary)?,
+            Piece::Gap(lsns) => self.add_gap(lsns),
+            Piece::Payload(lsn, label) => self.add_unreadable_payload(lsn, label),
         }
         Ok(())
     }
@@ -207,6 +226,14 @@ impl Remains {
             self.groups.get(id).is_none_or(|ours| lacks(&ours.contents.keys, &theirs.contents.keys))
         };
         lacks(&self.log_keys, &other.log_keys) || other.groups.iter().any(lacks_of_group)
+    }
+}
+
+/// The segment's footer, if that is valid, and otherwise what can be read of its records.
+fn pieces_of(segment: &SegmentReader) -> Result<Vec<Piece>> {
+    match segment.summary().map(|summary| SegmentSummary::decode(segment.id(), &summary)) {
+        Some(Ok(summary)) => Ok(vec![Piece::Records(summary)]),
+        Some(Err(_)) | None => summarize_in_pieces(segment),
     }
 }
 

@@ -68,6 +68,11 @@ pub(crate) trait Protocol: fmt::Debug {
         false
     }
 
+    /// Whether the two groups are known to have different members, all of them.
+    fn has_no_common_member(&self, _ours: StoredGroup<'_>, _theirs: StoredGroup<'_>) -> bool {
+        false
+    }
+
     /// Examines a group before anything is copied. Returns whether it needs an unreadable file.
     fn examine(&mut self, _draft: &mut Draft, _cx: Context<'_>) -> Result<bool> {
         Ok(false)
@@ -143,7 +148,7 @@ impl Protocol for Opaque {
             return Ok(());
         }
         // The group needs a hole's entries no more than a source that has purged them.
-        let purged = cx.sources.iter().filter_map(|source| source.whole_group(draft.id()));
+        let purged = cx.sources.iter().filter_map(|source| source.whole_group(draft.id()).ok());
         let purged = purged.map(|theirs| theirs.contents.first_index()).max().unwrap_or(0);
         let holes = draft.holes();
         let skipped = holes.iter().rfind(|hole| hole.end <= purged).map_or(0, |hole| hole.end);

@@ -1,19 +1,22 @@
 //! [`SourceLog`]: another member's log or a backup, and the checks of an entry copied from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::groups::error::Result;
+use super::remains::Remains;
+use crate::groups::error::{Error, Result};
 use crate::groups::position::Position;
 use crate::groups::purge::replace_corrupt_entry::Original;
 use crate::groups::read::entry_kind;
 use crate::groups::replay::salvage;
 use crate::groups::state::EntryKind;
+use crate::groups::stream_tag;
 use crate::groups::summary::builder::States;
 use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
+use crate::repair::{Diagnosis, Request};
 use crate::wal::segment::BlockTimes;
-use crate::{LogView, Lsn, Options, Record, SegmentReader};
+use crate::{Error as LogError, LogView, Lsn, Options, Record, SegmentReader};
 
 /// The number of entries before and after an entry to be copied that must be equal in the corrupt
 /// log and the source log, if readable.
@@ -22,52 +25,151 @@ const NEIGHBORS: u64 = 8;
 /// The number of entries that are compared to tell whether two groups have the same history.
 const COMPARED: usize = 16;
 
-pub(crate) const NO_SUCH_GROUP: &str = "the other log does not have the group";
+pub(crate) const NO_SOURCE: &str = "no other log was given";
+pub(super) const NO_SUCH_GROUP: &str = "the other log does not have the group";
 pub(crate) const OTHER_CLUSTER: &str =
     "the other log has different entries around it, so it is not of the same cluster";
+
+/// The reason why a part of a source is not used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum SourceLimit {
+    /// It has different entries in this group, so it may be of another cluster. It replaces only
+    /// corrupt entries, in groups that have the same data in both logs.
+    Contradicts(u64),
+    /// It uses these ids for groups with other members and other entries.
+    OtherGroups(Vec<u64>),
+    /// Its records at this LSN are unknown. Later ones only replace corrupt entries.
+    GapAt(Lsn),
+}
+
+/// How the groups of a source relate to those of the log under repair.
+#[derive(Debug, Default)]
+pub(super) struct Kinship {
+    /// The groups that have the same data in both logs.
+    pub(super) shared: BTreeSet<u64>,
+    /// As [`SourceLimit::OtherGroups`].
+    pub(super) unrelated: BTreeSet<u64>,
+    /// As [`SourceLimit::Contradicts`].
+    pub(super) contradiction: Option<u64>,
+}
+
+/// A corrupt source as it was before its first gap, which is like a member that lags.
+#[derive(Debug)]
+struct IntactPast {
+    groups: BTreeMap<u64, GroupContents>,
+    gap: Option<Lsn>,
+}
+
+impl IntactPast {
+    /// Also returns a view in which the source's correctable bytes are corrected.
+    fn read(disk: &Arc<dyn Disk>, options: &Options) -> Result<(LogView, IntactPast)> {
+        let diagnosis = Diagnosis::of(disk, Request { options: options.clone(), ..Request::default() })?;
+        let chain = diagnosis.chain()?;
+        let view = diagnosis.view_of(&chain);
+        let remains = Remains::before_first_gap(&view, &chain)?;
+        let mut groups = BTreeMap::new();
+        for (id, group) in remains.groups {
+            // Without its tag, a stream would pass for any other.
+            if !group.doubts.fields.contains(&stream_tag::FIELD) {
+                groups.insert(id, group.contents);
+            }
+        }
+        Ok((view, IntactPast { groups, gap: remains.gaps.first().map(|gap| gap.start) }))
+    }
+}
 
 /// The log that the copies come from.
 #[derive(Debug)]
 pub(crate) struct SourceLog {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) view: LogView,
-    pub(crate) groups: BTreeMap<u64, GroupContents>,
-    is_of_same_cluster: bool,
+    /// As far as the readable records describe them.
+    groups: BTreeMap<u64, GroupContents>,
+    /// Set if the source is too corrupt to be opened.
+    past: Option<IntactPast>,
+    kinship: Kinship,
 }
 
 impl SourceLog {
     /// Reads a log that may be in use, or corrupt elsewhere.
     pub(super) fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<SourceLog> {
-        let view = LogView::open_damaged_on(disk)?.with_codecs_of(options);
+        let mut view = LogView::open_damaged_on(disk)?.with_codecs_of(options);
         view.check_keys()?;
+        let mut past = None;
+        if view.damage().is_some() {
+            past = Some(match IntactPast::read(disk, options) {
+                Ok((corrected, past)) => {
+                    view = corrected;
+                    past
+                }
+                Err(
+                    Error::Log(LogError::Corruption(_) | LogError::Repair { .. }) | Error::Content { .. },
+                ) => IntactPast { groups: BTreeMap::new(), gap: Some(Lsn::ZERO) },
+                Err(e) => return Err(e),
+            });
+        }
         let groups = salvage(view.segments(), States::Decoded)?.groups.into_iter().collect();
-        Ok(SourceLog { disk: Arc::clone(disk), view, groups, is_of_same_cluster: false })
+        Ok(SourceLog { disk: Arc::clone(disk), view, groups, past, kinship: Kinship::default() })
     }
 
-    /// Looks for evidence that the source is of the same cluster as the log with these groups.
-    pub(super) fn compare_with<'a>(&mut self, mut ours: impl Iterator<Item = StoredGroup<'a>>) {
-        self.is_of_same_cluster =
-            ours.any(|ours| self.group(ours.id).is_some_and(|theirs| ours.shares_data_with(theirs)));
+    pub(super) fn set_kinship(&mut self, kinship: Kinship) {
+        self.kinship = kinship;
     }
 
     /// Whether any group has the same data in both logs.
     pub(crate) fn is_of_same_cluster(&self) -> bool {
-        self.is_of_same_cluster
+        !self.kinship.shared.is_empty()
     }
 
-    pub(crate) fn group(&self, id: u64) -> Option<StoredGroup<'_>> {
-        self.groups.get(&id).map(|contents| StoredGroup { id, view: &self.view, contents })
+    /// Whether any group that both logs have differs in them.
+    pub(crate) fn contradicts(&self) -> bool {
+        self.kinship.contradiction.is_some()
+    }
+
+    pub(super) fn limits(&self) -> Vec<SourceLimit> {
+        let mut limits = Vec::new();
+        if let Some(group) = self.kinship.contradiction {
+            limits.push(SourceLimit::Contradicts(group));
+        }
+        if !self.kinship.unrelated.is_empty() {
+            limits.push(SourceLimit::OtherGroups(self.kinship.unrelated.iter().copied().collect()));
+        }
+        if let Some(IntactPast { gap: Some(lsn), .. }) = self.past {
+            limits.push(SourceLimit::GapAt(lsn));
+        }
+        limits
+    }
+
+    /// The group, or why none of its entries can be used.
+    pub(crate) fn group(&self, id: u64) -> Result<StoredGroup<'_>, &'static str> {
+        let contents = self.groups.get(&id).ok_or(NO_SUCH_GROUP)?;
+        if self.kinship.unrelated.contains(&id) {
+            return Err("the other log has another group with this id");
+        }
+        if self.contradicts() && !self.kinship.shared.contains(&id) {
+            return Err(OTHER_CLUSTER);
+        }
+        Ok(StoredGroup { id, view: &self.view, contents })
     }
 
     /// The group, if no record of it can be missing. Only then do its entries prove anything about
     /// each other.
-    pub(crate) fn whole_group(&self, id: u64) -> Option<StoredGroup<'_>> {
-        self.group(id)
-            .filter(|group| self.view.damage().is_none() && group.contents.verify_complete(id).is_ok())
+    pub(crate) fn whole_group(&self, id: u64) -> Result<StoredGroup<'_>, &'static str> {
+        const INCOMPLETE: &str = "the other log is corrupt too, and lacks records of the group";
+        let mut group = self.group(id)?;
+        if self.contradicts() {
+            return Err(OTHER_CLUSTER);
+        }
+        if let Some(past) = &self.past {
+            group.contents = past.groups.get(&id).ok_or(INCOMPLETE)?;
+        }
+        group.contents.verify_complete(id).or(Err(INCOMPLETE))?;
+        Ok(group)
     }
 
     pub(super) fn whole_groups(&self) -> impl Iterator<Item = StoredGroup<'_>> {
-        self.groups.keys().filter_map(|id| self.whole_group(*id))
+        self.groups.keys().filter_map(|id| self.whole_group(*id).ok())
     }
 }
 

@@ -20,7 +20,7 @@ use super::repair::files_beside_the_log;
 use super::verify::verify_on;
 use crate::error::{Error as LogError, LogUuid};
 use crate::groups::raft_interface::{
-    Context, Draft, GroupContents, NO_SUCH_GROUP, OTHER_CLUSTER, Protocol, SourceLog, StoredGroup,
+    Context, Draft, GroupContents, NO_SOURCE, OTHER_CLUSTER, Protocol, SourceLog, StoredGroup,
 };
 use crate::groups::repair::{GroupProblem, NewSnapshot, Rules};
 use crate::groups::{Position, Result, State};
@@ -76,10 +76,12 @@ fn files_of(disk: &Arc<dyn Disk>, view: &LogView) -> Result<SnapshotFiles> {
     Ok(SnapshotFiles::of(disk, view.uuid())?.with_keys(view.keys()))
 }
 
+fn members(conf: &ConfState) -> impl Iterator<Item = u64> {
+    [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next].into_iter().flatten().copied()
+}
+
 fn is_member(conf: &ConfState, node: u64) -> bool {
-    [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next]
-        .iter()
-        .any(|ids| ids.contains(&node))
+    members(conf).any(|member| member == node)
 }
 
 impl Protocol for RaftRules {
@@ -121,6 +123,13 @@ impl Protocol for RaftRules {
         let common = state_fields::commit_of(settled).min(state_fields::commit_of(theirs.contents.state()));
         let terms = ours.contents.term(common).zip(theirs.contents.term(common));
         terms.is_some_and(|(ours, theirs)| ours != theirs)
+    }
+
+    fn has_no_common_member(&self, ours: StoredGroup<'_>, theirs: StoredGroup<'_>) -> bool {
+        let ours = state_fields::conf_of(ours.contents.state()).unwrap_or_default();
+        let theirs = state_fields::conf_of(theirs.contents.state()).unwrap_or_default();
+        let are_known = !ours.voters.is_empty() && !theirs.voters.is_empty();
+        are_known && !members(&ours).any(|node| is_member(&theirs, node))
     }
 
     fn examine(&mut self, draft: &mut Draft, cx: Context<'_>) -> Result<bool> {
@@ -296,7 +305,7 @@ impl RaftRules {
             let file = self.open_newest(None, &files, draft.id())?;
             candidates.extend(file.map(|file| Candidate { file, source: None, is_confirmed: true }));
         }
-        let mut refusal = if cx.sources.is_empty() { "no other log was given" } else { NO_SUCH_GROUP };
+        let mut refusal = NO_SOURCE;
         for (number, source) in cx.sources.iter().enumerate() {
             match self.snapshot_of(number, source, draft, cx)? {
                 Ok(candidate) => candidates.push(candidate),
@@ -313,7 +322,7 @@ impl RaftRules {
         });
         for candidate in candidates {
             let theirs =
-                candidate.source.and_then(|n| Some((n, cx.sources.get(n)?.whole_group(draft.id())?)));
+                candidate.source.and_then(|n| Some((n, cx.sources.get(n)?.whole_group(draft.id()).ok()?)));
             let at = candidate.at();
             if at.index >= compacted.index || theirs.is_some_and(|(n, theirs)| draft.prepend(n, theirs, at)) {
                 return Ok(Some(candidate));
@@ -346,7 +355,12 @@ impl RaftRules {
         cx: Context<'_>,
     ) -> Result<Result<Candidate, &'static str>> {
         let id = draft.id();
-        let Some(theirs) = source.group(id) else { return Ok(Err(NO_SUCH_GROUP)) };
+        let theirs = match source.group(id) {
+            // Nothing of our own remains to check a snapshot against.
+            Ok(_) if source.contradicts() => return Ok(Err(OTHER_CLUSTER)),
+            Ok(theirs) => theirs,
+            Err(why) => return Ok(Err(why)),
+        };
         let Some(referred) = state_fields::decode(theirs.contents.state()).ok().and_then(|it| it.snapshot())
         else {
             return Ok(Err("the other log has no snapshot"));
@@ -408,7 +422,7 @@ fn contradicts(draft: &Draft, theirs: StoredGroup<'_>, snapshot: Position) -> bo
 fn begin_with_first_entry(draft: &mut Draft, cx: Context<'_>) -> bool {
     let id = draft.id();
     let mut whole =
-        cx.sources.iter().enumerate().filter_map(|(n, source)| Some((n, source.whole_group(id)?)));
+        cx.sources.iter().enumerate().filter_map(|(n, source)| Some((n, source.whole_group(id).ok()?)));
     draft.before().is_none_or(|before| before.index == 0)
         || whole.any(|(n, theirs)| {
             theirs.contents.first_index() == 1
@@ -461,7 +475,7 @@ fn fit_members(draft: &mut Draft, fixed: &Fixed, is_truncated: bool, cx: Context
     let own = draft.state().get(CONF).map(|(at, bytes)| (at, bytes.to_vec()));
     let is_lost = own.is_none();
     let of_source = |source: &SourceLog| {
-        let (at, bytes) = source.whole_group(draft.id())?.contents.state().get(CONF)?;
+        let (at, bytes) = source.whole_group(draft.id()).ok()?.contents.state().get(CONF)?;
         Some((at, bytes.to_vec()))
     };
     let known = own.or_else(|| cx.sources.iter().find_map(of_source));

@@ -106,7 +106,13 @@ pub(super) fn refusals(group: &GroupOutline) -> Vec<String> {
             at.index, at.term, it.refusal?
         ))
     });
-    of_entries.chain(of_snapshot).collect()
+    let mut lines: Vec<String> = of_entries.chain(of_snapshot).collect();
+    if let Some(why) = group.missing_problem
+        && (group.kept.is_none() || !group.lost.is_empty())
+    {
+        lines.push(format!("{title}, missing entries: cannot be copied: {why}"));
+    }
+    lines
 }
 
 /// The group's certain and possible losses.

@@ -17,6 +17,11 @@ pub(super) const UNPROVEN_END: &str = "NOTHING PROVES WHERE THIS LOG ENDED. If i
     superblock, this Raft member has forgotten votes or entries that it had acknowledged, and no check can detect that. \
     Unless you know that only the superblock was damaged, replace the member instead of restarting it";
 
+/// The first advice for a Raft member whose loss no peer can make good.
+pub(super) const REPLACE_ANYWAY: &str = "NO OTHER MEMBER CAN RESTORE THIS MEMBER'S VOTES, so it must be replaced even after \
+    a repair. If the other voters are a majority, skip the repair, and replace the member now. Only the lost bytes \
+    themselves, from a backup or the missing file, can avoid that";
+
 /// The warning for a Raft member whose repair is undone.
 pub(super) const UNDO_LOSES: &str = "IF THIS RAFT MEMBER HAS RUN SINCE THE REPAIR, THE UNDO DISCARDS VOTES AND ENTRIES THAT \
     IT HAS ACKNOWLEDGED. It must not vote or rejoin as the same node then, even after another repair: replace the member";
@@ -50,8 +55,9 @@ impl NextStep {
                 "{}",
                 style::wrong(&format!(
                     "THIS RAFT MEMBER LOSES ENTRIES OR VOTES THAT IT HAD ACKNOWLEDGED. It must not vote or rejoin as the \
-                     same node in {affected}: remove it there, and add it again under a new id. Only a group's only \
-                     voter may continue under its id"
+                     same node in {affected}: remove it there, and add it again under a new id. A `ReadyLoop` refuses \
+                     to start it. Only a group's only voter may continue under its id, or the one member that \
+                     `seawall recover` makes the only voter"
                 ))
             ),
             NextStep::RestartHost => {

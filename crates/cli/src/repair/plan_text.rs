@@ -1,17 +1,20 @@
 //! The text output of `repair`.
 
+use std::path::Path;
+
 use seawall::error::{CorruptionReason, quoted};
 use seawall::groups::KeyScope;
-use seawall::groups::repair::{Consent, GroupSteps};
+use seawall::groups::repair::{Consent, GroupSteps, SourceLimit};
 use seawall::repair::{FileAction, FileStep, Loss, NewSuperblock, Only, Plan, Repaired, Salvage};
 use seawall::{Lsn, SegmentId};
 
 use super::args::Args;
 use super::log_and_undo_dirs::earlier_undo_dir;
-use super::next_step::{NextStep, UNPROVEN_END};
+use super::next_step::{NextStep, REPLACE_ANYWAY, UNPROVEN_END};
 use super::planned::Planned;
 use super::{Condition, Outcome, command, group_text, undo};
 use crate::output::say;
+use crate::report::list;
 use crate::space_usage::Kind;
 use crate::style;
 
@@ -45,7 +48,10 @@ pub(super) fn print(args: &Args, planned: &Planned, applied: Option<Consent>) {
     if args.only().is_some() {
         return print_restricted(args, planned);
     }
-    section("Sources that contradict this log:", &contradicting_sources(planned));
+    if planned.next_step() == NextStep::ReplaceMember && planned.may_have_lost_votes() {
+        say!("\n{}", style::wrong(REPLACE_ANYWAY));
+    }
+    section("Sources that are not used in full:", &source_limits(planned));
     if plan.has_loss() {
         print_what_could_help(args, planned);
     }
@@ -65,7 +71,7 @@ fn section(heading: &str, lines: &[String]) {
     }
 }
 
-fn contradicting_sources(planned: &Planned) -> Vec<String> {
+fn source_limits(planned: &Planned) -> Vec<String> {
     let plan = planned.plan();
     let diverged = plan.diagnosis().diverged().iter().map(|(dir, lsn)| {
         format!(
@@ -73,10 +79,29 @@ fn contradicting_sources(planned: &Planned) -> Vec<String> {
             dir.display()
         )
     });
-    let refused = plan.groups().into_iter().flat_map(GroupSteps::refused_sources).map(|(dir, group)| {
-        format!("{} has different entries in group {group}, so none of its groups are used", dir.display())
-    });
-    diverged.chain(refused).collect()
+    let limits = plan.groups().into_iter().flat_map(GroupSteps::source_limits);
+    diverged.chain(limits.map(|(dir, limit)| source_limit(dir, &limit))).collect()
+}
+
+fn source_limit(dir: &Path, limit: &SourceLimit) -> String {
+    let dir = dir.display();
+    match limit {
+        SourceLimit::Contradicts(group) => format!(
+            "{dir} has different entries in group {group}, so it only replaces corrupt entries, in groups that have \
+             the same data in both logs"
+        ),
+        SourceLimit::OtherGroups(groups) => {
+            format!(
+                "{dir} has other members and other entries in {}, which it does not supply",
+                list("group", groups)
+            )
+        }
+        SourceLimit::GapAt(lsn) => {
+            format!(
+                "{dir} is corrupt too: its records after LSN {lsn} only replace corrupt entries, and no missing ones"
+            )
+        }
+    }
 }
 
 fn print_what_could_help(args: &Args, planned: &Planned) {
