@@ -9,7 +9,7 @@
 //! | write to a full disk in order to free space | `WriteBatch::allow_reserve` |
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind`, `field_positions` |
-//! | extend verification and repair | `verify_for`, `Damage`, `Protocol` with its `Draft` |
+//! | extend verification and repair | `verify_for`, `Front`, `Protocol` with its `Draft` |
 //! | find and repair corruption without waiting | `Group::{scan, known_corrupt, rewrite, mark_corrupt_file, corrupt_file}` |
 //! | scrub its own files | `GroupLog::{scrub_with, start_scrubber}`, `ScrubFiles`, `ScrubSchedule` |
 //! | rewrite its own files under a new key | `GroupLog::{current_key, reencrypt_segments}` |
@@ -25,8 +25,8 @@ pub(crate) use super::primitives::{Cursor, Put};
 pub(crate) use super::problem::Problem;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
 pub(crate) use super::read::is_unreadable;
-pub(crate) use super::repair::damage::Damage;
 pub(crate) use super::repair::draft::{Context, Draft};
+pub(crate) use super::repair::front::Front;
 pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
 pub(crate) use super::scrub::ScrubFiles;

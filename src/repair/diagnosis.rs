@@ -21,6 +21,7 @@ use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::format::{DATA_START, PAGE, UNFINISHED_UNDO, WITH_TIMES, align_up};
 use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
+use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::{BLOCK_ALIGN, Options};
@@ -65,6 +66,16 @@ pub enum Only {
     Cut,
     /// Drop the groups that need corrupt data.
     DropGroups,
+    /// Replace corrupt entries and snapshots in a log that opens.
+    Copies,
+}
+
+/// Bytes that a higher layer has reconstructed for a segment's file.
+#[derive(Debug)]
+pub(crate) struct FilePatch {
+    pub(crate) file: String,
+    pub(crate) offset: u64,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// The corruption of a log, and the steps that restore its files.
@@ -175,7 +186,7 @@ impl Diagnosis {
                 None if is_intact && round == 0 => restorer.first_round(&self.disk, &backups)?,
                 None => restorer.next_round(&backups, is_intact)?,
                 Some(Only::Footers) => restorer.footers()?,
-                Some(Only::Superblock | Only::Cut | Only::DropGroups) => {}
+                Some(Only::Superblock | Only::Cut | Only::DropGroups | Only::Copies) => {}
             }
             if self.steps == before {
                 break;
@@ -231,6 +242,20 @@ impl Diagnosis {
         self.overlay.set_superblock(self.superblock);
         self.problems_left = damage_under(&self.overlay.as_disk(), &self.superblock)?;
         Ok(())
+    }
+
+    /// Adds the patches to the steps if the log then verifies. Returns whether it does.
+    pub(crate) fn try_patches(&mut self, patches: Vec<FilePatch>) -> Result<bool> {
+        let mut overlay = self.overlay.clone();
+        for FilePatch { file, offset, bytes } in patches {
+            overlay.patch(&file, Patch { offset, bytes });
+        }
+        if !damage_under(&overlay.as_disk(), &self.superblock)?.is_empty() {
+            return Ok(false);
+        }
+        self.overlay = overlay;
+        self.problems_left.clear();
+        Ok(true)
     }
 
     fn has_problem_before(&self, segment: SegmentId) -> bool {

@@ -42,6 +42,7 @@ mod replica_files;
 mod restore_bytes;
 mod salvage;
 mod set_aside;
+mod space;
 mod undo;
 mod undo_dir;
 
@@ -61,6 +62,7 @@ use crate::wal::segment::{Segment, SpacePool, SuperblockFile, clear_footer};
 
 #[doc(hidden)]
 pub use consent::Consent;
+pub(crate) use diagnosis::FilePatch;
 #[doc(hidden)]
 pub use diagnosis::{Diagnosis, Only, Request};
 #[doc(hidden)]
@@ -69,7 +71,6 @@ pub use loss::Loss;
 pub(crate) use new_segments::NewSegments;
 pub use offline::OfflineLog;
 pub use repaired::Repaired;
-pub(crate) use repaired::Saved;
 pub(crate) use repairing::Repairing;
 use repairing::{create_superblock, update_superblock};
 #[doc(hidden)]
@@ -77,6 +78,8 @@ pub use restore_bytes::{FileAction, FileStep};
 #[doc(hidden)]
 pub use salvage::Salvage;
 pub use set_aside::LogFiles;
+#[doc(hidden)]
+pub use space::SpaceNeeded;
 #[doc(hidden)]
 pub use undo::undo_with;
 pub use undo::{Undone, undo};

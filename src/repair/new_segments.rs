@@ -37,14 +37,26 @@ pub(super) struct Layout {
     pub(super) after: Predecessor,
 }
 
+/// Whether the segments are written, or only laid out to learn their size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Write,
+    Measure,
+}
+
 /// The new segments, under temporary names. Dropping this value removes them.
 #[derive(Debug)]
 pub(crate) struct NewSegments {
     disk: Arc<dyn Disk>,
+    mode: Mode,
     superblock: Superblock,
     layout: Layout,
     names: Vec<String>,
-    current: Option<(Arc<dyn File>, Generation)>,
+    current: Option<Generation>,
+    /// The file of `current`.
+    file: Option<Arc<dyn File>>,
+    /// The total length of the files.
+    bytes: u64,
     /// The last block so far.
     last: Predecessor,
 }
@@ -54,8 +66,30 @@ fn temporary(name: &str) -> String {
 }
 
 impl NewSegments {
-    pub(super) fn new(disk: Arc<dyn Disk>, superblock: Superblock, layout: Layout) -> NewSegments {
-        NewSegments { disk, superblock, layout, names: Vec::new(), current: None, last: layout.after }
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        mode: Mode,
+        superblock: Superblock,
+        layout: Layout,
+    ) -> NewSegments {
+        NewSegments {
+            disk,
+            mode,
+            superblock,
+            layout,
+            names: Vec::new(),
+            current: None,
+            file: None,
+            bytes: 0,
+            last: layout.after,
+        }
+    }
+
+    /// Ends a measurement. Returns the total length of the files.
+    pub(crate) fn into_size(mut self) -> Result<u64> {
+        debug_assert_eq!(self.mode, Mode::Measure);
+        self.write_block(&[])?;
+        Ok(self.bytes)
     }
 
     /// The timestamp for a record whose own is unknown; `None` if the log's format has none.
@@ -87,8 +121,8 @@ impl NewSegments {
     fn write_block(&mut self, records: &[u8]) -> Result<()> {
         let lsn = self.last.end;
         let len = align_up((BLOCK_HEADER + records.len()) as u64, self.layout.block_align.into());
-        let (file, generation) = match self.current.clone() {
-            Some((file, it)) if lsn.since(it.first_lsn) + len <= it.capacity => (file, it),
+        let generation = match self.current {
+            Some(it) if lsn.since(it.first_lsn) + len <= it.capacity => it,
             _ => self.begin_segment(len)?,
         };
         let identity = generation.identity();
@@ -106,14 +140,16 @@ impl NewSegments {
         let encoded = header.encode(&identity);
         start.copy_from_slice(&encoded);
         block.resize(in_memory(len), 0);
-        write_all_at(&*file, &block, DATA_START + lsn.since(generation.first_lsn))
-            .map_err(self.failed("write"))?;
+        if let Some(file) = &self.file {
+            write_all_at(&**file, &block, DATA_START + lsn.since(generation.first_lsn))
+                .map_err(self.failed("write"))?;
+        }
         self.last =
             Predecessor { id: generation.id, end: lsn.plus(len), digest: BlockHeader::digest(&encoded) };
         Ok(())
     }
 
-    fn begin_segment(&mut self, first_block: u64) -> Result<(Arc<dyn File>, Generation)> {
+    fn begin_segment(&mut self, first_block: u64) -> Result<Generation> {
         self.sync_current()?;
         let generation = Generation {
             version: self.superblock.version,
@@ -127,6 +163,11 @@ impl NewSegments {
             before: None,
             shrunk: None,
         };
+        self.current = Some(generation);
+        self.bytes += generation.file_len();
+        if self.mode == Mode::Measure {
+            return Ok(generation);
+        }
         let Generation { id, first_lsn, salt, uuid, .. } = generation;
         let header = SegmentHeader { id, first_lsn, salt, predecessor: Some(self.last), durable: first_lsn };
         let name = file_name(id, first_lsn);
@@ -137,12 +178,12 @@ impl NewSegments {
         file.set_len(generation.file_len()).map_err(self.failed("extend"))?;
         write_all_at(&*file, &generation.encode(), 0).map_err(self.failed("write"))?;
         write_all_at(&*file, &header.encode(uuid), PAGE as u64).map_err(self.failed("write"))?;
-        self.current = Some((Arc::clone(&file), generation));
-        Ok((file, generation))
+        self.file = Some(file);
+        Ok(generation)
     }
 
     fn sync_current(&self) -> Result<()> {
-        self.current.as_ref().map_or(Ok(()), |(file, _)| file.sync_all().map_err(self.failed("fsync")))
+        self.file.as_ref().map_or(Ok(()), |file| file.sync_all().map_err(self.failed("fsync")))
     }
 
     fn failed(&self, op: &'static str) -> impl FnOnce(std::io::Error) -> Error + use<> {
@@ -173,7 +214,7 @@ impl NewSegments {
     /// Gives the segments their names, after `commit` has recorded them in the superblock. From
     /// that call on the files stay, even after an error.
     pub(super) fn install(mut self, commit: impl FnOnce(&NewSegments) -> Result<()>) -> Result<()> {
-        self.current = None;
+        self.file = None;
         let names = std::mem::take(&mut self.names);
         commit(&self)?;
         for name in &names {

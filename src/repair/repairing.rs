@@ -7,11 +7,14 @@
 use std::sync::Arc;
 
 use super::diagnosis::{Diagnosis, Only};
-use super::new_segments::NewSegments;
+use super::new_segments::{Mode, NewSegments};
 use super::offline::OfflineLog;
 use super::repaired::{Repaired, Saved};
 use super::salvage::Salvage;
-use super::undo_dir::{Layer, Selection, UNFINISHED_LOSS, copy, copy_to_undo_dir, create_empty};
+use super::space::{SpaceNeeded, size_of_copy};
+use super::undo_dir::{
+    Layer, Selection, UNFINISHED_LOSS, copy, copy_to_undo_dir, create_empty, files_of, size_of_copies,
+};
 use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
@@ -67,11 +70,7 @@ impl Diagnosis {
             // The plan was made as if the blocks that a failover saved were in their segments.
             restore_blocks(disk, &self.superblock())?;
         }
-        let is_kept = |name: &&str| {
-            !self.overlay().changes(name)
-                && parse_file_name(name).is_some_and(|(id, _)| id >= self.superblock().oldest)
-        };
-        let untouched: Vec<&str> = untouched.iter().map(String::as_str).filter(is_kept).collect();
+        let untouched = self.left_alone(untouched);
         let selection = Selection {
             untouched: &untouched,
             corrupt: &self.corrupt_files(),
@@ -84,6 +83,47 @@ impl Diagnosis {
         Ok(Repairing { diagnosis: self, dirs, log, undo_dir, done, oldest_before, has_superblock })
     }
 
+    /// Those of the `untouched` files that the steps neither change nor discard.
+    fn left_alone<'a>(&self, untouched: &'a [String]) -> Vec<&'a str> {
+        let is_left = |name: &&str| match parse_file_name(name) {
+            Some((id, _)) => id >= self.superblock().oldest && !self.overlay().changes(name),
+            None => true,
+        };
+        untouched.iter().map(String::as_str).filter(is_left).collect()
+    }
+
+    /// The space that [`Diagnosis::save`] needs.
+    pub(crate) fn size_of_copies(&self, untouched: &[String], layers: &[Layer]) -> Result<u64> {
+        size_of_copies(self.real_disk(), &self.left_alone(untouched), layers)
+    }
+
+    /// The space that [`Repairing::restore_files`] needs for the files of backups.
+    pub(crate) fn size_of_restored_files(&self) -> Result<u64> {
+        let mut added = 0;
+        let mut peak = 0;
+        for (name, source) in self.overlay().substitutes() {
+            added += size_of_copy(&source.disk, &source.name)?;
+            peak = added.max(peak);
+            added = added.saturating_sub(size_of_copy(self.real_disk(), name)?);
+        }
+        Ok(peak)
+    }
+
+    /// Segments that are only laid out, to learn their size.
+    pub(crate) fn measured_segments(&self) -> Result<NewSegments> {
+        Ok(NewSegments::new(Arc::clone(self.real_disk()), Mode::Measure, self.superblock(), self.layout()?))
+    }
+
+    /// Fails unless the space is free.
+    pub(crate) fn check_space(&self, needed: SpaceNeeded, undo_dir: Option<&Arc<dyn Disk>>) -> Result<()> {
+        needed.check(self.real_disk(), undo_dir)
+    }
+
+    /// The files of a higher layer, for a repair that leaves them all untouched.
+    pub(crate) fn files_of(&self, layer: &Layer) -> Result<Vec<String>> {
+        files_of(self.real_disk(), layer)
+    }
+
     /// The intact, sealed segments with a valid footer, up to the first corruption. They are never
     /// written again, and only a rewrite removes them.
     pub(crate) fn untouched_files(&self) -> Result<Vec<String>> {
@@ -92,7 +132,8 @@ impl Diagnosis {
             |segment: &&SegmentReader| !self.problems_left().iter().any(|c| c.file == segment.path());
         let sealed = view.segments().split_last().map_or(&[][..], |(_, sealed)| sealed);
         let mut kept: Vec<_> = sealed.iter().filter(is_intact).collect();
-        if self.request().only != Some(Only::DropGroups) && !self.problems_left().is_empty() {
+        let only_edits = matches!(self.request().only, Some(Only::DropGroups | Only::Copies));
+        if !only_edits && !self.problems_left().is_empty() {
             // A truncation rewrites the last segment that it keeps.
             kept = sealed.iter().take_while(is_intact).collect();
             kept.truncate(self.chain()?.segments.iter().skip(1).take_while(|next| !next.follows_gap).count());
@@ -224,7 +265,7 @@ impl Repairing<'_> {
 
     pub(crate) fn new_segments(&self) -> Result<NewSegments> {
         let primary = self.dirs.at(Side::Primary);
-        Ok(NewSegments::new(primary, self.diagnosis.superblock(), self.diagnosis.layout()?))
+        Ok(NewSegments::new(primary, Mode::Write, self.diagnosis.superblock(), self.diagnosis.layout()?))
     }
 
     /// Makes the log consist of these segments, which must be finished.

@@ -23,10 +23,11 @@ use std::sync::Arc;
 use crc32fast::Hasher;
 
 use super::replica_files;
+use super::space::size_of_copy;
 use crate::error::{Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME;
-use crate::format::{TEMPORARY, crc32};
+use crate::format::{PAGE, TEMPORARY, align_up, crc32};
 use crate::io::{
     Access, Dirs, Disk, File, PIECE, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
@@ -93,7 +94,8 @@ impl Layer {
 /// The exceptions from the files that a repair saves.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Selection<'a> {
-    /// Files that are not copied, because nothing writes to them again.
+    /// Files that are not copied, because nothing writes to them again. Those of a layer begin with
+    /// its directory.
     pub(super) untouched: &'a [&'a str],
     /// Files that are copied even if they look foreign.
     pub(super) corrupt: &'a [&'a str],
@@ -150,12 +152,51 @@ pub(super) fn copy_to_undo_dir(
     selection: Selection<'_>,
     directories: &[Layer],
 ) -> Result<(Arc<dyn Disk>, Vec<String>)> {
-    let identity = replica_files::directory(disk)?.map(|_| replica_files::layer());
-    let directories: &[Layer] = &directories.iter().cloned().chain(identity).collect::<Vec<_>>();
+    let directories = &with_identity(disk, directories)?;
     let undo_dir =
         undo_dir.map_or_else(|| fresh_undo_dir(disk, directories), |given| Ok(Arc::clone(given)))?;
     let copied = save(disk, &undo_dir, uuid, selection, directories)?;
     Ok((undo_dir, copied))
+}
+
+fn with_identity(disk: &Arc<dyn Disk>, layers: &[Layer]) -> Result<Vec<Layer>> {
+    let identity = replica_files::directory(disk)?.map(|_| replica_files::layer());
+    Ok(layers.iter().cloned().chain(identity).collect())
+}
+
+fn path_in(directory: Option<&str>, name: &str) -> String {
+    match directory {
+        None => name.to_owned(),
+        Some(directory) => format!("{directory}/{name}"),
+    }
+}
+
+/// The files of a layer, as [`Selection::untouched`] names them.
+pub(super) fn files_of(disk: &Arc<dyn Disk>, layer: &Layer) -> Result<Vec<String>> {
+    let directory = Some(layer.directory.as_str());
+    let Some(from) = existing(disk, directory)? else { return Ok(Vec::new()) };
+    Ok(names(&*from)?.iter().map(|name| path_in(directory, name)).collect())
+}
+
+/// The space that [`copy_to_undo_dir`] needs.
+pub(super) fn size_of_copies(disk: &Arc<dyn Disk>, untouched: &[&str], layers: &[Layer]) -> Result<u64> {
+    /// More than the manifest takes for a file, apart from its name.
+    const MANIFEST_LINE: usize = 64;
+    let layers = with_identity(disk, layers)?;
+    let mut copies = 0;
+    let mut manifest = PAGE;
+    for layer in std::iter::once(None).chain(layers.iter().map(Some)) {
+        let directory = layer.map(|layer| layer.directory.as_str());
+        let Some(from) = existing(disk, directory)? else { continue };
+        for name in names(&*from)?.iter().filter(|name| is_ours(layer, name)) {
+            let path = path_in(directory, name);
+            manifest += MANIFEST_LINE + path.len();
+            if !untouched.contains(&path.as_str()) {
+                copies += size_of_copy(&from, name)?;
+            }
+        }
+    }
+    Ok(copies + align_up(manifest as u64, PAGE as u64))
 }
 
 /// The search for undo directories stops after this many consecutive unused numbers.
@@ -216,10 +257,7 @@ pub(super) fn save(
 
 impl Entry {
     pub(super) fn path(&self) -> String {
-        match &self.directory {
-            None => self.name.clone(),
-            Some(directory) => format!("{directory}/{}", self.name),
-        }
+        path_in(self.directory.as_deref(), &self.name)
     }
 }
 
@@ -254,7 +292,7 @@ fn copy_all(
             if layer.is_none() && !is_corrupt && is_foreign(&from, &name, manifest.uuid)? {
                 continue;
             }
-            let copied = directory.is_some() || !selection.untouched.contains(&name.as_str());
+            let copied = !selection.untouched.contains(&path_in(directory.as_deref(), &name).as_str());
             if copied {
                 // Record the name before copying, so that a partial copy is removed on failure too.
                 begun.push((directory.clone(), name.clone()));

@@ -9,29 +9,27 @@
 //! | a segment's header pages, or a missing segment | unknown | refused |
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem, Result as LogResult};
+use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::groups::error::Result;
+use crate::groups::replay::of_segments;
 use crate::groups::summary::SegmentSummary;
-use crate::io::Disk;
+use crate::repair::Diagnosis;
 use crate::{LogView, SegmentReader};
 
-/// Returns a view of the log, and its corrupt segments. Fails unless each corrupt segment has a
-/// valid footer.
-pub(super) fn damaged_segments(
-    disk: &Arc<dyn Disk>,
-    view: LogResult<LogView>,
-    problems: &[Corruption],
-) -> Result<(LogView, Vec<SegmentReader>)> {
-    let view = match view {
-        Ok(view) => view,
+/// Fails unless the log opens, and each corrupt segment has a valid footer.
+pub(super) fn check(diagnosis: &Diagnosis) -> Result<()> {
+    let disk = diagnosis.disk();
+    let view = match LogView::open_damaged_on(&disk) {
+        Ok(view) => view.with_codecs_of(&diagnosis.request().options),
         // Without a superblock not even the identity of the log is known.
         Err(LogError::Corruption(c)) if c.reason != CorruptionReason::Superblock => {
             return refuse(&c.file, RepairProblem::BrokenChain);
         }
         Err(e) => return Err(e.into()),
     };
+    // Without its key, a footer would count as missing, and its corruption as unattributable.
+    view.check_keys()?;
     let path = |segment: &SegmentReader| disk.path().join(segment.file_name());
     let newest: Option<PathBuf> = view.segments().last().map(path);
     // Corruption that makes open fail is never in a segment with a valid footer, because open does
@@ -39,18 +37,16 @@ pub(super) fn damaged_segments(
     if let Some(c) = view.damage() {
         return refuse(&c.file, problem_of(c, newest.as_deref()));
     }
-    let mut damaged: Vec<SegmentReader> = Vec::new();
-    for problem in problems {
+    for problem in diagnosis.problems_left() {
         let segment = view.segments().iter().find(|s| path(s) == problem.file && newest != Some(path(s)));
-        match segment {
-            Some(s) if problem.reason != CorruptionReason::Footer && has_good_footer(s) => {
-                damaged.push(s.clone());
-            }
-            _ => return refuse(&problem.file, problem_of(problem, newest.as_deref())),
+        if problem.reason == CorruptionReason::Footer || !segment.is_some_and(has_good_footer) {
+            return refuse(&problem.file, problem_of(problem, newest.as_deref()));
         }
     }
-    damaged.dedup_by_key(|s| s.id());
-    Ok((view, damaged))
+    for (id, group) in of_segments(view.segments())? {
+        group.verify_complete(id)?;
+    }
+    Ok(())
 }
 
 fn has_good_footer(segment: &SegmentReader) -> bool {
@@ -70,6 +66,6 @@ fn problem_of(c: &Corruption, newest: Option<&Path>) -> RepairProblem {
     }
 }
 
-fn refuse<T>(path: &Path, problem: RepairProblem) -> Result<T> {
+fn refuse(path: &Path, problem: RepairProblem) -> Result<()> {
     Err(LogError::Repair { path: path.to_owned(), problem }.into())
 }

@@ -7,18 +7,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::common_history::{Comparison, SourceTerms, compare};
-use super::copy::Wanted;
-use super::lost_entries::is_readable;
-use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, extend_ranges};
+use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, Wanted, extend_ranges};
 use super::remains::{Doubts, RemainingGroup, Remains};
 use super::runs::{Origin, Run, Runs, Slot};
-use super::source::{EntryCopy, NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
+use super::source::{EntryCopy, NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup, is_readable};
 use crate::groups::error::{Error, Result};
 use crate::groups::field::Field;
 use crate::groups::position::Position;
 use crate::groups::state::{Root, Start, State};
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
+use crate::repair::FilePatch;
 use crate::{LogView, Lsn, SegmentId};
 
 /// The log under repair, and its sources.
@@ -37,7 +36,8 @@ pub(crate) struct Draft {
     doubts: Doubts,
     root: Root,
     runs: Runs,
-    /// The payloads of the entries that come from a source, including discarded ones.
+    /// The copies that replace corrupt entries. Missing entries are read from their source when
+    /// they are written, because nothing limits their number.
     copies: BTreeMap<u64, EntryCopy>,
     /// For these indexes, a source shows that the entry follows the one before it.
     confirmed: Vec<Range<u64>>,
@@ -59,7 +59,7 @@ impl Draft {
             let (term, (segment, lsn)) =
                 known.ok_or_else(|| Error::internal("an entry has no term or no segment"))?;
             let is_corrupt = cx.corrupt.binary_search(&segment.id()).is_ok()
-                && !is_readable(segment, lsn, (id, index, term))?;
+                && !is_readable(segment, lsn, id, Position { index, term })?;
             let origin = if is_corrupt || contents.tombstone(index).is_some() {
                 Origin::Unreadable
             } else {
@@ -324,8 +324,8 @@ impl Draft {
                 continue;
             };
             self.runs.remove(index..index + 1);
-            if let Some(copy) = theirs.read(Position { index, term }) {
-                self.copies.insert(index, copy);
+            self.copies.remove(&index);
+            if theirs.read(Position { index, term }).is_some() {
                 self.runs
                     .set(index, Slot { term, origin: Origin::Source(number), epoch: usize::MAX - number });
             }
@@ -383,13 +383,12 @@ impl Draft {
         };
         let read = |index| {
             let term = theirs.contents.term(index)?;
-            Some((index, term, theirs.read(Position { index, term })?))
+            theirs.read(Position { index, term }).map(|_| Position { index, term })
         };
-        let Some(copies) = (at.index + 1..=before.index).map(read).collect::<Option<Vec<_>>>() else {
+        let Some(entries) = (at.index + 1..=before.index).map(read).collect::<Option<Vec<_>>>() else {
             return false;
         };
-        for (index, term, copy) in copies {
-            self.copies.insert(index, copy);
+        for Position { index, term } in entries {
             self.runs.set(index, Slot { term, origin: Origin::Source(number), epoch: usize::MAX - number });
         }
         self.confirmed.push(at.index + 1..before.index + 2);
@@ -439,7 +438,7 @@ impl Draft {
         outline.outdated_entries = outdated.filter(|outdated| !outdated.is_empty());
     }
 
-    pub(super) fn outline(&self) -> &GroupOutline {
+    pub(crate) fn outline(&self) -> &GroupOutline {
         &self.outline
     }
 
@@ -453,6 +452,17 @@ impl Draft {
 
     pub(super) fn copy(&self, index: u64) -> Option<&EntryCopy> {
         self.copies.get(&index)
+    }
+
+    /// The original bytes of the corrupt entries, as far as their copies determine them.
+    pub(super) fn patches(&self, view: &LogView) -> Vec<FilePatch> {
+        let found = self.found(view);
+        self.copies.iter().filter_map(|(index, copy)| found.patch_from(*index, copy)).collect()
+    }
+
+    /// Whether the group differs from its plan even if all corrupt bytes are restored.
+    pub(super) fn needs_more_than_patches(&self) -> bool {
+        self.root != self.contents.root || self.contents.live_tombstones().next().is_some()
     }
 }
 

@@ -35,6 +35,8 @@ pub struct GroupSteps {
     log_key_outline: KeyOutline,
     gaps: Vec<Range<Lsn>>,
     has_corrupt_segment: bool,
+    /// Whether the corrupt entries are restored in place.
+    is_patched: bool,
     opens: bool,
     other_records: usize,
     has_archiver: bool,
@@ -62,7 +64,7 @@ impl GroupSteps {
         let gaps = remains.gaps.clone();
         let cx = Context { view: &view, sources: &sources, gaps: &gaps, corrupt: &corrupt };
         let adopted = adopt_lost_groups(&mut remains, protocol, cx);
-        // A host's replicas take new ids instead, and a restricted repair only drops groups.
+        // A host's replicas take new ids instead, and no restricted repair truncates a group.
         let marks_groups = request.only.is_none() && !diagnosis.is_of_host()?;
         let mut drafts = Vec::new();
         for (id, group) in remains.groups {
@@ -95,6 +97,7 @@ impl GroupSteps {
             log_key_outline: KeyOutline::of(&remains.log_keys, remains.log_keys_below),
             log_keys: remains.log_keys,
             has_corrupt_segment: !problems.is_empty(),
+            is_patched: false,
             opens: gaps.is_empty() && !remains.has_unreadable_metadata && problems.iter().all(is_accepted),
             other_records: view.segments().iter().map(|segment| other_records(segment).count()).sum(),
             has_archiver: crate::io::names(&*diagnosis.disk())?.iter().any(|name| name == ARCHIVER),
@@ -132,7 +135,39 @@ impl GroupSteps {
     /// corrupt bytes or cannot be brought to the planned state.
     #[must_use]
     pub fn needs_rewrite(&self) -> bool {
-        self.has_corrupt_segment || !self.opens || !self.drafts.iter().all(|draft| can_edit(draft.outline()))
+        self.has_corrupt_segment || !self.can_edit_all()
+    }
+
+    /// Whether the log opens, and ordinary writes can bring all groups to their planned state.
+    pub(super) fn can_edit_all(&self) -> bool {
+        self.opens && self.drafts.iter().all(|draft| can_edit(draft.outline()))
+    }
+
+    /// Restores the corrupt entries in place, if that leaves no corrupt byte. Then only their own
+    /// segments change, and no record moves.
+    pub(super) fn try_patches(&mut self, diagnosis: &mut Diagnosis) -> Result<()> {
+        if !self.has_corrupt_segment || !self.can_edit_all() || self.loses_content() {
+            return Ok(());
+        }
+        let patches: Vec<_> = self.drafts.iter().flat_map(|draft| draft.patches(&self.view)).collect();
+        if !patches.is_empty() && diagnosis.try_patches(patches)? {
+            self.has_corrupt_segment = false;
+            self.is_patched = true;
+        }
+        Ok(())
+    }
+
+    /// Whether the patches are the whole repair, so that the log need not be opened.
+    pub(super) fn needs_only_patches(&self) -> bool {
+        let needs_more =
+            |draft: &Draft| draft.needs_more_than_patches() || draft.outline().new_snapshot().is_some();
+        self.is_patched && !self.drafts.iter().any(needs_more)
+    }
+
+    /// Whether anything but the groups depends on the LSNs of the records.
+    #[must_use]
+    pub fn has_other_users(&self) -> bool {
+        self.other_records > 0 || self.has_archiver
     }
 
     /// The number of records that belong to no group. A rewrite changes their LSNs.
@@ -171,7 +206,11 @@ impl GroupSteps {
         self.has_source_changed
     }
 
-    pub(super) fn drafts(&self) -> &[Draft] {
+    pub(super) fn sources(&self) -> &[SourceLog] {
+        &self.sources
+    }
+
+    pub(crate) fn drafts(&self) -> &[Draft] {
         &self.drafts
     }
 
@@ -319,9 +358,9 @@ fn plan_group(
     let needs_file = protocol.examine(draft, cx)?;
     draft.copy_from_sources(cx);
     match only {
-        Some(_) if needs_file || !draft.holes().is_empty() => draft.drop_group(),
-        Some(_) => {}
-        None => protocol.settle(draft, cx)?,
+        Some(Only::DropGroups) if needs_file || !draft.holes().is_empty() => draft.drop_group(),
+        Some(Only::DropGroups) => {}
+        _ => protocol.settle(draft, cx)?,
     }
     draft.finish(cx, protocol.first_uncertain(draft));
     Ok(())

@@ -15,31 +15,22 @@
 //! loses nothing. **Without a valid footer, repair does not guess**: the unreadable data could
 //! belong to any group, so [`DropPlan::of`] refuses and names the alternatives.
 //!
-//! ```text
-//!  DropPlan::of ──> what would be dropped; nothing is changed
-//!     |
-//!   apply:  lock ── check again ── copies and manifest, synced ── open, lock held ── one record a group: removed ── close
-//!           \____________ the log as it was ___________________________________/ \_ some or all of the groups dropped _/
-//! ```
+//! Groups are removed with the same record that
+//! [`WriteBatch::remove_group`](super::WriteBatch::remove_group) writes. The corrupt bytes stay:
+//! `verify` reports them until a purge releases the segment, and relocation reads only live
+//! records. An interrupted repair can be run again, and [`undo`](crate::repair::undo) restores
+//! every byte.
 //!
-//! The log is opened as a plain WAL, so that no entry of a dropped group has to be read. Groups are
-//! removed with the same record that [`WriteBatch::remove_group`](super::WriteBatch::remove_group)
-//! writes. The corrupt bytes stay: `verify` reports them until a purge releases the segment, and
-//! relocation reads only live records. An interrupted repair can be run again, and
-//! [`undo`](crate::repair::undo) restores every byte.
-//!
-//! `seawall repair` does not choose between these two. Its plan is in `plan`, which also handles a
+//! Both are restricted forms of the plan of `seawall repair`, which is in `plan` and also handles a
 //! log with gaps: `remains` replays what is left, `group_steps` decides for each group, and `write`
 //! stores the result.
 
 mod affected_groups;
 mod common_history;
 mod consumers;
-mod copy;
-pub(super) mod damage;
 pub(super) mod draft;
+pub(super) mod front;
 mod group_steps;
-mod lost_entries;
 mod outline;
 mod plan;
 mod remains;
@@ -52,23 +43,22 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::error::Result;
+use super::error::{Error, Result};
 use crate::error::Corruption;
 #[cfg(doc)]
 use crate::error::Error as LogError;
 use crate::io::Disk;
-use crate::repair::{OfflineLog, Repaired};
+use crate::repair::Repaired;
 use crate::{Lsn, Options};
-use damage::Damage;
+use front::Front;
 
 #[doc(hidden)]
 pub use crate::repair::Consent;
-pub use copy::{CopyPlan, Wanted};
 #[doc(hidden)]
 pub use group_steps::GroupSteps;
-pub use lost_entries::LostEntries;
 #[doc(hidden)]
 pub use outline::{AuxiliaryOutline, GroupOutline, KeyOutline, NewSnapshot, ReplicaOutline};
+pub use outline::{LostEntries, Wanted};
 #[doc(hidden)]
 pub use plan::RepairPlan;
 #[doc(hidden)]
@@ -76,10 +66,52 @@ pub use rules::{GroupProblem, Rules};
 #[doc(hidden)]
 pub use source::SourceLimit;
 
+/// A plan for copying entries from another log. Creating it changes nothing.
+#[derive(Debug)]
+pub struct CopyPlan(Front);
+
+impl CopyPlan {
+    /// Finds the unreadable entries of the log in `disk`, and looks for each in `source`: another
+    /// member's directory, which may be in use or corrupt elsewhere, or a backup. Takes no lock.
+    /// Uses the owner and the codecs of `options`.
+    ///
+    /// # Errors
+    /// As [`DropPlan::of`] if the log does not open, or if `source` has no log.
+    pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &Options) -> Result<CopyPlan> {
+        Front::copying(disk, source, options, Rules::of_plain_groups).map(CopyPlan)
+    }
+
+    /// The unreadable entries, by ascending group and index.
+    #[must_use]
+    pub fn entries(&self) -> &[Wanted] {
+        self.0.entries()
+    }
+
+    /// Leaves the corrupt segments in the log, for example because an archiver has not uploaded
+    /// all that a purge would free.
+    #[must_use]
+    pub fn keep_segments(self) -> Self {
+        CopyPlan(self.0.keep_segments())
+    }
+
+    /// Performs the repair: saves undo copies, as [`DropPlan::apply`] does, and replaces the
+    /// entries that have a copy. If every unreadable entry has one and all records of the log
+    /// belong to groups, no corrupt byte remains: the entries are restored in place, or else their
+    /// segments are purged.
+    ///
+    /// # Errors
+    /// As [`DropPlan::apply`].
+    pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
+        self.0.apply(undo_dir)
+    }
+}
+
 /// A plan for dropping groups. Creating it changes nothing.
 #[derive(Debug)]
 pub struct DropPlan {
-    damage: Damage,
+    front: Front,
+    indexes: BTreeMap<u64, Range<u64>>,
+    dropped: BTreeMap<u64, Vec<LostEntries>>,
 }
 
 impl DropPlan {
@@ -87,49 +119,58 @@ impl DropPlan {
     /// lock and changes nothing. Uses the owner and the codecs of `options`.
     ///
     /// # Errors
-    /// [`Error::Log`](super::Error::Log) with [`LogError::Repair`] when the affected groups cannot
+    /// [`Error::Log`] with [`LogError::Repair`] when the affected groups cannot
     /// be determined; its problem gives the reason and the alternatives. With `Corruption` when
     /// both superblock slots are corrupt. With `Io` when a read fails: copy the directory to a
-    /// healthy device, and repair the copy. [`Error::Incomplete`](super::Error::Incomplete) when a
+    /// healthy device, and repair the copy. [`Error::Incomplete`] when a
     /// group's records are missing rather than corrupt, as after a truncation;
-    /// [`Error::Content`](super::Error::Content).
+    /// [`Error::Content`].
     pub fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<DropPlan> {
-        Ok(DropPlan { damage: Damage::of(disk, options)? })
+        let mut indexes = BTreeMap::new();
+        let mut dropped = BTreeMap::new();
+        let front = Front::dropping::<Error>(disk, options, Rules::of_plain_groups, |outline, _| {
+            indexes.insert(outline.group, outline.found.clone());
+            if outline.kept.is_none() {
+                dropped.insert(outline.group, outline.unreadable_runs());
+            }
+            Ok(())
+        })?;
+        Ok(DropPlan { front, indexes, dropped })
     }
 
     /// Whether no group would be dropped, because no live entry is corrupt.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.damage.lost.is_empty()
+        self.dropped.is_empty()
     }
 
     /// The indexes of a group's entries, readable or not; `None` if the group does not exist.
     #[must_use]
     pub fn indexes(&self, group: u64) -> Option<Range<u64>> {
-        self.damage.groups.get(&group).map(|contents| contents.first_index()..contents.end_index())
+        self.indexes.get(&group).cloned()
     }
 
     /// The end of the log. Dropping groups keeps the records after the corruption.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
-        self.damage.view.end_lsn()
+        self.front.end_lsn()
     }
 
     /// The corruption that was found.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
-        &self.damage.problems
+        self.front.problems()
     }
 
     /// The groups that would be dropped, with their unreadable entries, ascending.
     #[must_use]
     pub fn dropped(&self) -> &BTreeMap<u64, Vec<LostEntries>> {
-        &self.damage.lost
+        &self.dropped
     }
 
     /// The groups that would be kept intact, ascending.
     pub fn survivors(&self) -> impl Iterator<Item = u64> + '_ {
-        self.damage.groups.keys().copied().filter(|id| !self.damage.lost.contains_key(id))
+        self.indexes.keys().copied().filter(|id| !self.dropped.contains_key(id))
     }
 
     /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new
@@ -139,15 +180,11 @@ impl DropPlan {
     ///
     /// # Errors
     /// [`LogError::Locked`] while a writer has the log open. [`LogError::Repair`] when the log has
-    /// changed since the plan was made or `undo_dir` is in use; nothing was changed.
+    /// changed since the plan was made, `undo_dir` is in use, or the undo copies do not fit;
+    /// nothing was changed.
     /// [`LogError::Io`]: run the repair again, or undo it. Nothing was changed if the copies were
     /// not yet complete.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
-        let log = OfflineLog::lock(&self.damage.disk)?;
-        let again = Damage::of(&self.damage.disk, &self.damage.options)?;
-        if !again.is_same(&self.damage) {
-            return Err(again.changed().into());
-        }
-        again.drop_groups(log, undo_dir, &[], again.lost.keys().copied())
+        self.front.apply(undo_dir)
     }
 }

@@ -2,9 +2,33 @@
 
 use std::ops::Range;
 
-use super::copy::Wanted;
 use crate::error::CorruptionReason;
 use crate::groups::position::Position;
+
+/// An unreadable entry or snapshot, and whether the repair's source log (another member's, or a
+/// backup) has a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Wanted {
+    /// The group.
+    pub group: u64,
+    /// The index and term.
+    pub at: Position,
+    /// Why it cannot be copied; `None` if it can.
+    pub problem: Option<&'static str>,
+}
+
+/// Consecutive entries of one term that cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LostEntries {
+    /// The first index.
+    pub first: u64,
+    /// The last index.
+    pub last: u64,
+    /// The term of these entries.
+    pub term: u64,
+}
 
 /// Everything that a repair changes in one group, or cannot vouch for.
 #[derive(Clone, Debug, Default)]
@@ -108,6 +132,23 @@ pub enum NewSnapshot {
 }
 
 impl GroupOutline {
+    pub(super) fn new_snapshot(&self) -> Option<NewSnapshot> {
+        self.replica.as_ref()?.new_snapshot
+    }
+
+    /// The entries whose record is corrupt, ascending.
+    #[must_use]
+    pub fn unreadable_runs(&self) -> Vec<LostEntries> {
+        let mut runs: Vec<LostEntries> = Vec::new();
+        for Wanted { at: Position { index, term }, .. } in &self.unreadable {
+            match runs.last_mut() {
+                Some(run) if run.last + 1 == *index && run.term == *term => run.last = *index,
+                _ => runs.push(LostEntries { first: *index, last: *index, term: *term }),
+            }
+        }
+        runs
+    }
+
     /// Whether the group loses an entry or its state, or may have lost one.
     #[must_use]
     pub fn loses_acknowledged(&self) -> bool {
@@ -124,8 +165,7 @@ impl GroupOutline {
     /// Whether the group takes a snapshot of a source that may be of another cluster.
     #[must_use]
     pub fn has_unconfirmed_snapshot(&self) -> bool {
-        let new_snapshot = self.replica.as_ref().and_then(|replica| replica.new_snapshot);
-        matches!(new_snapshot, Some(NewSnapshot::Copied { is_confirmed: false, .. }))
+        matches!(self.new_snapshot(), Some(NewSnapshot::Copied { is_confirmed: false, .. }))
     }
 
     /// Whether the operator must accept the group's changes as a loss.
@@ -137,7 +177,7 @@ impl GroupOutline {
     /// Whether the repair leaves the group as it is.
     #[must_use]
     pub fn is_unchanged(&self) -> bool {
-        let has_new_snapshot = self.replica.as_ref().is_some_and(|replica| replica.new_snapshot.is_some());
+        let has_new_snapshot = self.new_snapshot().is_some();
         let has_changes = !(self.unreadable.is_empty() && self.copied.is_empty() && self.covered.is_empty());
         !(self.has_loss() || has_new_snapshot || has_changes)
     }

@@ -6,28 +6,54 @@
 //!     └── with groups:    replay across the gaps ── copy from the sources ── settle each group
 //! ```
 //!
+//! A log with groups gets rid of its corrupt bytes in the first of these ways that is possible:
+//!
+//! | way | possible if | undo copies | new files |
+//! |---|---|---|---|
+//! | patch | copies determine all corrupt bytes | the corrupt segments, and the newest | none |
+//! | rewrite | the space is free, or no purge is possible | all files | all live records |
+//! | purge | the log opens, and nothing is lost | all files | a few segments at a time |
+//!
 //! **Invariants.** A group, key or record that the plan does not name is unchanged. With
 //! [`Consent::Lossless`], nothing is discarded that the log could still need.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::damage::Damage;
+use super::draft::Draft;
 use super::group_steps::GroupSteps;
 use super::outline::GroupOutline;
 use super::rules::{GroupProblem, Rules};
-use super::write;
-use crate::error::{Error as LogError, RepairProblem};
+use super::{affected_groups, write};
+use crate::error::{Corruption, Error as LogError, RepairProblem};
+use crate::format::DATA_START;
 use crate::groups::error::{Error, Result};
 use crate::groups::log::GroupLog;
 use crate::groups::options::GroupOptions;
 use crate::io::Disk;
-use crate::repair::{Choice, Consent, Diagnosis, OfflineLog, Only, Plan, Repaired, Repairing, Salvage};
+use crate::repair::{
+    Choice, Consent, Diagnosis, Layer, OfflineLog, Only, Plan, Repaired, Repairing, Salvage, SpaceNeeded,
+};
 use crate::report::Cut;
-use crate::{LogView, Lsn, Options, verify_on};
+use crate::{LogView, Lsn, SegmentReader, verify_on};
 
 /// A source that is in use may release an entry or a snapshot while it is read.
 const SOURCE_READS: usize = 4;
+
+/// A purge fills one segment while the next one is being preallocated.
+const SEGMENTS_OF_PURGE: u64 = 2;
+
+/// How the corrupt bytes that remain in the files leave the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cleanup {
+    /// There are none, or they stay until the application frees their segments.
+    None,
+    Purge,
+    /// The live records are written into new segments of this total size.
+    Rewrite {
+        bytes: u64,
+    },
+}
 
 /// The steps that make a log open and verify. Creating the plan changes nothing.
 #[derive(Debug)]
@@ -39,6 +65,7 @@ pub struct RepairPlan {
     torn: Vec<Cut>,
     salvage: Option<Salvage>,
     groups: Option<GroupSteps>,
+    cleanup: Cleanup,
 }
 
 impl RepairPlan {
@@ -55,13 +82,14 @@ impl RepairPlan {
             torn: Vec::new(),
             salvage: None,
             groups: None,
+            cleanup: Cleanup::None,
         };
         let disk = plan.diagnosis.disk();
         let options = plan.diagnosis.request().options.clone();
         let only = plan.diagnosis.request().only;
         let is_corrupt = !plan.diagnosis.problems_left().is_empty();
         if only == Some(Only::DropGroups) {
-            Damage::of(&disk, &options)?;
+            affected_groups::check(&plan.diagnosis)?;
         }
         if let Some(Rules(protocol)) = &plan.rules {
             plan.group_problems = protocol.verify(&disk, &options)?;
@@ -90,13 +118,57 @@ impl RepairPlan {
 
     fn plan_groups(&mut self) -> Result<()> {
         let Some(Rules(protocol)) = &mut self.rules else { return Ok(()) };
-        for _ in 0..SOURCE_READS {
-            let steps = self.groups.insert(GroupSteps::of(&mut self.diagnosis, &mut **protocol)?);
+        let mut steps = GroupSteps::of(&mut self.diagnosis, &mut **protocol)?;
+        for _ in 1..SOURCE_READS {
             if !(steps.has_source_changed() && steps.loses_content()) {
                 break;
             }
+            steps = GroupSteps::of(&mut self.diagnosis, &mut **protocol)?;
+        }
+        let only = self.diagnosis.request().only;
+        if only == Some(Only::Copies) && !steps.opens() {
+            affected_groups::check(&self.diagnosis)?;
+        }
+        // A log with other users gets its copies by ordinary writes, which need as little space.
+        if !steps.has_other_users() {
+            steps.try_patches(&mut self.diagnosis)?;
+        }
+        let needs_cleanup = steps.needs_rewrite();
+        let can_purge = steps.can_edit_all() && !steps.loses_content() && steps.other_records() == 0;
+        self.cleanup = match only {
+            None if needs_cleanup => Cleanup::Rewrite { bytes: self.measure_rewrite(&steps)? },
+            Some(Only::Copies) if needs_cleanup && can_purge => Cleanup::Purge,
+            _ => Cleanup::None,
+        };
+        self.groups = Some(steps);
+        if self.rewrites() && can_purge && !self.has_loss() {
+            let needed = self.space_needed(Consent::Lossless)?;
+            if self.diagnosis.check_space(needed, None).is_err() && needed.log > self.size_of_purge()? {
+                self.cleanup = Cleanup::Purge;
+            }
         }
         Ok(())
+    }
+
+    fn measure_rewrite(&self, steps: &GroupSteps) -> Result<u64> {
+        let mut segments = self.diagnosis.measured_segments()?;
+        write::rewrite(steps, &self.diagnosis.request().options, &mut segments)?;
+        Ok(segments.into_size()?)
+    }
+
+    /// Leaves the segments with corrupt bytes in the log. For [`Only::Copies`].
+    pub(super) fn keep_segments(&mut self) {
+        debug_assert!(!self.rewrites());
+        self.cleanup = Cleanup::None;
+    }
+
+    /// The corruption in segments, in the superblock and in snapshots, and the tombstones.
+    pub fn corruption(&self) -> impl Iterator<Item = &Corruption> {
+        let of_groups = self.group_problems.iter().filter_map(|problem| match problem {
+            GroupProblem::Corrupt(corruption) => Some(&**corruption),
+            GroupProblem::Refused(_) => None,
+        });
+        self.diagnosis.problems().iter().chain(of_groups)
     }
 
     /// The corruption, and the steps that restore files.
@@ -141,14 +213,21 @@ impl RepairPlan {
         Ok(if is_discarded { Some(Lsn::ZERO..first(self.diagnosis.view()?)) } else { None })
     }
 
+    /// Whether the plan changes the groups only by dropping some.
     fn is_restricted(&self) -> bool {
-        self.diagnosis.request().only.is_some()
+        self.diagnosis.request().only == Some(Only::DropGroups)
     }
 
     /// Whether the live records are written into new segments.
     #[must_use]
     pub fn rewrites(&self) -> bool {
-        !self.is_restricted() && self.groups.as_ref().is_some_and(GroupSteps::needs_rewrite)
+        matches!(self.cleanup, Cleanup::Rewrite { .. })
+    }
+
+    /// Whether purges free the segments with corrupt bytes.
+    #[must_use]
+    pub fn purges(&self) -> bool {
+        self.cleanup == Cleanup::Purge
     }
 
     fn changed_groups(&self) -> impl Iterator<Item = &GroupOutline> {
@@ -161,10 +240,9 @@ impl RepairPlan {
     /// Whether any step needs [`Consent::Loss`].
     #[must_use]
     pub fn has_loss(&self) -> bool {
-        let has_other_users = |steps: &GroupSteps| steps.other_records() > 0 || steps.has_archiver();
         match &self.groups {
             Some(_) if self.is_restricted() => self.changed_groups().next().is_some(),
-            Some(steps) => steps.loses_content() || (steps.needs_rewrite() && has_other_users(steps)),
+            Some(steps) => steps.loses_content() || (self.rewrites() && steps.has_other_users()),
             None => {
                 self.salvage.as_ref().is_some_and(Salvage::has_loss)
                     || self.torn.iter().any(|cut| cut.has_flipped_bit)
@@ -222,71 +300,156 @@ impl RepairPlan {
         self.groups.as_ref().is_some_and(|steps| steps.opens() && steps.drafts().iter().any(has_edit))
     }
 
+    /// The steps that `consent` allows.
+    fn scope(&self, consent: Consent) -> Scope {
+        let is_whole = consent == Consent::Loss || !self.has_loss();
+        let opens_log = match &self.groups {
+            Some(steps) if is_whole => !steps.needs_only_patches() || !self.torn.is_empty(),
+            Some(steps) => steps.opens(),
+            None => is_whole && !self.torn.is_empty(),
+        };
+        Scope { consent, is_whole, cleanup: if is_whole { self.cleanup } else { Cleanup::None }, opens_log }
+    }
+
+    fn layer(&self) -> Option<Layer> {
+        self.rules.as_ref()?.0.layer()
+    }
+
+    /// The files that need no undo copy.
+    fn untouched(&self, scope: Scope) -> Result<Vec<String>> {
+        // A rewrite or a purge may free any segment.
+        if scope.cleanup != Cleanup::None {
+            return Ok(Vec::new());
+        }
+        let mut untouched = self.diagnosis.untouched_files()?;
+        if let Some(layer) = self.layer()
+            && self.groups.as_ref().is_some_and(GroupSteps::needs_only_patches)
+        {
+            untouched.extend(self.diagnosis.files_of(&layer)?);
+        }
+        Ok(untouched)
+    }
+
+    fn size_of_segment(&self) -> Result<u64> {
+        let capacity = self.diagnosis.view()?.segments().iter().map(SegmentReader::capacity).max();
+        Ok(DATA_START + capacity.unwrap_or(0))
+    }
+
+    fn size_of_purge(&self) -> Result<u64> {
+        Ok(SEGMENTS_OF_PURGE * self.size_of_segment()?)
+    }
+
+    /// The free space that the steps need which `consent` allows. Ordinary writes are not counted,
+    /// because they may use the log's reserve.
+    ///
+    /// # Errors
+    /// [`Error::Log`] when a read fails.
+    pub fn space_needed(&self, consent: Consent) -> Result<SpaceNeeded> {
+        let scope = self.scope(consent);
+        let undo = self.diagnosis.size_of_copies(&self.untouched(scope)?, self.layer().as_slice())?;
+        let mut log = match scope.cleanup {
+            Cleanup::Rewrite { bytes } => bytes,
+            Cleanup::Purge => self.diagnosis.size_of_restored_files()? + self.size_of_purge()?,
+            Cleanup::None => self.diagnosis.size_of_restored_files()?,
+        };
+        if scope.is_whole
+            && let Some(salvage) = &self.salvage
+        {
+            log += match salvage.cut() {
+                None => self.diagnosis.measured_segments()?.into_size()?,
+                // A truncation rewrites the last segment that it keeps.
+                Some(cut) if cut.loss().is_some() => self.size_of_segment()?,
+                Some(_) => 0,
+            };
+        }
+        if let (Some(steps), Some(Rules(protocol))) = (&self.groups, &self.rules) {
+            for draft in steps.drafts().iter().filter(|draft| scope.changes(draft)) {
+                log += protocol.size_of_files(draft.id());
+            }
+        }
+        Ok(SpaceNeeded { undo, log })
+    }
+
     /// Performs the steps that `consent` allows. It first copies the log's files into `undo_dir`,
     /// which must be empty, or into a new directory `repair-<n>` in the log's directory.
     ///
     /// # Errors
-    /// As [`Plan::apply`]. The plan must come from [`Diagnosis::locked`].
+    /// As [`Plan::apply`]; [`RepairProblem::NoSpace`]. The plan must come from
+    /// [`Diagnosis::locked`].
     pub fn apply(&mut self, consent: Consent, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
         let log = self.diagnosis.lock()?;
         if !self.has_steps(consent) {
             return Ok(Repaired::nothing());
         }
-        let is_whole = consent == Consent::Loss || !self.has_loss();
-        let loses = is_whole && self.has_loss();
-        let rewrites = is_whole && self.rewrites();
-        // A dropped group's id may be used again, but none of its offsets or votes.
-        let is_rewound =
-            loses && (self.affects_all_groups() || self.changed_groups().any(|it| it.kept.is_some()));
-        let is_truncated = is_rewound
-            && (self.affects_all_groups()
-                || self.changed_groups().any(|it| it.kept.is_some() && it.loses_acknowledged()));
-        let opens_log = self.groups.is_some() || !self.torn.is_empty();
-        if opens_log && self.groups.is_none() {
+        let scope = self.scope(consent);
+        if !self.torn.is_empty() && self.groups.is_none() {
             self.diagnosis.view()?.check_keys_and_codecs()?;
         }
-        let untouched = if rewrites { Vec::new() } else { self.diagnosis.untouched_files()? };
-        let layer = self.rules.as_ref().and_then(|Rules(protocol)| protocol.layer());
-        let mut repairing = self.diagnosis.save(log, undo_dir, &untouched, layer.as_slice())?;
+        let needed = self.space_needed(consent)?;
+        self.diagnosis.check_space(needed, undo_dir)?;
+        let mut repairing =
+            self.diagnosis.save(log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;
+        // The given undo directory may be on the log's volume after all.
+        self.diagnosis.check_space(SpaceNeeded { undo: 0, ..needed }, None)?;
+
+        let loses = scope.is_whole && self.has_loss();
         let loss = if loses && self.loses_acknowledged() { Some(repairing.begin_loss()?) } else { None };
-        if is_rewound || self.diagnosis.is_superblock_lost() {
-            repairing.mark_rewound()?;
+        if loses {
+            self.mark_loss(&repairing)?;
         }
-        if is_truncated {
-            repairing.mark_host()?;
-            // A plan that decides about each group has marked the affected ones.
-            if self.groups.is_none() && layer.is_some() {
-                repairing.mark_all_groups()?;
-            }
+        if self.diagnosis.is_superblock_lost() {
+            repairing.mark_rewound()?;
         }
         let options = &self.diagnosis.request().options;
         if let (Some(steps), Some(Rules(protocol))) = (&mut self.groups, &mut self.rules) {
             let encrypting = steps.view().keeping_encryption(options.clone());
-            let drafts = steps.drafts_mut().iter_mut();
             let mut drafts: Vec<_> =
-                drafts.filter(|draft| is_whole || write::is_edited(draft, false)).collect();
+                steps.drafts_mut().iter_mut().filter(|draft| scope.changes(draft)).collect();
             protocol.write_files(repairing.disk(), &encrypting, &mut drafts)?;
         }
-        if rewrites {
+        if scope.rewrites() {
             self.rewrite(&mut repairing)?;
         } else {
             repairing.restore_files()?;
-            if is_whole {
+            if scope.is_whole {
                 repairing.salvage(self.salvage.as_ref())?;
             }
         }
+
         let disk = Arc::clone(repairing.disk());
         let (log, saved) = repairing.finish();
-        match &self.groups {
-            Some(steps) if !is_whole && !steps.opens() => drop(log),
-            None if !is_whole || !opens_log => drop(log),
-            _ => self.open_and_edit(log, &disk, options, if rewrites { None } else { Some(consent) })?,
+        // The log stays locked until then, so that no write of the application passes for ours.
+        let finish = || {
+            if let Some(loss) = loss {
+                loss.finish()?;
+            }
+            saved.finish()
+        };
+        if !scope.opens_log {
+            return Ok(finish()?);
         }
-        if is_whole && !self.torn.is_empty() {
+        let done = self.open_and_edit(log, &disk, scope, finish)?;
+        if scope.is_whole && !self.torn.is_empty() {
             OfflineLog::lock(&disk)?.erase_torn_tail()?;
         }
-        loss.map_or(Ok(()), |loss| loss.finish())?;
-        Ok(saved.finish()?)
+        Ok(done)
+    }
+
+    /// Leaves the marks that must be durable before anything is discarded.
+    fn mark_loss(&self, repairing: &Repairing<'_>) -> Result<()> {
+        // A dropped group's id may be used again, but none of its offsets or votes.
+        let kept: Vec<_> = self.changed_groups().filter(|group| group.kept.is_some()).collect();
+        if self.affects_all_groups() || !kept.is_empty() {
+            repairing.mark_rewound()?;
+        }
+        if self.affects_all_groups() || kept.iter().any(|group| group.loses_acknowledged()) {
+            repairing.mark_host()?;
+        }
+        // A plan that decides about each group has marked the affected ones in their state.
+        if self.groups.is_none() && self.layer().is_some() {
+            repairing.mark_all_groups()?;
+        }
+        Ok(())
     }
 
     fn rewrite(&self, repairing: &mut Repairing<'_>) -> Result<()> {
@@ -302,21 +465,25 @@ impl RepairPlan {
         Ok(repairing.replace_all_segments(segments)?)
     }
 
-    /// Opens the log, which truncates a torn tail and writes the missing footers. With `edits`,
-    /// also changes the groups.
+    /// Opens the log, which truncates a torn tail and writes the missing footers. Then changes the
+    /// groups, unless a rewrite has, and calls `finish` once that is durable.
     fn open_and_edit(
         &self,
         log: OfflineLog,
         disk: &Arc<dyn Disk>,
-        options: &Options,
-        edits: Option<Consent>,
-    ) -> Result<()> {
+        scope: Scope,
+        finish: impl FnOnce() -> crate::Result<Repaired>,
+    ) -> Result<Repaired> {
+        let options = &self.diagnosis.request().options;
         let view = match &self.groups {
             Some(steps) => steps.view(),
             None => &LogView::open_damaged_on(disk)?.with_codecs_of(options),
         };
         if self.rules.is_none() {
-            return Ok(log.open_plain(options, view)?.close()?);
+            let wal = log.open_plain(options, view)?;
+            let done = finish()?;
+            wal.close()?;
+            return Ok(done);
         }
         let options = GroupOptions::new().wal(options.clone()).allow_other_records(true);
         let log = GroupLog::open_for::<Error>(
@@ -324,11 +491,44 @@ impl RepairPlan {
             |_, _| Ok(None),
             |below, summarizer, accept| log.open(below, view, summarizer, accept),
         )?;
-        if let Some((steps, consent)) = self.groups.as_ref().zip(edits) {
+        if let Some(steps) = &self.groups
+            && !scope.rewrites()
+        {
             for draft in steps.drafts().iter().filter(|draft| !draft.outline().is_unchanged()) {
-                write::edit(&log, draft, view, consent == Consent::Loss)?;
+                write::edit(&log, draft, view, scope.consent == Consent::Loss)?;
             }
         }
-        log.close()
+        if scope.cleanup == Cleanup::Purge {
+            let problems = self.diagnosis.problems_left();
+            let is_corrupt = |segment: &&SegmentReader| problems.iter().any(|it| it.file == segment.path());
+            if let Some(last) = view.segments().iter().rfind(is_corrupt) {
+                write::purge_below(&log, last.end_lsn())?;
+            }
+        }
+        log.wal().sync()?;
+        let done = finish()?;
+        log.close()?;
+        Ok(done)
+    }
+}
+
+/// The part of a plan that is applied.
+#[derive(Clone, Copy, Debug)]
+struct Scope {
+    consent: Consent,
+    /// Whether it has all steps. Otherwise it has only those that lose nothing.
+    is_whole: bool,
+    cleanup: Cleanup,
+    opens_log: bool,
+}
+
+impl Scope {
+    fn rewrites(self) -> bool {
+        matches!(self.cleanup, Cleanup::Rewrite { .. })
+    }
+
+    /// Whether the group is brought to its planned state.
+    fn changes(self, draft: &Draft) -> bool {
+        self.rewrites() || write::is_edited(draft, self.consent == Consent::Loss)
     }
 }

@@ -86,6 +86,11 @@ pub(crate) trait Protocol: fmt::Debug {
         Ok(())
     }
 
+    /// The space that [`Protocol::write_files`] needs for this group.
+    fn size_of_files(&self, _group: u64) -> u64 {
+        0
+    }
+
     /// Writes the files that these drafts need, and makes their states refer to them.
     fn write_files(
         &mut self,

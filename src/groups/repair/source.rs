@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::remains::Remains;
+use crate::format::DATA_START;
+use crate::format::record::LABELLED_HEADER;
 use crate::groups::error::{Error, Result};
 use crate::groups::position::Position;
 use crate::groups::purge::replace_corrupt_entry::Original;
@@ -14,7 +16,7 @@ use crate::groups::stream_tag;
 use crate::groups::summary::builder::States;
 use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
-use crate::repair::{Diagnosis, Request};
+use crate::repair::{Diagnosis, FilePatch, Request};
 use crate::wal::segment::BlockTimes;
 use crate::{Error as LogError, LogView, Lsn, Options, Record, SegmentReader};
 
@@ -26,7 +28,7 @@ const NEIGHBORS: u64 = 8;
 const COMPARED: usize = 16;
 
 pub(crate) const NO_SOURCE: &str = "no other log was given";
-pub(super) const NO_SUCH_GROUP: &str = "the other log does not have the group";
+const NO_SUCH_GROUP: &str = "the other log does not have the group";
 pub(crate) const OTHER_CLUSTER: &str =
     "the other log has different entries around it, so it is not of the same cluster";
 
@@ -221,9 +223,21 @@ impl<'a> StoredGroup<'a> {
         original.check(place, copy.kind, copy.record.payload()).map(|()| copy)
     }
 
+    /// The bytes that the entry's payload had, if its header is intact and it was stored as it is.
+    pub(super) fn patch_from(self, index: u64, copy: &EntryCopy) -> Option<FilePatch> {
+        let (segment, lsn) = self.locate(index)?;
+        let head = segment.head(lsn).ok()?;
+        let payload = copy.record.payload();
+        if head.codec.is_some() || payload.len() as u64 > u64::from(head.payload_len) {
+            return None;
+        }
+        let offset = DATA_START + lsn.since(segment.first_lsn()) + LABELLED_HEADER as u64;
+        Some(FilePatch { file: segment.file_name().to_owned(), offset, bytes: payload.to_vec() })
+    }
+
     /// Checks that both groups have the same history around `index`. Equal ids, indexes and terms
     /// also occur in unrelated clusters.
-    pub(crate) fn check_neighbors(self, theirs: StoredGroup<'_>, index: u64) -> Result<(), &'static str> {
+    fn check_neighbors(self, theirs: StoredGroup<'_>, index: u64) -> Result<(), &'static str> {
         for index in index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS) {
             if let Some((ours, theirs)) = self.both_entries(theirs, index)
                 && ours.payload() != theirs.payload()
@@ -279,5 +293,18 @@ impl<'a> StoredGroup<'a> {
         }
         let at = Position { index, term };
         Some((self.read(at)?.record, theirs.read(at)?.record))
+    }
+}
+
+/// Whether the record at `lsn` is intact, and is the entry of this group at this position. It is
+/// verified by its own checksums, so a partly corrupt block loses only the entries in that part.
+pub(super) fn is_readable(segment: &SegmentReader, lsn: Lsn, group: u64, at: Position) -> Result<bool> {
+    match segment.read_stored(lsn) {
+        Ok(record) => {
+            let is_entry = entry_kind(record.label(), group, at.index, at.term).is_some();
+            Ok(is_entry && record.tombstone_body().is_none())
+        }
+        Err(LogError::Corruption(_) | LogError::NotFound { .. }) => Ok(false),
+        Err(e) => Err(e.into()),
     }
 }

@@ -1,10 +1,12 @@
-//! Brings a log to the state that its drafts describe: with ordinary writes if it opens, or by
-//! writing all live records into new segments.
+//! Brings a log to the state that its drafts describe: with ordinary writes and purges if it opens,
+//! or by writing all live records into new segments.
 
 use super::draft::Draft;
 use super::group_steps::{GroupSteps, can_edit};
 use super::remains::other_records;
-use super::runs::Origin;
+use super::runs::{Origin, Run};
+use super::source::SourceLog;
+use crate::error::RepairProblem;
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use crate::groups::codec::state_record::encode_root;
 use crate::groups::codec::{Kind, StateKind, label};
@@ -16,13 +18,13 @@ use crate::groups::read::entry_kind;
 use crate::groups::table::keys::KeyTable;
 use crate::repair::NewSegments;
 use crate::wal::segment::BlockTimes;
-use crate::{Batch, Error as LogError, LogView, Options};
+use crate::{Batch, Error as LogError, LogView, Lsn, Options};
 
 /// Writes all that the repaired log holds into `segments`.
 pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewSegments) -> Result<()> {
     let view = steps.view();
     let batch = Batch::without_limits(view.keeping_encryption(options.clone()).check()?.encoder);
-    let mut writer = Rewriter { view, segments, batch };
+    let mut writer = Rewriter { view, sources: steps.sources(), segments, batch };
     for draft in steps.drafts().iter().filter(|draft| draft.outline().kept.is_some()) {
         let root = draft.root();
         let created = label(Kind::State(StateKind::Created), draft.id(), root.start.as_position());
@@ -37,8 +39,13 @@ pub(super) fn rewrite(steps: &GroupSteps, options: &Options, segments: &mut NewS
     Ok(writer.segments.write(&mut writer.batch)?)
 }
 
+fn unreadable() -> Error {
+    Error::internal("an entry that the plan keeps cannot be read")
+}
+
 struct Rewriter<'a> {
     view: &'a LogView,
+    sources: &'a [SourceLog],
     segments: &'a mut NewSegments,
     batch: Batch,
 }
@@ -49,30 +56,52 @@ impl Rewriter<'_> {
     }
 
     /// Entries keep their append times, because retention drops them by age.
+    fn date(&self, found: u32) -> Option<u32> {
+        let fallback = self.segments.time()?;
+        Some(if found == 0 { fallback } else { found })
+    }
+
     fn entries(&mut self, draft: &Draft) -> Result<()> {
-        let id = draft.id();
         let mut times = BlockTimes::default();
-        let fallback = self.segments.time();
-        let dated = |date: u32| fallback.map(|fallback| if date == 0 { fallback } else { date });
-        let lost = || Error::internal("an entry that the plan keeps cannot be read");
         for run in draft.runs().iter() {
-            for index in run.indexes.clone() {
-                let at = Position { index, term: run.slot.term };
-                if run.slot.origin == Origin::Own {
-                    let (segment, lsn) = draft.found(self.view).locate(index).ok_or_else(lost)?;
-                    let record = segment.read_stored(lsn)?;
-                    let kind = entry_kind(record.label(), id, index, at.term).ok_or_else(lost)?;
-                    let date = dated(segment.date_of(&record, &mut times));
-                    self.batch.push_stored(label(Kind::Entry(kind), id, at), &record, date);
-                } else {
-                    let copy = draft.copy(index).ok_or_else(lost)?;
-                    let label = label(Kind::Entry(copy.kind), id, at);
-                    self.batch.push_relocated(label, copy.record.payload(), dated(copy.date));
-                }
-                self.end_record()?;
+            match run.slot.origin {
+                Origin::Own => self.own_entries(draft, run, &mut times)?,
+                Origin::Source(number) => self.copied_entries(draft, run, number)?,
+                Origin::Unreadable => return Err(unreadable()),
             }
         }
         self.end_record()
+    }
+
+    fn own_entries(&mut self, draft: &Draft, run: &Run, times: &mut BlockTimes) -> Result<()> {
+        let id = draft.id();
+        for index in run.indexes.clone() {
+            let at = Position { index, term: run.slot.term };
+            let (segment, lsn) = draft.found(self.view).locate(index).ok_or_else(unreadable)?;
+            let record = segment.read_stored(lsn)?;
+            let kind = entry_kind(record.label(), id, index, at.term).ok_or_else(unreadable)?;
+            let date = self.date(segment.date_of(&record, times));
+            self.batch.push_stored(label(Kind::Entry(kind), id, at), &record, date);
+            self.end_record()?;
+        }
+        Ok(())
+    }
+
+    fn copied_entries(&mut self, draft: &Draft, run: &Run, number: usize) -> Result<()> {
+        let source = self.sources.get(number).ok_or_else(unreadable)?;
+        let theirs = source.whole_group(draft.id()).ok();
+        for index in run.indexes.clone() {
+            let at = Position { index, term: run.slot.term };
+            let Some(copy) = draft.copy(index).cloned().or_else(|| theirs?.read(at)) else {
+                // The source is in use, and has recycled the entry's segment since it was read.
+                let path = source.disk.path().to_owned();
+                return Err(LogError::Repair { path, problem: RepairProblem::Changed }.into());
+            };
+            let label = label(Kind::Entry(copy.kind), draft.id(), at);
+            self.batch.push_relocated(label, copy.record.payload(), self.date(copy.date));
+            self.end_record()?;
+        }
+        Ok(())
     }
 
     fn keys(&mut self, scope: KeyScope, keys: &KeyTable) -> Result<()> {
@@ -140,4 +169,16 @@ pub(super) fn edit(log: &GroupLog, draft: &Draft, view: &LogView, may_lose: bool
         batch.set(id, field, at, bytes)?;
     }
     log.submit(batch).map(drop)
+}
+
+/// Purges until the segments below `end` are freed.
+pub(super) fn purge_below(log: &GroupLog, end: Lsn) -> Result<()> {
+    log.all_groups().corrupt.free_segments_below(end);
+    while log.has_corrupt_segment() {
+        let first = log.wal().first_lsn();
+        if log.purge()?.bytes_relocated == 0 && log.wal().first_lsn() == first {
+            break;
+        }
+    }
+    Ok(())
 }

@@ -3,14 +3,13 @@
 //! | module | contents |
 //! |---|---|
 //! | `view`, `verify` | reading and checking a log without opening it |
-//! | `repair`, `repair_by_copy`, `repair_rules` | repairs, and the rules that Raft adds to their plan |
+//! | `repair`, `repair_rules` | repairs, and the rules that Raft adds to their plan |
 //! | `lost_quorum` | forcing a new membership |
 //! | `migration` | copying a node from another store, exactly once |
 
 pub mod lost_quorum;
 pub mod migration;
 pub mod repair;
-mod repair_by_copy;
 mod repair_rules;
 pub(super) mod verify;
 pub(super) mod view;

@@ -28,38 +28,75 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::repair_rules::rules_with_trusted_source;
 use crate::Lsn;
-use crate::error::{Corruption, CorruptionReason, Error as LogError};
-use crate::groups::raft_interface::Damage;
-use crate::groups::raft_interface::GroupContents;
+#[cfg(doc)]
+use crate::error::Error as LogError;
+use crate::error::{Corruption, CorruptionReason};
+use crate::groups::raft_interface::Front;
+use crate::groups::repair::GroupOutline;
 use crate::io::Disk;
-use crate::raft::error::Result;
-use crate::raft::store::codec::state_fields;
+use crate::raft::error::{Error, Result};
 use crate::raft::store::options::RaftOptions;
-use crate::raft::store::snapshot::{self, SnapshotFiles};
 use crate::raft::store::storage::Recovered;
 use crate::raft::store::validate_batch;
-use crate::repair::{Layer, OfflineLog, Repaired};
+use crate::repair::Repaired;
 
-pub use super::repair_by_copy::CopyPlan;
+pub use super::repair_rules::files_beside_the_log;
 #[doc(hidden)]
 pub use super::repair_rules::rules;
 pub use crate::groups::repair::{LostEntries, Wanted};
 
-/// Describes the snapshot files of a Raft log, so that a repair includes them in its undo copies.
-#[must_use]
-pub fn files_beside_the_log() -> Layer {
-    Layer { directory: snapshot::DIRECTORY.to_owned(), ending: snapshot::SUFFIX.to_owned() }
+/// A plan for replacing unreadable entries and snapshots with copies from another member's log. It
+/// extends [`groups::repair::CopyPlan`](crate::groups::repair::CopyPlan) to snapshots. The replica
+/// keeps its id, because it loses nothing.
+#[derive(Debug)]
+pub struct CopyPlan(Front);
+
+impl CopyPlan {
+    /// Finds the unreadable entries and snapshots of the log in `disk`, and looks for them in
+    /// `source`. Takes no lock and changes nothing.
+    ///
+    /// # Errors
+    /// As [`DropPlan::of`] if the log does not open, or if `source` has no log.
+    pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &RaftOptions) -> Result<CopyPlan> {
+        Ok(CopyPlan(Front::copying(disk, source, &options.below()?, rules_with_trusted_source)?))
+    }
+
+    /// The unreadable entries, by ascending group and index.
+    #[must_use]
+    pub fn entries(&self) -> &[Wanted] {
+        self.0.entries()
+    }
+
+    /// The unreadable snapshots, by ascending group. A copy may be newer than the snapshot that it
+    /// replaces, and a state machine that is behind must then load it.
+    #[must_use]
+    pub fn snapshots(&self) -> &[Wanted] {
+        self.0.snapshots()
+    }
+
+    /// Leaves the corrupt segments in the log instead of freeing them: see
+    /// [`groups::repair::CopyPlan::keep_segments`](crate::groups::repair::CopyPlan::keep_segments).
+    #[must_use]
+    pub fn keep_segments(self) -> Self {
+        CopyPlan(self.0.keep_segments())
+    }
+
+    /// Performs the repair: see
+    /// [`groups::repair::CopyPlan::apply`](crate::groups::repair::CopyPlan::apply).
+    ///
+    /// # Errors
+    /// As [`DropPlan::apply`].
+    pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
+        Ok(self.0.apply(undo_dir)?)
+    }
 }
 
 /// A plan for dropping the groups affected by corruption. Creating it changes nothing.
 #[derive(Debug)]
 pub struct DropPlan {
-    disk: Arc<dyn Disk>,
-    options: RaftOptions,
-    damage: Damage,
-    /// All corruption found in segments and snapshots.
-    problems: Vec<Corruption>,
+    front: Front,
     dropped: Vec<Dropped>,
     survivors: BTreeMap<u64, Recovered>,
 }
@@ -95,39 +132,29 @@ impl DropPlan {
     /// and changes nothing. Uses the node id and the codecs of `options`.
     ///
     /// # Errors
-    /// [`Error::Log`](crate::raft::Error::Log) with [`LogError::Repair`] when the affected groups
+    /// [`Error::Log`] with [`LogError::Repair`] when the affected groups
     /// cannot be determined; its problem gives the reason and the alternatives. With `Corruption`
     /// when both slots of the superblock are corrupt. With `Io` when a read fails: copy the
     /// directory to a healthy device, and repair the copy. With `OwnerMismatch` for another node's
-    /// directory. [`Error::Incomplete`](crate::raft::Error::Incomplete) when a group's data is
+    /// directory. [`Error::Incomplete`] when a group's data is
     /// missing rather than corrupt, as after a truncation;
-    /// [`Error::Content`](crate::raft::Error::Content).
+    /// [`Error::Content`].
     pub fn of(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<DropPlan> {
-        let damage = Damage::of(disk, &options.below()?)?;
-        for (id, contents) in &damage.groups {
-            validate_batch::verify_complete(*id, contents)?;
-        }
-        let snapshots = lost_snapshots(disk, &damage)?;
-        let mut plan = DropPlan {
-            disk: Arc::clone(disk),
-            options: options.clone(),
-            problems: damage.problems.clone(),
-            dropped: Vec::new(),
-            survivors: BTreeMap::new(),
-            damage,
-        };
-        for (id, contents) in &plan.damage.groups {
-            let entries = plan.damage.lost.get(id).cloned().unwrap_or_default();
-            let snapshot = snapshots.get(id).map(|(what, _)| *what);
+        let mut dropped = Vec::new();
+        let mut survivors = BTreeMap::new();
+        let front = Front::dropping::<Error>(disk, &options.below()?, rules, |outline, contents| {
+            let group = outline.group;
+            validate_batch::verify_complete(group, contents)?;
             let state = Recovered::of(contents);
-            if entries.is_empty() && snapshot.is_none() {
-                plan.survivors.insert(*id, state);
+            if outline.kept.is_some() {
+                survivors.insert(group, state);
             } else {
-                plan.dropped.push(Dropped { group: *id, state, entries, snapshot });
+                let entries = outline.unreadable_runs();
+                dropped.push(Dropped { group, state, entries, snapshot: lost_snapshot(outline) });
             }
-        }
-        plan.problems.extend(snapshots.into_values().map(|(_, problem)| problem));
-        Ok(plan)
+            Ok(())
+        })?;
+        Ok(DropPlan { front, dropped, survivors })
     }
 
     /// Whether no group would be dropped, because no live data is corrupt.
@@ -139,7 +166,7 @@ impl DropPlan {
     /// All corruption found in segments and in referenced snapshots.
     #[must_use]
     pub fn problems(&self) -> &[Corruption] {
-        &self.problems
+        self.front.problems()
     }
 
     /// The groups that would be dropped, by ascending id.
@@ -164,7 +191,7 @@ impl DropPlan {
     /// The end of the log. Dropping groups does not truncate the records after the corruption.
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
-        self.damage.view.end_lsn()
+        self.front.end_lsn()
     }
 
     /// Performs the repair: copies files into `undo_dir`, which must be empty, or into a new
@@ -174,42 +201,16 @@ impl DropPlan {
     ///
     /// # Errors
     /// [`LogError::Locked`] while a writer has the log open; [`LogError::Repair`] when the log has
-    /// changed since the plan was made, or `undo_dir` is in use. In these cases nothing was
-    /// changed. After [`LogError::Io`], run the repair again or undo it; nothing was changed if the
-    /// undo copies were not complete yet.
+    /// changed since the plan was made, `undo_dir` is in use, or the undo copies do not fit. In
+    /// these cases nothing was changed. After [`LogError::Io`], run the repair again or undo it;
+    /// nothing was changed if the undo copies were not complete yet.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
-        let log = OfflineLog::lock(&self.disk)?;
-        let again = DropPlan::of(&self.disk, &self.options)?;
-        if !again.damage.is_same(&self.damage) || again.dropped != self.dropped {
-            return Err(again.damage.changed().into());
-        }
-        let directories = [files_beside_the_log()];
-        let groups = again.dropped.iter().map(|dropped| dropped.group);
-        Ok(again.damage.drop_groups(log, undo_dir, &directories, groups)?)
+        Ok(self.front.apply(undo_dir)?)
     }
 }
 
-/// Verifies every referenced snapshot in full, and returns the corrupt ones by group.
-pub(super) fn lost_snapshots(
-    disk: &Arc<dyn Disk>,
-    damage: &Damage,
-) -> Result<BTreeMap<u64, (LostSnapshot, Corruption)>> {
-    let of = |(id, c): (&u64, &GroupContents)| Some((*id, state_fields::fixed_of(c.state()).snapshot()?));
-    let referred: Vec<_> = damage.groups.iter().filter_map(of).collect();
-    let mut lost = BTreeMap::new();
-    if referred.is_empty() {
-        return Ok(lost);
-    }
-    let snapshots = SnapshotFiles::of(disk, damage.view.uuid())?;
-    for (id, file) in referred {
-        match snapshots.verify(id, file) {
-            Ok(()) => {}
-            Err(LogError::Corruption(problem)) => {
-                let what = LostSnapshot { index: file.at.index, term: file.at.term, reason: problem.reason };
-                lost.insert(id, (what, *problem));
-            }
-            Err(e) => return Err(e.into()),
-        }
-    }
-    Ok(lost)
+fn lost_snapshot(outline: &GroupOutline) -> Option<LostSnapshot> {
+    let replica = outline.replica.as_ref()?;
+    let at = replica.snapshot?;
+    Some(LostSnapshot { index: at.index, term: at.term, reason: replica.snapshot_problem? })
 }

@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::ConfState;
 
-use super::repair::files_beside_the_log;
 use super::verify::verify_on;
 use crate::error::{Error as LogError, LogUuid};
 use crate::groups::raft_interface::{
@@ -45,8 +44,21 @@ pub fn rules() -> Rules {
     Rules(Box::new(RaftRules::default()))
 }
 
+/// Like [`rules`], for a program that has chosen its source. That source's snapshot needs no other
+/// evidence if this log has applied its last entry.
+pub(super) fn rules_with_trusted_source() -> Rules {
+    Rules(Box::new(RaftRules { trusts_source: true, ..RaftRules::default() }))
+}
+
+/// Describes the snapshot files of a Raft log, so that a repair includes them in its undo copies.
+#[must_use]
+pub fn files_beside_the_log() -> Layer {
+    Layer { directory: snapshot::DIRECTORY.to_owned(), ending: snapshot::SUFFIX.to_owned() }
+}
+
 #[derive(Debug, Default)]
 struct RaftRules {
+    trusts_source: bool,
     /// The snapshots to be copied, by group.
     copies: BTreeMap<u64, SnapshotSource>,
     /// The highest serial number that a group refers to. Its file may be missing.
@@ -206,6 +218,12 @@ impl Protocol for RaftRules {
         let (at, bytes) = state_fields::forgotten(Some(mark));
         draft.set(FORGOTTEN, at, bytes);
         Ok(())
+    }
+
+    fn size_of_files(&self, group: u64) -> u64 {
+        /// More than a file's header and trailer take.
+        const FRAMING: u64 = 8 << 10;
+        self.copies.get(&group).map_or(0, |snapshot| snapshot.len() + FRAMING)
     }
 
     fn write_files(
@@ -381,7 +399,11 @@ impl RaftRules {
         }
         let conf = state_fields::conf_of(theirs.contents.state()).unwrap_or_default();
         let is_stranger = |node| !is_member(&conf, node) && !is_member(file.conf_state(), node);
-        let is_same_group = is_backup || draft.found(cx.view).shares_data_with(theirs);
+        let at = file.reference().at;
+        let is_applied =
+            at.index <= decode(draft, cx)?.applied.index && draft.term(at.index) == Some(at.term);
+        let is_same_group =
+            is_backup || (self.trusts_source && is_applied) || draft.found(cx.view).shares_data_with(theirs);
         if !is_same_group && cx.view.owner().is_some_and(is_stranger) {
             return Ok(Err("this node is no member of the other log's group"));
         }

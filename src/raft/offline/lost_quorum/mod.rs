@@ -64,7 +64,7 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::HardState;
 
-use super::repair::files_beside_the_log;
+use super::repair_rules::files_beside_the_log;
 use super::view::RaftView;
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
 use crate::io::Disk;
@@ -193,8 +193,9 @@ impl Survey {
         for recovery in recoveries {
             write(&log, recovery)?;
         }
+        let done = saved.finish().map_err(Error::from)?;
         log.close()?;
-        Ok(saved.finish().map_err(Error::from)?)
+        Ok(done)
     }
 }
 
