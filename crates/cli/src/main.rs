@@ -34,6 +34,7 @@ mod map;
 mod new_log;
 mod open_log_view;
 mod output;
+mod phrases;
 mod purge;
 mod record_display;
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]

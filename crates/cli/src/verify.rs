@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::exit_status::Health;
 use crate::failure::{Failure, without_rust_names};
 use crate::output::{Format, say, warn};
+use crate::phrases::repair_command;
 use crate::space_usage::{self, Kind};
 use crate::{keys, open_log_view, style};
 
@@ -174,7 +175,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         say!("{}", found.conclusion());
         if found.verdict == Verdict::Damaged && !found.log.problems.iter().any(Corruption::is_unfinished_copy)
         {
-            say!("to see how it can be repaired: {}", crate::repair::command(dir));
+            say!("to see how it can be repaired: {}", repair_command(dir));
         }
     }
     if falls_short && found.verdict != Verdict::Damaged {
@@ -218,7 +219,7 @@ fn verify(disk: &Arc<dyn Disk>, progress: impl FnMut(VerifyProgress)) -> Result<
              only its superblock is gone, run `{}`",
             dir.display(),
             standby.display(),
-            crate::repair::command(dir)
+            repair_command(dir)
         )));
     }
     // If the log cannot be read, its groups are skipped, and the verification reports the problem.

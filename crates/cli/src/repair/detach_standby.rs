@@ -97,7 +97,7 @@ pub(super) fn detach(args: &Args, format: Format) -> Result<Health, Failure> {
         (Some(end), _) => say!("the log has one directory now, and ends at LSN {end}"),
         (_, Some(damage)) => {
             say!("the log has one directory now, and segments are missing: {damage}");
-            say!("see what can be kept:\n  {}", super::command(&args.dir));
+            say!("see what can be kept:\n  {}", crate::phrases::repair_command(&args.dir));
         }
         _ if found.is_some() => say!("nothing was changed; add --yes to apply"),
         _ => {}

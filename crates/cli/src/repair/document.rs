@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use seawall::groups::Position;
-use seawall::groups::repair::{GroupOutline, KeyOutline, NewSnapshot};
+use seawall::groups::repair::{GroupOutline, KeyOutline, LostEntries, NewSnapshot};
 use seawall::repair::{FileAction, Loss, NewSuperblock, Only, Plan};
 use seawall::{Lsn, SegmentId};
 use serde_json::{Value, json};
 
 use super::next_step::NextStep;
+use super::outcome::{Condition, Outcome};
 use super::planned::Planned;
-use super::{Condition, Outcome, group_text};
 
 /// Everything but the outcome. It must be built before the plan is applied.
 pub(super) fn of_plan(planned: &Planned) -> Value {
@@ -52,6 +52,7 @@ fn of_full_plan(planned: &Planned) -> Value {
         "snapshots": planned.groups().filter_map(wanted_snapshot).collect::<Vec<_>>(),
         "restored_files": restored,
         "rewrites": plan.rewrites(),
+        "space": planned.space().map(|space| json!({ "undo_bytes": space.undo, "log_bytes": space.log })),
         "loses_data": plan.has_loss(),
         "first_lsn": planned.later_start().map(Lsn::get),
         "gaps": gaps.iter().map(gap).collect::<Vec<_>>(),
@@ -121,8 +122,8 @@ fn groups(planned: &Planned) -> Value {
 }
 
 fn dropped(group: &GroupOutline) -> Value {
-    let run = |(range, wanted): (Range<u64>, &seawall::groups::repair::Wanted)| json!({ "first": range.start, "last": range.end - 1, "term": wanted.at.term });
-    let entries: Vec<Value> = group_text::runs(&group.unreadable).map(run).collect();
+    let run = |run: &LostEntries| json!({ "first": run.first, "last": run.last, "term": run.term });
+    let entries: Vec<Value> = group.unreadable_runs().iter().map(run).collect();
     let Some(replica) = &group.replica else {
         return json!({ "group": group.group, "entries": entries, "first": group.found.start, "end": group.found.end });
     };

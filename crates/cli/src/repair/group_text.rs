@@ -26,7 +26,7 @@ fn entries(range: &Range<u64>) -> String {
 }
 
 /// Consecutive entries with the same term and outcome.
-pub(super) fn runs(wanted: &[Wanted]) -> impl Iterator<Item = (Range<u64>, &Wanted)> {
+fn runs(wanted: &[Wanted]) -> impl Iterator<Item = (Range<u64>, &Wanted)> {
     let continues =
         |a: &Wanted, b: &Wanted| (a.at.index + 1, a.at.term, a.problem) == (b.at.index, b.at.term, b.problem);
     wanted
@@ -35,7 +35,12 @@ pub(super) fn runs(wanted: &[Wanted]) -> impl Iterator<Item = (Range<u64>, &Want
 }
 
 fn quoted_keys(keys: &[Vec<u8>]) -> String {
-    let names: Vec<String> = keys.iter().map(|key| format!("\"{}\"", key.escape_ascii())).collect();
+    const NAMED: usize = 10;
+    let mut names: Vec<String> =
+        keys.iter().take(NAMED).map(|key| format!("\"{}\"", key.escape_ascii())).collect();
+    if keys.len() > NAMED {
+        names.push(format!("and {} more", keys.len() - NAMED));
+    }
     format!("{} {}", if keys.len() == 1 { "key" } else { "keys" }, names.join(", "))
 }
 
@@ -115,7 +120,7 @@ pub(super) fn refusals(group: &GroupOutline) -> Vec<String> {
     lines
 }
 
-/// The group's certain and possible losses.
+/// The group's certain losses.
 pub(super) fn loss(group: &GroupOutline) -> Vec<String> {
     let title = title(group);
     let Some(kept) = &group.kept else { return dropped(group) };
@@ -123,11 +128,15 @@ pub(super) fn loss(group: &GroupOutline) -> Vec<String> {
         return vec![format!("{title} moves back from {} to {}", offsets.end, offsets.start)];
     }
     let rest = if kept.is_empty() { "no entry".to_owned() } else { entries(kept) };
-    let mut lines: Vec<String> = group
-        .lost
-        .iter()
-        .map(|range| format!("{title} loses {}, and keeps {rest}", entries(range)))
-        .collect();
+    group.lost.iter().map(|range| format!("{title} loses {}, and keeps {rest}", entries(range))).collect()
+}
+
+/// The group's possible losses.
+pub(super) fn doubts(group: &GroupOutline) -> Option<String> {
+    let kept = group.kept.as_ref()?;
+    if group.auxiliary.as_ref().is_some_and(|it| it.moved_back.is_some()) {
+        return None;
+    }
     let mut doubts = Vec::new();
     if group.has_outdated_state {
         let state = if group.replica.is_some() { "its term, vote and members" } else { "its state" };
@@ -142,10 +151,10 @@ pub(super) fn loss(group: &GroupOutline) -> Vec<String> {
     doubts.extend(
         group.outdated_entries.iter().map(|range| format!("{} may have been replaced", entries(range))),
     );
-    if !doubts.is_empty() {
-        lines.push(format!("{title}: {}", doubts.join("; ")));
+    if doubts.is_empty() {
+        return None;
     }
-    lines
+    Some(format!("{}: {}", title(group), doubts.join("; ")))
 }
 
 fn dropped(group: &GroupOutline) -> Vec<String> {

@@ -6,19 +6,18 @@ mod document;
 mod group_text;
 pub(crate) mod log_and_undo_dirs;
 mod next_step;
+mod outcome;
 mod plan_text;
 mod planned;
 mod remaining_groups;
+mod summary;
 pub(crate) mod undo;
 
-use std::path::Path;
-
 use seawall::Verdict;
-use seawall::error::quoted;
-use seawall::repair::Repaired;
 
 pub(crate) use self::args::Args;
 use self::log_and_undo_dirs::{open_both, undo_dir};
+use self::outcome::{Condition, Outcome};
 pub(crate) use self::planned::{Cost, cost};
 use self::planned::{Planned, opens};
 use self::undo::{undo, with_undo_hint};
@@ -27,28 +26,6 @@ use crate::failure::Failure;
 use crate::output::{Format, say};
 use crate::space_usage::Kind;
 use crate::verify::{Problem, verify_disk};
-
-/// The command line that shows the plan for the log in `dir`.
-pub(crate) fn command(dir: &Path) -> String {
-    format!("seawall repair {}{}", quoted(dir), crate::keys::arguments())
-}
-
-/// The log's condition when the command ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Condition {
-    Verifies,
-    /// It opens, but something in it is corrupt.
-    Opens,
-    Closed,
-    /// It is corrupt, and the command has changed nothing.
-    Unchanged,
-}
-
-/// The result of the command.
-struct Outcome {
-    done: Option<Repaired>,
-    condition: Condition,
-}
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     if args.give_up_standby {

@@ -6,7 +6,7 @@ use seawall::groups::repair::RepairPlan;
 use serde::Serialize;
 
 use crate::output::say;
-use crate::report::list;
+use crate::phrases::list;
 use crate::style;
 
 /// The directory in which a host of `seawall-replica` keeps the identity of its replicas.

@@ -2,45 +2,45 @@
 
 use std::path::Path;
 
+use indicatif::HumanBytes;
 use seawall::error::{CorruptionReason, quoted};
 use seawall::groups::KeyScope;
 use seawall::groups::repair::{Consent, GroupSteps, SourceLimit};
-use seawall::repair::{FileAction, FileStep, Loss, NewSuperblock, Only, Plan, Repaired, Salvage};
-use seawall::{Lsn, SegmentId};
+use seawall::repair::{
+    FileAction, FileStep, Loss, NewSuperblock, Only, Plan, Repaired, Salvage, SpaceNeeded,
+};
+use seawall::{Lsn, SegmentId, StreamRange};
 
 use super::args::Args;
 use super::log_and_undo_dirs::earlier_undo_dir;
 use super::next_step::{NextStep, REPLACE_ANYWAY, UNPROVEN_END};
+use super::outcome::{Condition, Outcome};
 use super::planned::Planned;
-use super::{Condition, Outcome, command, group_text, undo};
+use super::summary::summarized;
+use super::{group_text, undo};
 use crate::output::say;
-use crate::report::list;
+use crate::phrases::{list, repair_command};
 use crate::space_usage::Kind;
 use crate::style;
 
 /// Prints the problems and the plan. `applied` is set if the plan is about to be applied.
 pub(super) fn print(args: &Args, planned: &Planned, applied: Option<Consent>) {
     let plan = planned.plan();
-    for problem in planned.corruption() {
-        let line = match plan.diagnosis().foreign_superblock() {
-            Some(other) if problem.reason == CorruptionReason::Superblock => {
-                format!("the superblock belongs to log {other}, but all segments belong to another log")
-            }
-            _ => format!("corrupt: {}", problem.without_advice()),
-        };
-        say!("{}", style::wrong(&line));
-    }
+    let corrupt = plan.corruption().map(|problem| match plan.diagnosis().foreign_superblock() {
+        Some(other) if problem.reason == CorruptionReason::Superblock => {
+            format!("the superblock belongs to log {other}, but all segments belong to another log")
+        }
+        _ => format!("corrupt: {}", problem.without_advice()),
+    });
+    let mut problems = summarized(corrupt, "corrupt places");
     // After a gap, the lines about each group say more than the refusal of an open does.
     if plan.diagnosis().problems().is_empty() {
-        for why in planned.refusals() {
-            say!(
-                "{}",
-                style::wrong(&format!(
-                    "refused: {}",
-                    why.split(". Nothing was changed").next().unwrap_or(why)
-                ))
-            );
-        }
+        let without_advice =
+            |why: &str| format!("refused: {}", why.split(". Nothing was changed").next().unwrap_or(why));
+        problems.extend(summarized(planned.refusals().map(without_advice), "refused groups"));
+    }
+    for line in problems {
+        say!("{}", style::wrong(&line));
     }
     if planned.is_intact() && plan.torn().is_empty() {
         say!("the log is intact: there is nothing to repair");
@@ -59,6 +59,7 @@ pub(super) fn print(args: &Args, planned: &Planned, applied: Option<Consent>) {
         Some(Consent::Lossless) if plan.has_loss() => plan.has_lossless_edits(),
         applied => applied.is_some(),
     };
+    section("Free space that the repair needs:", &space(planned));
     section("Steps that lose nothing:", &lossless_steps(planned, is_applied));
     section("Steps that lose data:", &loss(args, planned));
     print_next_step(planned);
@@ -69,6 +70,15 @@ fn section(heading: &str, lines: &[String]) {
         say!("\n{}", style::heading(heading));
         lines.iter().for_each(|line| say!("  {line}"));
     }
+}
+
+fn space(planned: &Planned) -> Vec<String> {
+    let Some(SpaceNeeded { undo, log }) = planned.space() else { return Vec::new() };
+    vec![format!(
+        "{} for the undo copies, and {} for new files of the log",
+        HumanBytes(undo),
+        HumanBytes(log)
+    )]
 }
 
 fn source_limits(planned: &Planned) -> Vec<String> {
@@ -124,7 +134,8 @@ fn print_what_could_help(args: &Args, planned: &Planned) {
         );
     }
     let refusals = planned.groups().filter(|_| !args.from.is_empty()).flat_map(group_text::refusals);
-    let mut lines: Vec<String> = hints.into_iter().map(str::to_owned).chain(refusals).collect();
+    let mut lines: Vec<String> =
+        hints.into_iter().map(str::to_owned).chain(summarized(refusals, "that cannot be copied")).collect();
     if !args.from.is_empty() && plan.groups().is_some_and(GroupSteps::loses_content) {
         lines.push("A further --from, with another member or a backup, may supply more.".to_owned());
     }
@@ -144,10 +155,6 @@ fn file_step(FileStep { file, action }: &FileStep) -> String {
         }
         FileAction::CopyFile(from) => format!("{file}: copy the whole file from {}", from.display()),
     }
-}
-
-fn has_other_users(steps: &GroupSteps) -> bool {
-    steps.other_records() > 0 || steps.has_archiver()
 }
 
 const REWRITE: &str =
@@ -171,7 +178,13 @@ fn lossless_steps(planned: &Planned, is_applied: bool) -> Vec<String> {
     let torn = plan.torn().iter().filter(|cut| !cut.has_flipped_bit);
     lines.extend(torn.map(|cut| format!("truncate the torn tail, as any open would: {cut}")));
     let confirmed = planned.groups().filter(|group| !group.has_unconfirmed_snapshot());
-    lines.extend(confirmed.flat_map(|group| group_text::steps(group, is_applied)));
+    lines.extend(summarized(
+        confirmed.flat_map(|group| group_text::steps(group, is_applied)),
+        "steps in groups",
+    ));
+    if plan.purges() {
+        lines.push("purge the oldest segments, up to the last one with corrupt bytes".to_owned());
+    }
     if plan.rewrites() && !plan.has_loss() {
         lines.push(REWRITE.to_owned());
     }
@@ -223,6 +236,19 @@ fn loss(args: &Args, planned: &Planned) -> Vec<String> {
         });
     }
     let Some(steps) = plan.groups().filter(|_| plan.has_loss()) else { return lines };
+    // The certain losses come last, where the operator reads before accepting them.
+    if plan.rewrites() {
+        lines.extend(rewrite(steps));
+    }
+    let has_gap = !steps.gaps().is_empty();
+    lines.extend(group_text::keys(KeyScope::Log, steps.log_keys(), has_gap));
+    let keys =
+        steps.groups().flat_map(|group| group_text::keys(KeyScope::Group(group.group), &group.keys, has_gap));
+    lines.extend(summarized(keys, "groups whose keys may have changed"));
+    lines.extend(summarized(steps.groups().filter_map(group_text::doubts), "groups that may have lost data"));
+    let unconfirmed = steps.groups().filter(|group| group.has_unconfirmed_snapshot());
+    let snapshots = unconfirmed.flat_map(|group| group_text::steps(group, args.yes && args.accept_loss));
+    lines.extend(summarized(snapshots, "lines about such snapshots"));
     for gap in steps.gaps().iter().filter(|gap| gap.end > Lsn::ZERO) {
         let range = match (gap.start, gap.end) {
             (Lsn::ZERO, Lsn::MAX) => "all records".to_owned(),
@@ -232,32 +258,26 @@ fn loss(args: &Args, planned: &Planned) -> Vec<String> {
         };
         lines.push(format!("{range} are lost, with every group and key that has no other record"));
     }
-    let has_gap = !steps.gaps().is_empty();
-    lines.extend(group_text::keys(KeyScope::Log, steps.log_keys(), has_gap));
-    for group in steps.groups() {
-        if group.has_unconfirmed_snapshot() {
-            lines.extend(group_text::steps(group, args.yes && args.accept_loss));
-        }
-        lines.extend(group_text::loss(group));
-        lines.extend(group_text::keys(KeyScope::Group(group.group), &group.keys, has_gap));
+    lines.extend(summarized(steps.groups().flat_map(group_text::loss), "lines about certain losses"));
+    lines
+}
+
+fn rewrite(steps: &GroupSteps) -> Vec<String> {
+    let mut lines = vec![REWRITE.to_owned()];
+    if steps.other_records() > 0 {
+        lines.push(format!(
+            "  the {} records that belong to no group get new LSNs; corrupt ones are lost",
+            steps.other_records()
+        ));
     }
-    if plan.rewrites() {
-        lines.push(REWRITE.to_owned());
-        if steps.other_records() > 0 {
-            lines.push(format!(
-                "  the {} records that belong to no group get new LSNs; corrupt ones are lost",
-                steps.other_records()
-            ));
-        }
-        if steps.has_archiver() {
-            lines.push("  the archive cannot restore the times since its last restore point".to_owned());
-        }
-        if has_other_users(steps) && steps.opens() && !steps.loses_content() {
-            lines.push(
-                "  you can skip this: the log opens, and the application's own purges free those bytes"
-                    .to_owned(),
-            );
-        }
+    if steps.has_archiver() {
+        lines.push("  the archive cannot restore the times since its last restore point".to_owned());
+    }
+    if steps.has_other_users() && steps.opens() && !steps.loses_content() {
+        lines.push(
+            "  you can skip this: the log opens, and the application's own purges free those bytes"
+                .to_owned(),
+        );
     }
     lines
 }
@@ -279,12 +299,10 @@ fn truncation(plan: &Plan, loss: &Loss) -> Vec<String> {
         "discarded: LSN {} to {}, with {records} records ({bytes} bytes) that can still be read",
         lsns.start, lsns.end
     )];
-    for s in &loss.streams {
-        lines.push(format!(
-            "  stream (group) {}: sequence numbers (indexes) {} to {}",
-            s.stream, s.first, s.last
-        ));
-    }
+    let stream = |s: &StreamRange| {
+        format!("  stream (group) {}: sequence numbers (indexes) {} to {}", s.stream, s.first, s.last)
+    };
+    lines.extend(summarized(loss.streams.iter().map(stream), "streams"));
     for c in &loss.damage {
         let file = c.file.display();
         lines.push(format!(
@@ -323,7 +341,7 @@ fn print_next_step(planned: &Planned) {
 fn print_restricted(args: &Args, planned: &Planned) {
     let plan = planned.plan();
     if plan.has_loss() && planned.kind() != Kind::Records {
-        say!("`{}` shows a repair that may lose less", command(&args.dir));
+        say!("`{}` shows a repair that may lose less", repair_command(&args.dir));
     }
     let mut lines: Vec<String> = plan.diagnosis().steps().iter().map(file_step).collect();
     if let Some(new) = planned.superblock() {
@@ -342,10 +360,14 @@ fn print_restricted(args: &Args, planned: &Planned) {
         lines.extend(cut.loss().into_iter().flat_map(|loss| truncation(cut, loss)));
     }
     let (dropped, kept): (Vec<_>, Vec<_>) = planned.groups().partition(|group| group.kept.is_none());
-    lines.extend(dropped.iter().flat_map(|group| group_text::loss(group)));
+    lines.extend(summarized(
+        dropped.iter().flat_map(|group| group_text::loss(group)),
+        "lines about dropped groups",
+    ));
     if !dropped.is_empty() {
         lines.push(format!("{} groups stay, with everything they have", kept.len()));
     }
+    lines.extend(space(planned).into_iter().map(|space| format!("free space needed: {space}")));
     lines.iter().for_each(|line| say!("{line}"));
     if let Some(remaining) = planned.remaining() {
         remaining.print();
@@ -362,7 +384,7 @@ pub(super) fn print_outcome(args: &Args, planned: &Planned, outcome: &Outcome) {
     if let Some(done) = &outcome.done {
         print_undo(args, done);
     }
-    let again = command(&args.dir);
+    let again = repair_command(&args.dir);
     match (outcome.condition, args.only()) {
         (Condition::Verifies, _) if outcome.done.is_none() && !plan.torn().is_empty() => {
             say!(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use seawall::error::{Corruption, CorruptionReason, RepairProblem};
 use seawall::groups::repair::{Consent, GroupOutline, GroupProblem, GroupSteps, RepairPlan, Rules};
 use seawall::io::Disk;
-use seawall::repair::{Diagnosis, NewSuperblock, Only, Plan, Repaired, Request, Salvage};
+use seawall::repair::{Diagnosis, NewSuperblock, Only, Plan, Repaired, Request, Salvage, SpaceNeeded};
 use seawall::{LogView, Lsn, SegmentId};
 
 use super::args::Args;
@@ -32,6 +32,8 @@ pub(super) struct Planned {
     unfinished_losses: Vec<PathBuf>,
     opened_before: bool,
     has_standby: bool,
+    /// `None` if there is no step to apply.
+    space: Option<SpaceNeeded>,
 }
 
 fn rules(kind: Kind, log: &LogView) -> Result<Option<Rules>, Failure> {
@@ -103,10 +105,13 @@ impl Planned {
             (e, _) => e.into(),
         })?;
         let has_standby = args.standby.is_some() || seawall::standby_of(disk).is_some();
-        Ok(Planned {
-            has_standby,
-            ..Planned::from_diagnosis(&args.dir, args.undo_dir.as_deref(), diagnosis)?
-        })
+        let planned = Planned::from_diagnosis(&args.dir, args.undo_dir.as_deref(), diagnosis)?;
+        let consent = if args.yes { args.consent() } else { Consent::Loss };
+        let mut space = None;
+        if planned.plan.has_steps(consent) {
+            space = Some(planned.plan.space_needed(consent)?);
+        }
+        Ok(Planned { has_standby, space, ..planned })
     }
 
     fn from_diagnosis(dir: &Path, undo_dir: Option<&Path>, diagnosis: Diagnosis) -> Result<Planned, Failure> {
@@ -140,6 +145,7 @@ impl Planned {
         Ok(Planned {
             kind,
             has_standby: false,
+            space: None,
             superblock: plan.diagnosis().new_superblock()?,
             later_start: plan.discarded_start()?.map(|discarded| discarded.end),
             end_lsn: after.end_lsn(),
@@ -203,6 +209,11 @@ impl Planned {
         self.has_standby
     }
 
+    /// The free space that the steps need.
+    pub(super) fn space(&self) -> Option<SpaceNeeded> {
+        self.space
+    }
+
     /// The truncation, if the plan has one.
     pub(super) fn cut(&self) -> Option<&Plan> {
         self.plan.salvage().and_then(Salvage::cut)
@@ -215,11 +226,7 @@ impl Planned {
 
     /// The corruption in segments, in the superblock and in snapshots, and the tombstones.
     pub(super) fn corruption(&self) -> Vec<&Corruption> {
-        let of_groups = self.plan.group_problems().iter().filter_map(|problem| match problem {
-            GroupProblem::Corrupt(corruption) => Some(&**corruption),
-            GroupProblem::Refused(_) => None,
-        });
-        self.plan.diagnosis().problems().iter().chain(of_groups).collect()
+        self.plan.corruption().collect()
     }
 
     /// The reasons why an open would refuse the groups.

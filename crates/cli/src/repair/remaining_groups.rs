@@ -8,6 +8,7 @@ use seawall::groups::{GroupView, KeyScope};
 use seawall::{LogView, Lsn};
 use serde_json::{Value, json};
 
+use super::summary::summarized;
 use crate::output::say;
 use crate::space_usage::{self, Kind};
 use crate::{open_log_view, style};
@@ -76,8 +77,9 @@ impl RemainingGroups {
 
     pub(super) fn print(&self) {
         if self.loses_data {
-            for Complete { group, last } in &self.groups.complete {
-                say!("group {group} ends at index {last}");
+            let end = |Complete { group, last }: &Complete| format!("group {group} ends at index {last}");
+            for line in summarized(self.groups.complete.iter().map(end), "groups") {
+                say!("{line}");
             }
         }
         let vanished = self.vanished.iter().map(|group| format!("group {group} is lost, with its state"));
@@ -89,7 +91,11 @@ impl RemainingGroups {
                 why.split(". Nothing was changed").next().unwrap_or(why)
             )
         });
-        for line in vanished.chain(self.changed_keys.iter().cloned()).chain(mixed).chain(incomplete) {
+        let mut lines = summarized(self.changed_keys.iter().cloned(), "changed keys");
+        lines.extend(vanished);
+        lines.extend(mixed);
+        lines.extend(summarized(incomplete, "incomplete groups"));
+        for line in lines {
             say!("{}", style::wrong(&line));
         }
         if let Some(why) = &self.unread {

@@ -9,6 +9,7 @@ use seawall::Verdict;
 use seawall::error::{Corruption, CorruptionReason, quoted};
 
 use super::facts::{Facts, Standby};
+use crate::phrases::{list, repair_command};
 use crate::verify::Problem;
 use crate::{keys, repair};
 
@@ -103,17 +104,6 @@ fn hit(facts: &Facts) -> Vec<u64> {
         }
     }
     groups.into_iter().collect()
-}
-
-/// Formats a list of ids, abbreviated after the first few.
-pub(crate) fn list(what: &str, ids: &[u64]) -> String {
-    const NAMED: usize = 4;
-    let names: Vec<String> = ids.iter().take(NAMED).map(ToString::to_string).collect();
-    let plural = if ids.len() == 1 { "" } else { "s" };
-    match ids.len().saturating_sub(NAMED) {
-        0 => format!("{what}{plural} {}", names.join(", ")),
-        more => format!("{what}{plural} {} and {more} more", names.join(", ")),
-    }
 }
 
 fn is_it_full(facts: &Facts) -> Answer {
@@ -230,7 +220,7 @@ fn after_damage(facts: &Facts) -> Vec<Step> {
     let what = format!(
         "Show the plan of a repair, which changes nothing. If it would lose data, add --from with {source}:"
     );
-    steps.push(Step::run(what, repair::command(&facts.dir)));
+    steps.push(Step::run(what, repair_command(&facts.dir)));
     steps
 }
 

@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use seawall::Verdict;
 use serde_json::json;
 
-pub(crate) use self::advice::list;
 use self::facts::Facts;
 use crate::exit_status::Health;
 use crate::failure::Failure;

@@ -9,10 +9,11 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use seawall::Verdict;
 use seawall::error::{Corruption, quoted};
 
-use super::advice::{self, Answer, Grade, Step, list};
+use super::advice::{self, Answer, Grade, Step};
 use super::facts::{Contents, Facts, Files, Standby};
 use crate::groups::{Row, State};
 use crate::open_log_view::CHANGED;
+use crate::phrases::list;
 use crate::space_usage::Segment;
 use crate::time::utc;
 use crate::verify::Problem;
