@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::error::RepairProblem;
-use seawall::groups::repair::DropPlan;
+use seawall::groups::repair::{CopyPlan, DropPlan};
 use seawall::groups::{Entry, Error, Field, GroupLog, GroupOptions, Position, State, verify_on};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
@@ -189,6 +189,39 @@ fn stale_plan_and_wrong_owner_are_refused() {
     drop(owned);
     match DropPlan::of(&on(&disk), &wal().owner(6)) {
         Err(Error::Log(seawall::Error::OwnerMismatch { expected: 6, found: 5, .. })) => {}
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_copy_plan_repairs_any_segment_and_can_keep_the_corrupt_one() {
+    let (whole, seen) = sample();
+    let source = disk_of(&sample().0);
+    let is_intact =
+        |disk: &SimDisk| verify_on(&on(disk), &wal(), |_| {}).unwrap().verdict() == Verdict::Whole;
+    for (index, keeps_segments) in [(7, false), (7, true), (23, false)] {
+        let mut files = whole.clone();
+        // No source has this purged entry, so only a purge removes its corrupt bytes.
+        corrupt_entry(&mut files, 1, 3);
+        corrupt_entry(&mut files, 2, index);
+        let disk = disk_of(&files);
+        let plan = CopyPlan::of(&on(&disk), &on(&source), &wal()).unwrap();
+        let wanted: Vec<_> = plan.entries().iter().map(|it| (it.group, it.at.index, it.problem)).collect();
+        assert_eq!(wanted, [(2, index, None)]);
+        let plan = if keeps_segments { plan.keep_segments() } else { plan };
+        plan.apply(None).unwrap();
+        assert_eq!(is_intact(&disk), !keeps_segments, "entry {index}");
+        assert_eq!(contents(&open(&disk)), seen);
+    }
+}
+
+#[test]
+fn a_copy_plan_refuses_a_log_that_does_not_open() {
+    let (mut files, _) = sample();
+    let source = disk_of(&files);
+    files.remove(&segments(&files)[1]);
+    match CopyPlan::of(&on(&disk_of(&files)), &on(&source), &wal()) {
+        Err(Error::Log(seawall::Error::Repair { problem: RepairProblem::BrokenChain, .. })) => {}
         other => panic!("{other:?}"),
     }
 }

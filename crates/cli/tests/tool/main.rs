@@ -56,6 +56,8 @@ mod repair_hazards;
 #[cfg(feature = "raft-protobuf")]
 mod repair_refusals;
 #[cfg(feature = "raft-protobuf")]
+mod repair_scale;
+#[cfg(feature = "raft-protobuf")]
 mod report;
 #[cfg(feature = "raft-protobuf")]
 mod restore;

@@ -203,6 +203,40 @@ fn a_cut_after_a_shrunk_segment_warns_of_a_mixed_state() {
 }
 
 #[test]
+fn a_cut_after_a_released_segment_warns_of_a_mixed_state() {
+    let site = Site::new();
+    let log = site.open();
+    log.remove_group(7).unwrap();
+    (41..=50).for_each(|index| append(&log, 8, index, 100));
+    let group = log.group(8).unwrap();
+    group.save_snapshot(45, group.conf_state(), b"state").unwrap();
+    let mut batch = log.batch();
+    batch.compact(8, 45).unwrap();
+    log.commit(batch).unwrap();
+    log.purge().unwrap();
+    log.close().unwrap();
+    flip_in(site.segments().last().unwrap(), b"entry 48.");
+    site.says(1, "repair ours --cut", &["STATE THAT IT NEVER HAD"]);
+    let said = site.run(1, "repair ours --cut");
+    assert!(!said.contains("not a group of tikv/raft"), "{said}");
+}
+
+#[test]
+fn a_corrupt_peer_fills_a_hole_from_its_records_before_the_corruption() {
+    let site = Site::new();
+    let peer = raft_log(&site.path("peer"));
+    (41..=43).for_each(|index| append(&peer, 8, index, 100));
+    peer.close().unwrap();
+    edit(segments(&site.path("peer")).last().unwrap(), |bytes| {
+        let payload = bytes.windows(9).position(|window| window == b"entry 42.").unwrap();
+        bytes[payload - 30..payload - 20].fill(0x77);
+    });
+    std::fs::remove_file(&site.segments()[1]).unwrap();
+    site.says(0, "repair ours --from peer --yes --accept-loss", &["peer is corrupt too"]);
+    assert!(site.open().group(8).unwrap().recovered().last_index >= 40);
+}
+
+#[test]
 fn a_torn_tail_is_truncated_so_that_the_log_verifies() {
     let site = Site::new();
     let log = LogView::open(site.path("ours")).unwrap();

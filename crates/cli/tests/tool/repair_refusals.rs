@@ -133,7 +133,7 @@ fn a_refused_start_does_not_keep_an_undo_from_removing_the_mark() {
 #[test]
 fn a_late_undo_needs_consent_and_marks_the_member() {
     let dir = member(1);
-    let peer = member(1);
+    let peer = member(2);
     let from_peer = ["--from", peer.path().to_str().unwrap(), "--yes"];
     corrupt(&dir, "shared 5.");
     run(0, "repair", &dir, &from_peer);
@@ -172,4 +172,22 @@ fn a_snapshot_that_may_be_another_clusters_needs_consent() {
     assert!(contents(ours.path()) == before);
     run(0, "repair", &ours, &["--from", from, "--yes", "--accept-loss"]);
     assert_eq!(refused(&ours), [0; 0]);
+}
+
+#[test]
+fn a_peer_with_a_group_of_its_own_supplies_only_the_shared_one() {
+    let [ours, peer] = [1, 2].map(member);
+    let from_peer = ["--from", peer.path().to_str().unwrap(), "--yes"];
+    corrupt(&ours, "shared 5.");
+    let said = run(0, "repair", &ours, &from_peer);
+    assert!(said.contains("has other members and other entries in group 2"), "{said}");
+    corrupt(&ours, "alone 5.");
+    let said = run(1, "repair", &ours, &from_peer);
+    assert!(said.contains("the other log has another group with this id"), "{said}");
+}
+
+#[test]
+fn a_plan_says_first_that_no_peer_can_restore_a_vote() {
+    let said = run(1, "repair", &member_that_lost_its_vote(), &[]);
+    assert!(said.find("must be replaced even after").unwrap() < said.find("--from").unwrap(), "{said}");
 }

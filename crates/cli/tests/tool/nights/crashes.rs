@@ -1,55 +1,17 @@
 //! A crash at any call of a repair leaves the old log, the repaired one, or an undo.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use seawall::groups::repair::{Consent, RepairPlan, Rules};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, FaultPlan, Rng, SimDisk};
-use seawall::repair::{Diagnosis, Request};
+use seawall::repair::Consent;
 use seawall_test_support::search;
 
-use super::contents::{Contents, Layer, Log};
+use super::contents::Contents;
 use super::damage::damage;
-use super::world::{NODE, World};
-
-type Files = BTreeMap<String, Vec<u8>>;
-
-fn on(disk: &SimDisk) -> Arc<dyn Disk> {
-    Arc::new(disk.clone())
-}
-
-/// The files that an undo restores.
-fn files(disk: &SimDisk) -> Files {
-    let is_of_log = |name: &String| name == "superblock" || name.ends_with(".seg") || name.ends_with(".snap");
-    let names = disk.files().into_iter().filter(|name| is_of_log(name) && !name.starts_with("repair-"));
-    names.map(|name| (name.clone(), disk.contents(&name).unwrap())).collect()
-}
+use super::simulated::{Files, contents, disk_of, files, on, plan};
+use super::world::World;
 
 fn repair(world: &World, disk: &SimDisk) -> seawall::groups::Result<()> {
-    let sources = [("peer", world.setup.has_peer), ("backup", world.setup.has_backup)].into_iter();
-    let sources =
-        sources.filter(|(_, exists)| *exists).map(|(name, _)| seawall::open_log(&world.path(name)).unwrap());
-    let request = Request {
-        options: world.options(),
-        sources: sources.collect(),
-        owner: Some(NODE),
-        ..Request::default()
-    };
-    let rules = match world.setup.layer {
-        Layer::Records => None,
-        Layer::Groups | Layer::Streams => Some(Rules::of_plain_groups()),
-        Layer::Raft => Some(seawall::raft::repair::rules()),
-    };
-    RepairPlan::of(Diagnosis::locked(&on(disk), request)?, rules)?.apply(Consent::Loss, None).map(drop)
-}
-
-fn contents(world: &World, disk: &SimDisk) -> Contents {
-    let log = Log::open(world.setup.layer, NODE, world.options(), on(&disk.kill())).unwrap();
-    let mut contents = log.contents();
-    // Released records may come back with a rebuilt superblock, and the filler is no record.
-    contents.records.retain(|lsn, payload| world.truth.records.contains_key(lsn) && !payload.is_empty());
-    contents
+    plan(world, disk)?.apply(Consent::Loss, None).map(drop)
 }
 
 fn check_crash(world: &World, crashed: &SimDisk, old: &Files, repaired: &Contents) {
@@ -95,11 +57,7 @@ fn a_crash_at_any_call_can_be_undone_or_continued() {
             continue;
         }
         let damage = damage(&world, &mut rng);
-        let disk = SimDisk::new();
-        if world.setup.layer == Layer::Raft {
-            disk.subdir("snapshots").unwrap();
-        }
-        world.files().iter().for_each(|(name, bytes)| disk.put(name.strip_prefix("log/").unwrap(), bytes));
+        let disk = disk_of(&world);
         let old = files(&disk);
         disk.plan(FaultPlan::none());
         disk.keep_history();

@@ -1,10 +1,14 @@
-//! Damages one to three of a log's files.
+//! Damages one to three of a log's files, and sometimes its peer.
 
+use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use seawall::LogView;
+use seawall::format::DATA_START;
+use seawall::format::record::LABELLED_HEADER;
 use seawall::io::sim::Rng;
 
+use super::contents::Contents;
 use super::world::World;
 use crate::tool_support::edit;
 
@@ -73,6 +77,41 @@ pub fn damage(world: &World, rng: &mut Rng) -> Vec<Damage> {
         done.push(Damage { file, harm });
     }
     done
+}
+
+/// Corrupts a third of the peers. Returns what a repair must still get from the peer, if that is
+/// known.
+pub fn damage_peer(world: &World, rng: &mut Rng) -> Option<Contents> {
+    let peer = world.peer.as_ref()?;
+    let contents = peer.contents();
+    let choice = rng.below(6);
+    if choice > 1 {
+        return Some(contents);
+    }
+    // The later fillers prove the first one durable.
+    peer.write_filler();
+    let log = LogView::open(world.path("peer")).unwrap();
+    let newest = log.segments().last().unwrap();
+    let filler = newest.heads().last().unwrap().unwrap();
+    (0..2).for_each(|_| peer.write_filler());
+    if choice == 0 {
+        let segment = &log.segments()[rng.below(log.segments().len() as u64) as usize];
+        let offset = rng.below(segment.used_bytes());
+        flip_in_place(segment.path(), offset, 1 + rng.below(600) as usize);
+        return None;
+    }
+    let record = DATA_START + filler.lsn.distance_from(newest.first_lsn()).unwrap();
+    flip_in_place(newest.path(), record + rng.below(LABELLED_HEADER as u64 + 4), 1 + rng.below(3) as usize);
+    Some(contents)
+}
+
+/// The peer has its files open and mapped, so they must keep their length.
+fn flip_in_place(file: &Path, offset: u64, count: usize) {
+    let bytes = std::fs::read(file).unwrap();
+    let flipped: Vec<u8> = bytes.iter().skip(offset as usize).take(count).map(|byte| byte ^ 0x55).collect();
+    let mut file = std::fs::OpenOptions::new().write(true).open(file).unwrap();
+    file.seek(SeekFrom::Start(offset)).unwrap();
+    file.write_all(&flipped).unwrap();
 }
 
 fn apply(file: &Path, harm: Harm, rng: &mut Rng) {

@@ -107,10 +107,12 @@ impl Member {
             (Log::Raft(log), _) => drop(log.purge().unwrap()),
         }
     }
+}
 
+impl Log {
     /// Writes a record that changes nothing, and whose block proves all earlier ones durable.
     pub fn write_filler(&self) {
-        match &self.log {
+        match self {
             Log::Records(wal) => drop(wal.append([]).unwrap()),
             Log::Groups(log) => {
                 let mut batch = log.batch();

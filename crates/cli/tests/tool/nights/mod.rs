@@ -11,6 +11,8 @@ mod member;
 mod modes;
 mod operator;
 mod promises;
+mod simulated;
+mod space;
 mod world;
 
 use std::collections::BTreeMap;
@@ -20,7 +22,7 @@ use seawall_test_support::search;
 use serde_json::Value;
 
 use self::contents::{Layer, Log};
-use self::damage::{Damage, Harm, damage};
+use self::damage::{Damage, Harm, damage, damage_peer};
 use self::member::Member;
 use self::operator::Session;
 use self::world::{NODE, World};
@@ -63,9 +65,9 @@ fn check_promises(world: &World, text: &str, plan: &Value, log: &Log) -> Result<
     if !refused.is_empty() && !text.contains("must not vote or rejoin") {
         return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
-    match &world.peer {
+    match &world.usable_of_peer {
         Some(peer) if plan["loses_data"] == true => {
-            promises::nothing_lost_that_the_peer_has(plan, before, &peer.contents(), after)
+            promises::nothing_lost_that_the_peer_has(plan, before, peer, after)
         }
         _ => Ok(()),
     }
@@ -156,7 +158,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     };
     let mut member = Member { layer: world.setup.layer, log, rng: Rng::new(rng.draw()) };
     (0..10).for_each(|_| member.act());
-    member.write_filler();
+    member.log.write_filler();
     member.log.close();
     if session.verify(world).0 != 0 {
         return Err("the log is corrupt again".to_owned());
@@ -175,8 +177,9 @@ fn no_night_has_a_dead_end_or_a_loss_that_was_not_announced() {
         (0..24).chain([2395, 2584, 5024, 9_101_732, 9_700_970, 9_800_618, 9_801_274, 9_802_319]),
     ) {
         let mut rng = Rng::new(seed);
-        let world = World::build(&mut rng);
+        let mut world = World::build(&mut rng);
         let damage = damage(&world, &mut rng);
+        world.usable_of_peer = damage_peer(&world, &mut rng);
         let mut session = Session::default();
         match night(&world, &damage, &mut session, &mut rng) {
             Ok(ending) => *endings.entry(ending).or_default() += 1,

@@ -100,6 +100,8 @@ pub struct World {
     pub truth: Contents,
     /// The peer, which is still running.
     pub peer: Option<Log>,
+    /// What a repair must get from the peer, if that is known.
+    pub usable_of_peer: Option<Contents>,
     /// The files of the log's segments, oldest first.
     pub segments: Vec<PathBuf>,
 }
@@ -107,8 +109,14 @@ pub struct World {
 impl World {
     pub fn build(rng: &mut Rng) -> World {
         let setup = Setup::draw(rng);
-        let mut world =
-            World { root: quick_dir(), setup, truth: Contents::default(), peer: None, segments: Vec::new() };
+        let mut world = World {
+            root: quick_dir(),
+            setup,
+            truth: Contents::default(),
+            peer: None,
+            usable_of_peer: None,
+            segments: Vec::new(),
+        };
         if setup.is_encrypted {
             assert!(seawall(&["key", "new", world.path("keys").to_str().unwrap()]).status.success());
         }
@@ -149,7 +157,7 @@ impl World {
     }
 
     fn stop(&mut self, ours: Member) {
-        ours.write_filler();
+        ours.log.write_filler();
         self.truth = ours.log.contents();
         let killed = self.setup.is_killed.then(|| self.files());
         ours.log.close();
