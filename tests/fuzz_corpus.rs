@@ -104,6 +104,12 @@ fn random_raft_arbitrary() {
     random_inputs("raft_arbitrary", 100);
 }
 
+#[cfg(feature = "raft")]
+#[test]
+fn random_repair_mutated() {
+    random_inputs("repair_mutated", 40);
+}
+
 /// Regenerates the seeds, choosing inputs whose observable outcomes differ.
 #[test]
 #[ignore = "writes tests/fuzz_seeds"]

@@ -26,6 +26,8 @@ pub mod raft_arbitrary;
 pub mod raft_ops;
 pub mod read_back;
 pub mod real_log;
+#[cfg(feature = "raft")]
+pub mod repair_mutated;
 pub mod seeds;
 pub mod verify_tool;
 
@@ -43,4 +45,6 @@ pub const TARGETS: &[Target] = &[
     ("raft_ops", raft_ops::run),
     #[cfg(feature = "raft")]
     ("raft_arbitrary", raft_arbitrary::run),
+    #[cfg(feature = "raft")]
+    ("repair_mutated", repair_mutated::run),
 ];
