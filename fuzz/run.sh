@@ -19,7 +19,7 @@ cargo $toolchain fuzz --version >/dev/null 2>&1 || {
     exit 2
 }
 [ $# -gt 0 ] || set -- open_arbitrary open_mutated decode encrypted raft_ops raft_arbitrary verify_tool archive_manifests \
-    replica_handshake replica_frame replica_envelope replica_admin
+    repair_mutated replica_handshake replica_frame replica_envelope replica_admin
 # The limit on a single allocation: far more than any input legitimately needs.
 malloc_limit_mb=64
 found=0 failed=0
