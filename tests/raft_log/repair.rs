@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use seawall::error::RepairProblem;
 use seawall::io::Disk;
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::{CrashStyle, Fate, SimDisk};
 use seawall::raft::repair::DropPlan;
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::repair::undo;
@@ -561,7 +561,11 @@ fn crash_during_repair_is_recoverable() {
     for call in disk.history().into_iter().step_by(sized(5, 1)) {
         let at = disk.before(call).unwrap();
         for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
-            let crashed = at.crash(style);
+            // With blocks smaller than a sector, the log relies on a write not destroying the rest
+            // of its sector.
+            let spare =
+                |fate| if matches!(fate, Fate::Zeroed | Fate::Garbage(_)) { Fate::Lost } else { fate };
+            let crashed = at.crash_as(&at.fates(style).into_iter().map(spare).collect::<Vec<_>>());
             let what = format!("call {call} {style:?}");
             // Open the crashed state directly.
             let log = open(&crashed.kill()).unwrap_or_else(|e| panic!("{what}: {e}"));
