@@ -1,4 +1,4 @@
-//! [`Consent`]: what the operator allows a repair or an undo to discard.
+//! [`Consent`]: whether a repair or an undo may discard data.
 
 /// The steps that the operator allows a repair or an undo to take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

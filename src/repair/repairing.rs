@@ -178,7 +178,7 @@ impl Repairing<'_> {
         replica_files::mark_host(self.dirs.disk())
     }
 
-    /// Durably records for the next open of a Raft log that any group may lose acknowledged records.
+    /// Durably records for the next open of a Raft log that any group may lose acknowledged data.
     pub(crate) fn mark_all_groups(&self) -> Result<()> {
         replica_files::mark_all_groups(self.dirs.disk())
     }

@@ -38,7 +38,7 @@ fn require(disk: &Arc<dyn Disk>, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// The space that a copy of this file takes. A writer may have removed it, unless the log is locked.
+/// The space that a copy of this file takes. Unless the log is locked, a writer may remove it.
 pub(super) fn size_of_copy(disk: &Arc<dyn Disk>, name: &str) -> Result<u64> {
     use std::io::ErrorKind::{InvalidInput, NotFound};
     match disk.open(name, Access::Read).and_then(|file| file.len()) {

@@ -47,7 +47,7 @@ impl<'a> SourceTerms<'a> {
     }
 }
 
-/// What the terms prove about two logs.
+/// The result of comparing the terms of two logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Comparison {
     /// Below this index, the source has the entries that our log had.

@@ -55,9 +55,8 @@ impl NextStep {
                 "{}",
                 style::wrong(&format!(
                     "THIS RAFT MEMBER LOSES ENTRIES OR VOTES THAT IT HAD ACKNOWLEDGED. It must not vote or rejoin as the \
-                     same node in {affected}: remove it there, and add it again under a new id. A `ReadyLoop` refuses \
-                     to start it. Only a group's only voter may continue under its id, or the one member that \
-                     `seawall recover` makes the only voter"
+                     same node in {affected}: remove it there, and add it again under a new id. Only a group's only \
+                     voter may continue under its id, or the one member that `seawall recover` makes the only voter"
                 ))
             ),
             NextStep::RestartHost => {

@@ -9,9 +9,9 @@ use seawall::Verdict;
 use seawall::error::{Corruption, CorruptionReason, quoted};
 
 use super::facts::{Facts, Standby};
+use crate::keys;
 use crate::phrases::{list, repair_command};
 use crate::verify::Problem;
-use crate::{keys, repair};
 
 /// The severity of an [`Answer`] in the report's summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -70,7 +70,8 @@ fn a_repair_fits_into_the_space_that_its_plan_states() {
         let elsewhere = (rng.below(2) == 0).then(SimDisk::new);
         outcomes.push(repair_in(&world, &disk, rng.below(size as u64), elsewhere.as_ref()));
         disk.set_space(None);
-        assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "{:?} after {damage:?}", outcomes.last());
+        let report = seawall::verify_on(&on(&disk)).unwrap();
+        assert!(report.is_ok(), "{:?} after {damage:?}, {:?}: {report}", outcomes.last(), world.setup);
         assert!(
             contents(&world, &disk) == contents(&world, &roomy),
             "{:?} after {damage:?}",
@@ -92,7 +93,7 @@ fn a_nearly_full_log_is_repaired_by_purges_if_the_undo_copies_are_elsewhere() {
         let disk = SimDisk::new();
         let log = open(&disk);
         let group = log.create_group(1, None).unwrap();
-        (0..100).for_each(|number| drop(group.append(&[[number; 4000]]).unwrap().1.wait().unwrap()));
+        (0..100).for_each(|number| _ = group.append(&[[number; 4000]]).unwrap().1.wait().unwrap());
         log.close().unwrap();
         disk
     });

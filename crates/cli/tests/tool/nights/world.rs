@@ -100,7 +100,7 @@ pub struct World {
     pub truth: Contents,
     /// The peer, which is still running.
     pub peer: Option<Log>,
-    /// What a repair must get from the peer, if that is known.
+    /// The contents that a repair must get from the peer, if that is known.
     pub usable_of_peer: Option<Contents>,
     /// The files of the log's segments, oldest first.
     pub segments: Vec<PathBuf>,
