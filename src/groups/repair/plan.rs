@@ -286,7 +286,7 @@ impl RepairPlan {
                 || (can_restore && (restores_files || self.has_lossless_edits()));
         }
         let cuts = self.salvage.as_ref().and_then(Salvage::cut).is_some_and(|cut| !cut.is_empty());
-        let changes_groups = self.rewrites() || self.changed_groups().next().is_some();
+        let changes_groups = self.cleanup != Cleanup::None || self.changed_groups().next().is_some();
         restores_files || is_superblock_lost || cuts || changes_groups || !self.torn.is_empty()
     }
 
