@@ -2,9 +2,33 @@
 
 use std::ops::Range;
 
-use super::copy::Wanted;
 use crate::error::CorruptionReason;
 use crate::groups::position::Position;
+
+/// An unreadable entry or snapshot, and whether the repair's source log (another member's, or a
+/// backup) has a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Wanted {
+    /// The group.
+    pub group: u64,
+    /// The index and term.
+    pub at: Position,
+    /// Why it cannot be copied; `None` if it can.
+    pub problem: Option<&'static str>,
+}
+
+/// Consecutive entries of one term that cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LostEntries {
+    /// The first index.
+    pub first: u64,
+    /// The last index.
+    pub last: u64,
+    /// The term of these entries.
+    pub term: u64,
+}
 
 /// Everything that a repair changes in one group, or cannot vouch for.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +46,8 @@ pub struct GroupOutline {
     pub unreadable: Vec<Wanted>,
     /// The other entries that are copied from a source, because their records are missing.
     pub copied: Vec<Range<u64>>,
+    /// Why no source can supply its missing entries.
+    pub missing_problem: Option<&'static str>,
     /// The entries that are compacted, because a snapshot or the state machine contains them.
     pub covered: Vec<Range<u64>>,
     /// The entries that are lost.
@@ -106,11 +132,21 @@ pub enum NewSnapshot {
 }
 
 impl GroupOutline {
-    /// Gives this reason for every entry and snapshot that could not be copied.
-    pub(super) fn set_refusals(&mut self, why: &'static str) {
-        let of_entries = self.unreadable.iter_mut().filter_map(|wanted| wanted.problem.as_mut());
-        let of_snapshot = self.replica.as_mut().and_then(|replica| replica.refusal.as_mut());
-        of_entries.chain(of_snapshot).for_each(|reason| *reason = why);
+    pub(super) fn new_snapshot(&self) -> Option<NewSnapshot> {
+        self.replica.as_ref()?.new_snapshot
+    }
+
+    /// The entries whose record is corrupt, ascending.
+    #[must_use]
+    pub fn unreadable_runs(&self) -> Vec<LostEntries> {
+        let mut runs: Vec<LostEntries> = Vec::new();
+        for Wanted { at: Position { index, term }, .. } in &self.unreadable {
+            match runs.last_mut() {
+                Some(run) if run.last + 1 == *index && run.term == *term => run.last = *index,
+                _ => runs.push(LostEntries { first: *index, last: *index, term: *term }),
+            }
+        }
+        runs
     }
 
     /// Whether the group loses an entry or its state, or may have lost one.
@@ -126,10 +162,22 @@ impl GroupOutline {
         self.loses_acknowledged() || self.keys.may_be_missing
     }
 
+    /// Whether the group takes a snapshot of a source that may be of another cluster.
+    #[must_use]
+    pub fn has_unconfirmed_snapshot(&self) -> bool {
+        matches!(self.new_snapshot(), Some(NewSnapshot::Copied { is_confirmed: false, .. }))
+    }
+
+    /// Whether the operator must accept the group's changes as a loss.
+    #[must_use]
+    pub fn needs_consent(&self) -> bool {
+        self.has_loss() || self.has_unconfirmed_snapshot()
+    }
+
     /// Whether the repair leaves the group as it is.
     #[must_use]
     pub fn is_unchanged(&self) -> bool {
-        let has_new_snapshot = self.replica.as_ref().is_some_and(|replica| replica.new_snapshot.is_some());
+        let has_new_snapshot = self.new_snapshot().is_some();
         let has_changes = !(self.unreadable.is_empty() && self.copied.is_empty() && self.covered.is_empty());
         !(self.has_loss() || has_new_snapshot || has_changes)
     }

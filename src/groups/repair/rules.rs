@@ -68,6 +68,11 @@ pub(crate) trait Protocol: fmt::Debug {
         false
     }
 
+    /// Whether the two groups are known to have different members, all of them.
+    fn has_no_common_member(&self, _ours: StoredGroup<'_>, _theirs: StoredGroup<'_>) -> bool {
+        false
+    }
+
     /// Examines a group before anything is copied. Returns whether it needs an unreadable file.
     fn examine(&mut self, _draft: &mut Draft, _cx: Context<'_>) -> Result<bool> {
         Ok(false)
@@ -75,6 +80,16 @@ pub(crate) trait Protocol: fmt::Debug {
 
     /// Removes the holes that the sources could not fill, with the least loss.
     fn settle(&mut self, draft: &mut Draft, cx: Context<'_>) -> Result<()>;
+
+    /// Keeps a group that may have lost a vote or an acknowledged entry out of elections.
+    fn mark_lost_data(&self, _draft: &mut Draft, _cx: Context<'_>) -> Result<()> {
+        Ok(())
+    }
+
+    /// The space that [`Protocol::write_files`] needs for this group.
+    fn size_of_files(&self, _group: u64) -> u64 {
+        0
+    }
 
     /// Writes the files that these drafts need, and makes their states refer to them.
     fn write_files(
@@ -138,7 +153,7 @@ impl Protocol for Opaque {
             return Ok(());
         }
         // The group needs a hole's entries no more than a source that has purged them.
-        let purged = cx.sources.iter().filter_map(|source| source.whole_group(draft.id()));
+        let purged = cx.sources.iter().filter_map(|source| source.whole_group(draft.id()).ok());
         let purged = purged.map(|theirs| theirs.contents.first_index()).max().unwrap_or(0);
         let holes = draft.holes();
         let skipped = holes.iter().rfind(|hole| hole.end <= purged).map_or(0, |hole| hole.end);

@@ -1,58 +1,177 @@
 //! [`SourceLog`]: another member's log or a backup, and the checks of an entry copied from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::groups::error::Result;
+use super::remains::Remains;
+use crate::format::DATA_START;
+use crate::format::record::LABELLED_HEADER;
+use crate::groups::error::{Error, Result};
 use crate::groups::position::Position;
 use crate::groups::purge::replace_corrupt_entry::Original;
 use crate::groups::read::entry_kind;
 use crate::groups::replay::salvage;
 use crate::groups::state::EntryKind;
+use crate::groups::stream_tag;
 use crate::groups::summary::builder::States;
 use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
+use crate::repair::{Diagnosis, FilePatch, Request};
 use crate::wal::segment::BlockTimes;
-use crate::{LogView, Lsn, Options, Record, SegmentReader};
+use crate::{Error as LogError, LogView, Lsn, Options, Record, SegmentReader};
 
 /// The number of entries before and after an entry to be copied that must be equal in the corrupt
 /// log and the source log, if readable.
 const NEIGHBORS: u64 = 8;
 
-pub(crate) const NO_SUCH_GROUP: &str = "the other log does not have the group";
+/// The number of entries that are compared to tell whether two groups have the same history.
+const COMPARED: usize = 16;
+
+pub(crate) const NO_SOURCE: &str = "no other log was given";
+const NO_SUCH_GROUP: &str = "the other log does not have the group";
 pub(crate) const OTHER_CLUSTER: &str =
     "the other log has different entries around it, so it is not of the same cluster";
+
+/// The reason why a part of a source is not used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum SourceLimit {
+    /// It has different entries in this group, so it may be of another cluster. It replaces only
+    /// corrupt entries, in groups that have the same data in both logs.
+    Contradicts(u64),
+    /// It uses these ids for groups with other members and other entries.
+    OtherGroups(Vec<u64>),
+    /// Its records at this LSN are unknown. Later ones only replace corrupt entries.
+    GapAt(Lsn),
+}
+
+/// How the groups of a source relate to those of the log under repair.
+#[derive(Debug, Default)]
+pub(super) struct Kinship {
+    /// The groups that have the same data in both logs.
+    pub(super) shared: BTreeSet<u64>,
+    /// As [`SourceLimit::OtherGroups`].
+    pub(super) unrelated: BTreeSet<u64>,
+    /// As [`SourceLimit::Contradicts`].
+    pub(super) contradiction: Option<u64>,
+}
+
+/// A corrupt source as it was before its first gap, which is like a member that lags.
+#[derive(Debug)]
+struct IntactPast {
+    groups: BTreeMap<u64, GroupContents>,
+    gap: Option<Lsn>,
+}
+
+impl IntactPast {
+    /// Also returns a view in which the source's correctable bytes are corrected.
+    fn read(disk: &Arc<dyn Disk>, options: &Options) -> Result<(LogView, IntactPast)> {
+        let diagnosis = Diagnosis::of(disk, Request { options: options.clone(), ..Request::default() })?;
+        let chain = diagnosis.chain()?;
+        let view = diagnosis.view_of(&chain);
+        let remains = Remains::before_first_gap(&view, &chain)?;
+        let mut groups = BTreeMap::new();
+        for (id, group) in remains.groups {
+            // Without its tag, a stream would pass for any other.
+            if !group.doubts.fields.contains(&stream_tag::FIELD) {
+                groups.insert(id, group.contents);
+            }
+        }
+        Ok((view, IntactPast { groups, gap: remains.gaps.first().map(|gap| gap.start) }))
+    }
+}
 
 /// The log that the copies come from.
 #[derive(Debug)]
 pub(crate) struct SourceLog {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) view: LogView,
-    pub(crate) groups: BTreeMap<u64, GroupContents>,
+    /// As far as the readable records describe them.
+    groups: BTreeMap<u64, GroupContents>,
+    /// Set if the source is too corrupt to be opened.
+    past: Option<IntactPast>,
+    kinship: Kinship,
 }
 
 impl SourceLog {
     /// Reads a log that may be in use, or corrupt elsewhere.
     pub(super) fn open(disk: &Arc<dyn Disk>, options: &Options) -> Result<SourceLog> {
-        let view = LogView::open_damaged_on(disk)?.with_codecs_of(options);
+        let mut view = LogView::open_damaged_on(disk)?.with_codecs_of(options);
         view.check_keys()?;
+        let mut past = None;
+        if view.damage().is_some() {
+            past = Some(match IntactPast::read(disk, options) {
+                Ok((corrected, past)) => {
+                    view = corrected;
+                    past
+                }
+                Err(
+                    Error::Log(LogError::Corruption(_) | LogError::Repair { .. }) | Error::Content { .. },
+                ) => IntactPast { groups: BTreeMap::new(), gap: Some(Lsn::ZERO) },
+                Err(e) => return Err(e),
+            });
+        }
         let groups = salvage(view.segments(), States::Decoded)?.groups.into_iter().collect();
-        Ok(SourceLog { disk: Arc::clone(disk), view, groups })
+        Ok(SourceLog { disk: Arc::clone(disk), view, groups, past, kinship: Kinship::default() })
     }
 
-    pub(crate) fn group(&self, id: u64) -> Option<StoredGroup<'_>> {
-        self.groups.get(&id).map(|contents| StoredGroup { id, view: &self.view, contents })
+    pub(super) fn set_kinship(&mut self, kinship: Kinship) {
+        self.kinship = kinship;
+    }
+
+    /// Whether any group has the same data in both logs.
+    pub(crate) fn is_of_same_cluster(&self) -> bool {
+        !self.kinship.shared.is_empty()
+    }
+
+    /// Whether any group that both logs have differs in them.
+    pub(crate) fn contradicts(&self) -> bool {
+        self.kinship.contradiction.is_some()
+    }
+
+    pub(super) fn limits(&self) -> Vec<SourceLimit> {
+        let mut limits = Vec::new();
+        if let Some(group) = self.kinship.contradiction {
+            limits.push(SourceLimit::Contradicts(group));
+        }
+        if !self.kinship.unrelated.is_empty() {
+            limits.push(SourceLimit::OtherGroups(self.kinship.unrelated.iter().copied().collect()));
+        }
+        if let Some(IntactPast { gap: Some(lsn), .. }) = self.past {
+            limits.push(SourceLimit::GapAt(lsn));
+        }
+        limits
+    }
+
+    /// The group, or why none of its entries can be used.
+    pub(crate) fn group(&self, id: u64) -> Result<StoredGroup<'_>, &'static str> {
+        let contents = self.groups.get(&id).ok_or(NO_SUCH_GROUP)?;
+        if self.kinship.unrelated.contains(&id) {
+            return Err("the other log has another group with this id");
+        }
+        if self.contradicts() && !self.kinship.shared.contains(&id) {
+            return Err(OTHER_CLUSTER);
+        }
+        Ok(StoredGroup { id, view: &self.view, contents })
     }
 
     /// The group, if no record of it can be missing. Only then do its entries prove anything about
     /// each other.
-    pub(crate) fn whole_group(&self, id: u64) -> Option<StoredGroup<'_>> {
-        self.group(id)
-            .filter(|group| self.view.damage().is_none() && group.contents.verify_complete(id).is_ok())
+    pub(crate) fn whole_group(&self, id: u64) -> Result<StoredGroup<'_>, &'static str> {
+        const INCOMPLETE: &str = "the other log is corrupt too, and lacks records of the group";
+        let mut group = self.group(id)?;
+        if self.contradicts() {
+            return Err(OTHER_CLUSTER);
+        }
+        if let Some(past) = &self.past {
+            group.contents = past.groups.get(&id).ok_or(INCOMPLETE)?;
+        }
+        group.contents.verify_complete(id).or(Err(INCOMPLETE))?;
+        Ok(group)
     }
 
     pub(super) fn whole_groups(&self) -> impl Iterator<Item = StoredGroup<'_>> {
-        self.groups.keys().filter_map(|id| self.whole_group(*id))
+        self.groups.keys().filter_map(|id| self.whole_group(*id).ok())
     }
 }
 
@@ -104,15 +223,29 @@ impl<'a> StoredGroup<'a> {
         original.check(place, copy.kind, copy.record.payload()).map(|()| copy)
     }
 
+    /// The bytes that the entry's payload had, if its header is intact and it was stored as it is.
+    pub(super) fn patch_from(self, index: u64, copy: &EntryCopy) -> Option<FilePatch> {
+        let (segment, lsn) = self.locate(index)?;
+        let head = segment.head(lsn).ok()?;
+        let payload = copy.record.payload();
+        if head.codec.is_some() || payload.len() as u64 > u64::from(head.payload_len) {
+            return None;
+        }
+        let offset = DATA_START + lsn.since(segment.first_lsn()) + LABELLED_HEADER as u64;
+        Some(FilePatch { file: segment.file_name().to_owned(), offset, bytes: payload.to_vec() })
+    }
+
     /// Checks that both groups have the same history around `index`. Equal ids, indexes and terms
     /// also occur in unrelated clusters.
-    pub(crate) fn check_neighbors(self, theirs: StoredGroup<'_>, index: u64) -> Result<(), &'static str> {
-        let mut around = index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS);
-        if around.any(|index| self.has_same_entry(theirs, index) == Some(false)) {
-            Err(OTHER_CLUSTER)
-        } else {
-            Ok(())
+    fn check_neighbors(self, theirs: StoredGroup<'_>, index: u64) -> Result<(), &'static str> {
+        for index in index.saturating_sub(NEIGHBORS)..=index.saturating_add(NEIGHBORS) {
+            if let Some((ours, theirs)) = self.both_entries(theirs, index)
+                && ours.payload() != theirs.payload()
+            {
+                return Err(OTHER_CLUSTER);
+            }
         }
+        Ok(())
     }
 
     /// Two logs may have given one id to different streams.
@@ -126,18 +259,52 @@ impl<'a> StoredGroup<'a> {
         if self.is_other_stream(theirs) {
             return Some(false);
         }
-        let common =
-            self.contents.positions.overlaps(theirs.contents.first_index(), theirs.contents.end_index());
-        let common: Vec<_> = common.collect();
-        let compared =
-            common.into_iter().flatten().rev().filter_map(|index| self.has_same_entry(theirs, index));
-        compared.zip(0..2 * NEIGHBORS).map(|(is_same, _)| is_same).reduce(|all, is_same| all && is_same)
+        let mut is_same = None;
+        for (ours, theirs) in self.newest_common_entries(theirs) {
+            if ours.payload() != theirs.payload() {
+                return Some(false);
+            }
+            is_same = Some(true);
+        }
+        is_same
+    }
+
+    /// Whether the groups have the same history, and data in it. Unrelated clusters have equal
+    /// empty entries, because every leader begins its term with one.
+    pub(crate) fn shares_data_with(self, theirs: StoredGroup<'_>) -> bool {
+        self.has_same_history(theirs) == Some(true)
+            && self.newest_common_entries(theirs).any(|(ours, _)| !ours.payload().is_empty())
+    }
+
+    /// The newest entries that both groups can read.
+    fn newest_common_entries(self, theirs: StoredGroup<'_>) -> impl Iterator<Item = (Record, Record)> {
+        let their = theirs.contents;
+        let common: Vec<_> =
+            self.contents.positions.overlaps(their.first_index(), their.end_index()).collect();
+        let indexes = common.into_iter().flatten().rev();
+        indexes.filter_map(move |index| self.both_entries(theirs, index)).take(COMPARED)
     }
 
     /// `None` unless both groups can read an entry with this index and the same term.
-    fn has_same_entry(self, theirs: StoredGroup<'_>, index: u64) -> Option<bool> {
-        let term = self.contents.term(index).filter(|term| theirs.contents.term(index) == Some(*term))?;
+    fn both_entries(self, theirs: StoredGroup<'_>, index: u64) -> Option<(Record, Record)> {
+        let term = self.contents.term(index)?;
+        if theirs.contents.term(index) != Some(term) {
+            return None;
+        }
         let at = Position { index, term };
-        Some(self.read(at)?.record.payload() == theirs.read(at)?.record.payload())
+        Some((self.read(at)?.record, theirs.read(at)?.record))
+    }
+}
+
+/// Whether the record at `lsn` is intact, and is the entry of this group at this position. It is
+/// verified by its own checksums, so a partly corrupt block loses only the entries in that part.
+pub(super) fn is_readable(segment: &SegmentReader, lsn: Lsn, group: u64, at: Position) -> Result<bool> {
+    match segment.read_stored(lsn) {
+        Ok(record) => {
+            let is_entry = entry_kind(record.label(), group, at.index, at.term).is_some();
+            Ok(is_entry && record.tombstone_body().is_none())
+        }
+        Err(LogError::Corruption(_) | LogError::NotFound { .. }) => Ok(false),
+        Err(e) => Err(e.into()),
     }
 }

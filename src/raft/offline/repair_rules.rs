@@ -16,21 +16,23 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::ConfState;
 
-use super::repair::files_beside_the_log;
 use super::verify::verify_on;
 use crate::error::{Error as LogError, LogUuid};
 use crate::groups::raft_interface::{
-    Context, Draft, GroupContents, NO_SUCH_GROUP, OTHER_CLUSTER, Protocol, SourceLog, StoredGroup,
+    Context, Draft, GroupContents, NO_SOURCE, OTHER_CLUSTER, Protocol, SourceLog, StoredGroup,
 };
 use crate::groups::repair::{GroupProblem, NewSnapshot, Rules};
 use crate::groups::{Position, Result, State};
 use crate::io::Disk;
 use crate::raft::error::Error;
 use crate::raft::store::codec::conf_state::encode_conf;
-use crate::raft::store::codec::state_fields::{self, APPLIED, CONF, DURABLE, HARD, ON_DEMAND, SNAPSHOT};
+use crate::raft::store::codec::state_fields::{
+    self, APPLIED, CONF, DURABLE, FORGOTTEN, HARD, ON_DEMAND, SNAPSHOT,
+};
+use crate::raft::store::only_voter::may_be_only_voter;
 use crate::raft::store::options::{RaftOptions, SNAPSHOT_CHUNK};
 use crate::raft::store::snapshot::{self, FileWriter, Meta, SnapshotDir, SnapshotFiles, SnapshotSource};
-use crate::raft::store::state::{Durable, Fixed, SnapshotRef, Snapshots};
+use crate::raft::store::state::{Durable, Fixed, Forgotten, SnapshotRef, Snapshots};
 use crate::raft::store::validate_batch;
 use crate::repair::Layer;
 use crate::{LogView, Options};
@@ -42,8 +44,21 @@ pub fn rules() -> Rules {
     Rules(Box::new(RaftRules::default()))
 }
 
+/// Like [`rules`], for a program that has chosen its source. That source's snapshot needs no other
+/// evidence if this log has applied its last entry.
+pub(super) fn rules_with_trusted_source() -> Rules {
+    Rules(Box::new(RaftRules { trusts_source: true, ..RaftRules::default() }))
+}
+
+/// Describes the snapshot files of a Raft log, so that a repair includes them in its undo copies.
+#[must_use]
+pub fn files_beside_the_log() -> Layer {
+    Layer { directory: snapshot::DIRECTORY.to_owned(), ending: snapshot::SUFFIX.to_owned() }
+}
+
 #[derive(Debug, Default)]
 struct RaftRules {
+    trusts_source: bool,
     /// The snapshots to be copied, by group.
     copies: BTreeMap<u64, SnapshotSource>,
     /// The highest serial number that a group refers to. Its file may be missing.
@@ -73,10 +88,12 @@ fn files_of(disk: &Arc<dyn Disk>, view: &LogView) -> Result<SnapshotFiles> {
     Ok(SnapshotFiles::of(disk, view.uuid())?.with_keys(view.keys()))
 }
 
+fn members(conf: &ConfState) -> impl Iterator<Item = u64> {
+    [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next].into_iter().flatten().copied()
+}
+
 fn is_member(conf: &ConfState, node: u64) -> bool {
-    [&conf.voters, &conf.learners, &conf.voters_outgoing, &conf.learners_next]
-        .iter()
-        .any(|ids| ids.contains(&node))
+    members(conf).any(|member| member == node)
 }
 
 impl Protocol for RaftRules {
@@ -118,6 +135,13 @@ impl Protocol for RaftRules {
         let common = state_fields::commit_of(settled).min(state_fields::commit_of(theirs.contents.state()));
         let terms = ours.contents.term(common).zip(theirs.contents.term(common));
         terms.is_some_and(|(ours, theirs)| ours != theirs)
+    }
+
+    fn has_no_common_member(&self, ours: StoredGroup<'_>, theirs: StoredGroup<'_>) -> bool {
+        let ours = state_fields::conf_of(ours.contents.state()).unwrap_or_default();
+        let theirs = state_fields::conf_of(theirs.contents.state()).unwrap_or_default();
+        let are_known = !ours.voters.is_empty() && !theirs.voters.is_empty();
+        are_known && !members(&ours).any(|node| is_member(&theirs, node))
     }
 
     fn examine(&mut self, draft: &mut Draft, cx: Context<'_>) -> Result<bool> {
@@ -179,6 +203,27 @@ impl Protocol for RaftRules {
         fit_members(draft, &fixed, is_truncated, cx);
         write_state(draft, &found, &fixed);
         Ok(())
+    }
+
+    fn mark_lost_data(&self, draft: &mut Draft, cx: Context<'_>) -> Result<()> {
+        let members = state_fields::conf_of(draft.state()).unwrap_or_default();
+        if may_be_only_voter(&members, cx.view.owner()) {
+            return Ok(());
+        }
+        let Fixed { hard, forgotten, .. } = decode(draft, cx)?;
+        let earlier = forgotten.unwrap_or(Forgotten::at_least(0, 0));
+        // The repair may have lowered the commit index, together with the end of the log.
+        let index = draft.replica().commit.max(hard.commit).max(earlier.index);
+        let mark = Forgotten::at_least(index, hard.term.max(earlier.term));
+        let (at, bytes) = state_fields::forgotten(Some(mark));
+        draft.set(FORGOTTEN, at, bytes);
+        Ok(())
+    }
+
+    fn size_of_files(&self, group: u64) -> u64 {
+        /// More than a file's header and trailer take.
+        const FRAMING: u64 = 8 << 10;
+        self.copies.get(&group).map_or(0, |snapshot| snapshot.len() + FRAMING)
     }
 
     fn write_files(
@@ -278,7 +323,7 @@ impl RaftRules {
             let file = self.open_newest(None, &files, draft.id())?;
             candidates.extend(file.map(|file| Candidate { file, source: None, is_confirmed: true }));
         }
-        let mut refusal = if cx.sources.is_empty() { "no other log was given" } else { NO_SUCH_GROUP };
+        let mut refusal = NO_SOURCE;
         for (number, source) in cx.sources.iter().enumerate() {
             match self.snapshot_of(number, source, draft, cx)? {
                 Ok(candidate) => candidates.push(candidate),
@@ -289,11 +334,13 @@ impl RaftRules {
         let covered = |at: Position| flaws.iter().take_while(|flaw| flaw.last <= at.index).count();
         candidates.retain(|it| base.is_none_or(|base| covered(it.at()) > covered(base)));
         let compacted = draft.before().unwrap_or_default();
-        let rank = |at: Position| (flaws.len() - covered(at), at.index < compacted.index, at.index);
-        candidates.sort_by_key(|candidate| rank(candidate.at()));
+        candidates.sort_by_key(|candidate| {
+            let at = candidate.at();
+            (flaws.len() - covered(at), !candidate.is_confirmed, at.index < compacted.index, at.index)
+        });
         for candidate in candidates {
             let theirs =
-                candidate.source.and_then(|n| Some((n, cx.sources.get(n)?.whole_group(draft.id())?)));
+                candidate.source.and_then(|n| Some((n, cx.sources.get(n)?.whole_group(draft.id()).ok()?)));
             let at = candidate.at();
             if at.index >= compacted.index || theirs.is_some_and(|(n, theirs)| draft.prepend(n, theirs, at)) {
                 return Ok(Some(candidate));
@@ -326,7 +373,12 @@ impl RaftRules {
         cx: Context<'_>,
     ) -> Result<Result<Candidate, &'static str>> {
         let id = draft.id();
-        let Some(theirs) = source.group(id) else { return Ok(Err(NO_SUCH_GROUP)) };
+        let theirs = match source.group(id) {
+            // Nothing of our own remains to check a snapshot against.
+            Ok(_) if source.contradicts() => return Ok(Err(OTHER_CLUSTER)),
+            Ok(theirs) => theirs,
+            Err(why) => return Ok(Err(why)),
+        };
         let Some(referred) = state_fields::decode(theirs.contents.state()).ok().and_then(|it| it.snapshot())
         else {
             return Ok(Err("the other log has no snapshot"));
@@ -347,10 +399,15 @@ impl RaftRules {
         }
         let conf = state_fields::conf_of(theirs.contents.state()).unwrap_or_default();
         let is_stranger = |node| !is_member(&conf, node) && !is_member(file.conf_state(), node);
-        let is_confirmed = is_backup || is_same.is_some();
-        if !is_confirmed && cx.view.owner().is_some_and(is_stranger) {
+        let at = file.reference().at;
+        let is_applied =
+            at.index <= decode(draft, cx)?.applied.index && draft.term(at.index) == Some(at.term);
+        let is_same_group =
+            is_backup || (self.trusts_source && is_applied) || draft.found(cx.view).shares_data_with(theirs);
+        if !is_same_group && cx.view.owner().is_some_and(is_stranger) {
             return Ok(Err("this node is no member of the other log's group"));
         }
+        let is_confirmed = is_same_group || source.is_of_same_cluster();
         Ok(Ok(Candidate { file, source: Some(number), is_confirmed }))
     }
 
@@ -387,7 +444,7 @@ fn contradicts(draft: &Draft, theirs: StoredGroup<'_>, snapshot: Position) -> bo
 fn begin_with_first_entry(draft: &mut Draft, cx: Context<'_>) -> bool {
     let id = draft.id();
     let mut whole =
-        cx.sources.iter().enumerate().filter_map(|(n, source)| Some((n, source.whole_group(id)?)));
+        cx.sources.iter().enumerate().filter_map(|(n, source)| Some((n, source.whole_group(id).ok()?)));
     draft.before().is_none_or(|before| before.index == 0)
         || whole.any(|(n, theirs)| {
             theirs.contents.first_index() == 1
@@ -440,7 +497,7 @@ fn fit_members(draft: &mut Draft, fixed: &Fixed, is_truncated: bool, cx: Context
     let own = draft.state().get(CONF).map(|(at, bytes)| (at, bytes.to_vec()));
     let is_lost = own.is_none();
     let of_source = |source: &SourceLog| {
-        let (at, bytes) = source.whole_group(draft.id())?.contents.state().get(CONF)?;
+        let (at, bytes) = source.whole_group(draft.id()).ok()?.contents.state().get(CONF)?;
         Some((at, bytes.to_vec()))
     };
     let known = own.or_else(|| cx.sources.iter().find_map(of_source));
