@@ -86,6 +86,19 @@ fn from_a_closed_handle_that_is_read_after_the_reopen() {
 }
 
 #[test]
+fn from_a_closed_handle_of_a_deleted_log_whose_backup_is_opened() {
+    let [original, backup] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let closed = options().open(original.path()).unwrap();
+    let lsns: Vec<Lsn> = write_and_read(&closed).iter().map(Record::lsn).collect();
+    closed.backup(backup.path()).unwrap();
+    closed.close().unwrap();
+    original.close().unwrap();
+    churn(&options().open(backup.path()).unwrap());
+    let kept: Vec<Record> = lsns.iter().map(|lsn| closed.read(*lsn).unwrap()).collect();
+    assert_unchanged(&kept);
+}
+
+#[test]
 #[cfg(feature = "raft")]
 fn a_raft_entry_across_a_reopen() {
     use raft::Storage as _;

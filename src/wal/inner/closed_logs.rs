@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::Closer;
 use crate::error::LogUuid;
+use crate::io::Dirs;
 
 struct ClosedLog {
     uuid: LogUuid,
@@ -37,15 +38,23 @@ pub(super) fn remember(closer: &Arc<Closer>) {
     logs.push(closed);
 }
 
-/// Closes and unmaps the files of the closed logs with this UUID.
-pub(super) fn release_files(uuid: LogUuid) {
-    let Some(mut logs) = lock() else { return };
-    let closed: Vec<ClosedLog> = logs.extract_if(.., |log| log.uuid == uuid).collect();
+/// Closes and unmaps the files of the closed logs with this UUID, if they were in these
+/// directories. A backup has the UUID of its original, but deletes none of that log's files.
+pub(super) fn release_files(uuid: LogUuid, dirs: &Dirs) {
+    let Some(logs) = lock() else { return };
+    let same_uuid = logs.iter().filter(|log| log.uuid == uuid);
+    let closed: Vec<Weak<Closer>> = same_uuid.map(|log| Weak::clone(&log.closer)).collect();
     drop(logs);
-    for closer in closed.iter().filter_map(|log| log.closer.upgrade()) {
-        if closer.opener.is_here() {
+    for closer in closed.iter().filter_map(Weak::upgrade) {
+        if closer.opener.is_here() && closer.segments.is_in(dirs) {
             closer.pipeline.drop_segments();
             closer.segments.release_files();
+            forget(&closer);
         }
     }
+}
+
+fn forget(closer: &Arc<Closer>) {
+    let Some(mut logs) = lock() else { return };
+    logs.retain(|log| !log.closer.ptr_eq(&Arc::downgrade(closer)));
 }

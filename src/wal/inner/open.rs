@@ -51,7 +51,7 @@ impl Log {
         })?;
         trace_recovery(&**disk, &opened.report);
         let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened)?;
-        closed_logs::release_files(log.segments.uuid());
+        closed_logs::release_files(log.segments.uuid(), &log.dirs);
         if let Some(pair) = log.dirs.pair() {
             let progress = Arc::clone(log.segments.progress());
             pair.enable_timeouts(move || progress.is_urgent());

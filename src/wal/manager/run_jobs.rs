@@ -7,7 +7,7 @@ use super::SegmentManager;
 use super::jobs::{Job, Work};
 use crate::error::Result;
 use crate::format::superblock::Superblock;
-use crate::io::Side;
+use crate::io::{Dirs, Side};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
@@ -178,6 +178,13 @@ impl SegmentManager {
         drop(superblock);
         self.monitor.report_resumed();
         finished
+    }
+
+    /// Whether these directories are this log's, even if they were renamed, or if a repair or a
+    /// restore has replaced its files.
+    pub(crate) fn is_in(&self, dirs: &Dirs) -> bool {
+        let has_same_path = self.dirs.at(Side::Primary).path() == dirs.at(Side::Primary).path();
+        has_same_path || self.superblock.check_not_replaced(dirs).is_ok()
     }
 
     /// Closes and unmaps the files of a closed log. A segment that is being read stays mapped.
