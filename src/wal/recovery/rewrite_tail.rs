@@ -108,7 +108,7 @@ impl Rewrite<'_> {
         let copied = self.run(SpacePool::Reserve)?;
         // Best effort: the request for the first segment tries again, and reports a failure.
         let rest = had.saturating_sub(copied.segment.file_bytes());
-        drop(make_reserve(self.disk, rest, ReserveSync::ByCaller, &CallTracker::default()));
+        drop(make_reserve(self.disk, rest, ReserveSync::Now, &CallTracker::default()));
         Ok(copied)
     }
 

@@ -74,7 +74,6 @@ pub(crate) fn make_reserve(
         opened => opened?,
     };
     let had = caller.call("stat", &path, || file.len())?;
-    let was_whole = had == bytes;
     // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
     while let Err(e) =
@@ -87,12 +86,12 @@ pub(crate) fn make_reserve(
             return Err(e);
         }
         // A reserve that cannot grow keeps its size.
-        want = if (want / 2..want).contains(&had) { had } else { want / 2 };
+        want = if (want / 2..want).contains(&had) { had } else { want / 2 / PAGE as u64 * PAGE as u64 };
     }
     if want < bytes {
         want = caller.call("allocate", &path, || grow(&*file, want, bytes))?;
     }
-    if sync == ReserveSync::ByCaller || was_whole && want == bytes {
+    if sync == ReserveSync::ByCaller || want == had {
         return Ok(want);
     }
     caller.call("fsync", &path, || file.sync_all())?;
@@ -100,16 +99,23 @@ pub(crate) fn make_reserve(
     Ok(want)
 }
 
-/// Grows an allocated file of `bytes` by most of the free space, to less than `limit`, and returns
-/// its size. [`make_reserve`] halves its request until it fits, which alone could leave up to half
-/// of the available space unused.
+/// Grows an allocated file of `bytes` by the free pages, to less than `limit`, and returns its size.
+/// [`make_reserve`] halves its request until it fits, which alone could leave up to half of the
+/// available space to other programs.
 fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
-    let span = bytes.min(limit - bytes);
-    for step in (1..=4).map(|n| (span >> n) / PAGE as u64 * PAGE as u64).filter(|step| *step > 0) {
+    let page = PAGE as u64;
+    // Usually no page is free, which the first attempt shows.
+    let mut step = page;
+    let mut too_large = limit;
+    while bytes + page < too_large {
         match allocate(file, bytes + step) {
             Ok(()) => bytes += step,
-            Err(_) => file.set_len(bytes)?,
+            Err(_) => {
+                file.set_len(bytes)?;
+                too_large = bytes + step;
+            }
         }
+        step = ((too_large - bytes) / 2 / page * page).max(page);
     }
     Ok(bytes)
 }
