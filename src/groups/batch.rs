@@ -14,7 +14,7 @@ use super::error::{Error, Result, StreamProblem};
 use super::field::Field;
 use super::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use super::position::Position;
-use super::reserve_use::{self, ReserveUse, SMALL};
+use super::reserve_use::{self, Decision, ReserveUse, SMALL};
 use super::staged::draft::{Draft, Ends, check_start};
 use super::staged::stream_rewind::StreamRewind;
 use super::staged::{NewName, Replaces, Staged, key_limit, push_state};
@@ -516,7 +516,7 @@ impl WriteBatch {
     }
 
     /// Lets the batch use the reserve (disk space set aside for writes that free space) on a full
-    /// disk. The protocol must ensure that it can free space once the batch is durable.
+    /// disk, as a [`ReserveUse::Precondition`].
     pub(crate) fn allow_reserve(&mut self) {
         self.reserve = ReserveUse::Precondition;
     }
@@ -531,14 +531,13 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// See [`ReserveUse::allows`].
-    pub(super) fn may_use_reserve(&self) -> bool {
-        self.reserve.allows(&self.staged, &self.store)
-    }
-
-    /// See [`ReserveUse::small_batch`].
-    pub(super) fn small_batch(&self) -> Option<reserve_use::SmallBatch> {
-        self.reserve.small_batch(&self.staged)
+    /// Calls `submit_parts` if the reserve can take this batch, which may be larger than the log's
+    /// limit. The call submits the same changes in batches with [`ReserveUse::Admitted`].
+    pub(crate) fn if_reserve_admits<T>(&self, submit_parts: impl FnOnce() -> T) -> Option<T> {
+        match reserve_use::decide_for_parts(&self.store, &self.staged) {
+            Decision::Admitted(_claim) => Some(submit_parts()),
+            Decision::Ordinary | Decision::Refused => None,
+        }
     }
 
     /// Whether the batch is small and frees space.
@@ -550,6 +549,28 @@ impl WriteBatch {
     /// backpressure if `wait` does not allow blocking. `lost` is called under the commit lock with
     /// each state that a reset or removal discards.
     pub(crate) fn submit(
+        &self,
+        how: SubmitOptions,
+        mut wait: Wait<'_, '_>,
+        lost: &mut dyn FnMut(u64, &State),
+    ) -> Result<Option<Ticket>> {
+        match self.reserve.decide(&self.store, &self.staged) {
+            Decision::Ordinary => return self.submit_as(how, wait, lost),
+            Decision::Admitted(_claim) => return self.submit_as(how.from_reserve(true), wait, lost),
+            Decision::Refused => {}
+        }
+        let full = match self.submit_as(how, wait.reborrow(), lost) {
+            Err(Error::Log(e)) if e.is_full() => e,
+            submitted => return submitted,
+        };
+        // The request for a segment that has just failed may have refilled the reserve.
+        match self.reserve.decide(&self.store, &self.staged) {
+            Decision::Admitted(_claim) => self.submit_as(how.from_reserve(true), wait, lost),
+            Decision::Ordinary | Decision::Refused => Err(reserve_use::explain(&self.store, full).into()),
+        }
+    }
+
+    fn submit_as(
         &self,
         how: SubmitOptions,
         wait: Wait<'_, '_>,

@@ -12,13 +12,13 @@ use super::group::Group;
 use super::index::Accuracy;
 use super::options::{GroupOptions, ScrubSchedule};
 use super::position::Position;
-use super::purge::disk_full::{Forecast, forecast};
 use super::purge::erase::{Erased, erase};
 use super::purge::purger::WriteKind;
 use super::purge::recount::recount;
 use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
+use super::reserve_use::{explain, with_borrowed_space};
 use super::scrub::{self, ScrubFiles, ScrubReport};
 use super::shared::{AfterPurge, Shared};
 use super::state::State;
@@ -428,9 +428,15 @@ impl GroupLog {
         &self.shared.store().turnstile
     }
 
-    /// Predicts the effect on the oldest segment of purging each group up to the given first index.
-    pub(crate) fn forecast(&self, planned: impl Iterator<Item = (u64, u64)>) -> Result<Forecast> {
-        forecast(self.shared.store(), &planned.collect())
+    /// Calls `write` with disk space that the log lends to it, for a small file that lets entries be
+    /// dropped on a full disk. Returns `None` if the log has none to lend.
+    pub(crate) fn with_borrowed_space<T>(&self, write: impl FnOnce() -> T) -> crate::Result<Option<T>> {
+        with_borrowed_space(self.shared.store(), write)
+    }
+
+    /// Adds the groups that hold the oldest segment to the error of a write for a full disk.
+    pub(crate) fn explain_full_disk(&self, error: crate::Error) -> crate::Error {
+        explain(self.shared.store(), error)
     }
 
     /// The underlying WAL. The application may append its own records to it, without a label or

@@ -72,10 +72,10 @@
 //! |---|---|
 //! | `key_types`, `error`, `problem`, `id_map`, `options`, `worker` | the types and limits of keys; errors; maps by group id; options; background threads |
 //! | `primitives`, `position`, `field`, `stream_tag`, `state`, `stream_owner`, `raft_signature` | a group's state; the tag that makes a group a stream; the keys of its auxiliary groups; the fields of a Raft group |
-//! | `codec` | the encoding of records |
+//! | `codec`, `reserve_rule` | the encoding of records; the rule for using the reserve on a full disk |
 //! | `index`, `summary` | the locations of a group's entries; segment footers |
 //! | `entry_waiters`, `table`, `replay`, `field_positions` | async readers; groups in memory; rebuilding them at open, or in part without a codec |
-//! | `staged`, `shrinking`, `refill_estimate`, `store`, `reserve_use`, `batch`, `read` | the contents of a batch; the state of segment shrinking; the cost of refilling the reserve; the WAL with its groups; which batches may use the reserve; writing; reading |
+//! | `staged`, `shrinking`, `live_bound`, `reserve_ledger`, `store`, `reserve_use`, `batch`, `read` | the contents of a batch; the state of segment shrinking; the live bytes of segments, and other memory of decisions about the reserve; the WAL with its groups; which batches may use the reserve; writing; reading |
 //! | `purge`, `largest_groups`, `scrubber` | space accounting, relocation and freeing segments; the scrubber's thread |
 //! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `submitting`, `log`, `keys` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
@@ -99,6 +99,7 @@ mod key_types;
 mod keys;
 #[cfg(feature = "metrics")]
 mod largest_groups;
+mod live_bound;
 mod log;
 mod options;
 mod position;
@@ -109,9 +110,10 @@ mod purge;
 pub(crate) mod raft_interface;
 mod raft_signature;
 mod read;
-mod refill_estimate;
 pub mod repair;
 mod replay;
+mod reserve_ledger;
+mod reserve_rule;
 mod reserve_use;
 mod retention_lookup;
 mod scrub;

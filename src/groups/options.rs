@@ -90,7 +90,8 @@ impl GroupOptions {
     /// The maximum number of bytes that one [`GroupLog::purge`](super::GroupLog::purge) relocates
     /// (default 8 MiB). To keep disk usage bounded, the limit rises to four times the bytes
     /// appended since the previous call if that is larger. 0 disables relocation: a lagging group
-    /// then pins segments, and is reported.
+    /// then pins segments, and is reported. On a full disk, a purge exceeds any other limit if the
+    /// log could otherwise take no more commits that free space.
     #[must_use]
     pub fn max_relocated_size(mut self, bytes: u64) -> Self {
         self.purge.relocate = bytes;

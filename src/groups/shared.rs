@@ -5,12 +5,10 @@ use std::sync::{Arc, OnceLock};
 use super::batch::WriteBatch;
 use super::error::{Error, Result};
 use super::purge::purger::{Purger, WriteKind};
-use super::purge::refill::must_purge_first;
 use super::purge::{Purged, purge};
 use super::scrubber::Scrubber;
 use super::state::State;
 use super::store::Store;
-use crate::util::mutant::mutant;
 use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
 
 /// Owned by every public handle. Clones refer to the same log.
@@ -94,24 +92,22 @@ impl Shared {
         &self,
         batch: &WriteBatch,
         how: SubmitOptions,
-        mut wait: Wait<'_, '_>,
+        wait: Wait<'_, '_>,
         lost: &mut dyn FnMut(u64, &State),
     ) -> Result<Option<Ticket>> {
         self.store.check_opener()?;
         if !Arc::ptr_eq(&self.store, batch.store()) {
             return Err(Error::ForeignBatch);
         }
-        let must_wait = |small| mutant!(must_purge_first(&self.store, small), RefillUnprotected => false);
-        let may_use_reserve = || batch.may_use_reserve() && !batch.small_batch().is_some_and(must_wait);
-        let uses_reserve = may_use_reserve();
-        let ticket = match batch.submit(how.from_reserve(uses_reserve), wait.reborrow(), lost) {
-            // Freed space reaches the reserve only when a segment is requested. The request that
-            // has just failed may therefore have refilled it.
-            Err(e) if e.is_full() && !uses_reserve && may_use_reserve() => {
-                batch.submit(how.from_reserve(true), wait, lost)?
-            }
-            submitted => submitted?,
-        };
+        let submitted = batch.submit(how, wait, lost);
+        if let (Err(e), Some(purger)) = (&submitted, self.purger())
+            && e.is_full()
+            && batch.frees_space()
+        {
+            // A purge may refill the reserve for the next attempt.
+            purger.submitted(self.store.wal.next_lsn(), WriteKind::FreesSpace);
+        }
+        let ticket = submitted?;
         if let (Some(ticket), Some(purger)) = (&ticket, self.purger()) {
             let write = if batch.frees_space() { WriteKind::FreesSpace } else { WriteKind::Ordinary };
             purger.submitted(ticket.end(), write);

@@ -12,8 +12,8 @@ use super::codec::LABEL_KINDS;
 use super::error::{Error, Result};
 use super::options::PurgeLimits;
 use super::raft_signature::is_of_raft;
-use super::refill_estimate::RefillEstimate;
 use super::replay::replay;
+use super::reserve_ledger::ReserveLedger;
 use super::shrinking::Shrinking;
 use super::staged::Staged;
 use super::state::State;
@@ -32,7 +32,7 @@ pub(super) struct Store {
     pub(super) written: BytesWritten,
     pub(super) memory: BatchMemory,
     pub(super) shrinking: Shrinking,
-    pub(super) refill: RefillEstimate,
+    pub(super) reserve: ReserveLedger,
     /// An advisory lock with which a batch that keeps losing conflicts pauses other writers. See
     /// [`GroupLog::turnstile`](super::GroupLog::turnstile).
     pub(super) turnstile: RwLock<()>,
@@ -145,7 +145,7 @@ impl Store {
             written,
             memory,
             shrinking: Shrinking::default(),
-            refill: RefillEstimate::default(),
+            reserve: ReserveLedger::default(),
             turnstile: RwLock::default(),
             is_raft_directory: AtomicBool::new(false),
             purging: Mutex::default(),
@@ -174,17 +174,6 @@ impl Store {
             return Err(Error::RaftDirectory { group });
         }
         Ok(())
-    }
-
-    /// Whether the rest of the reserve is needed to free a segment, so that a full disk takes no
-    /// more small batches.
-    pub(super) fn is_reserve_low(&self) -> bool {
-        let reserve = self.wal.reserve_space();
-        // The reserve grows only after keys are written, and cannot if they fill the disk. Small
-        // batches must be able to free space even then. The first of them after an open may set
-        // half of the reserve aside as its segment.
-        let for_keys = self.groups.reserve_for_keys().min(reserve.peak / 3);
-        reserve.is_below(self.groups.reserve_needed() + for_keys)
     }
 
     /// Blocks purges while the guard is held.

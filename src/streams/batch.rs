@@ -31,14 +31,6 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// them.
 const MAX_AUXILIARY: usize = 64;
 
-/// On a full disk, positions may use the reserve, because storing them lets an outbox drain. They
-/// leave the rest for the trim that frees the space.
-const WHILE_DRAINING: ReserveUse = ReserveUse::Leaving { quarters: 2, pages: 3 };
-
-/// A position at the end of its stream may use more. A full disk refuses appends, so each consumer
-/// needs this once, however many of its earlier positions were refused.
-const WHEN_DRAINED: ReserveUse = ReserveUse::Leaving { quarters: 1, pages: 0 };
-
 /// Appends, consumer positions and removals that become durable atomically.
 ///
 /// The batch borrows or owns its payloads, and nothing is refused before
@@ -101,13 +93,10 @@ impl<'a> StreamBatch<'a> {
     /// Stores the next offset that `consumer` will read from this stream. It may move backwards,
     /// but not beyond the end of the stream, including this batch's appends.
     ///
-    /// A batch without appends also works on a full disk (`docs/recover/full-disk.md`),
-    /// within a share of the log's reserve.
-    ///
-    /// Such a batch may use up to half of the reserve, at least a block per commit. After that it
-    /// fails with `is_full`: keep consuming, because a position at the end of its stream may use up
-    /// to another quarter. Neither takes the part that `trim` needs for many streams, and an
-    /// unchanged position takes no space.
+    /// A batch without appends also works on a full disk (`docs/recover/full-disk.md`), where each
+    /// commit takes a block of the log's reserve. If it fails with `is_full`, keep consuming: a
+    /// part of the reserve is kept for positions at the end of their stream, and another for
+    /// `trim`. An unchanged position takes no space.
     pub fn set_position(&mut self, stream: &Stream, consumer: impl AsRef<str>, offset: u64) {
         let consumer = checked_copy(consumer.as_ref());
         self.positions.push(PositionChange { stream: stream.clone(), consumer, offset: Some(offset) });
@@ -132,7 +121,9 @@ impl<'a> StreamBatch<'a> {
         let offsets = self.appends.iter().map(append).collect::<Result<_>>()?;
         // The last operation on a position wins.
         let mut positions = BTreeMap::new();
-        let mut reserve = WHEN_DRAINED;
+        // Storing positions lets an outbox drain. A full disk refuses appends, so a consumer reaches
+        // the end of its stream only once.
+        let mut reserve = ReserveUse::Precondition;
         for PositionChange { stream, consumer, offset } in &self.positions {
             let consumer = consumer.as_ref().map_err(Error::clone)?;
             let nth = stream.group().add_to(batch)?;
@@ -142,7 +133,7 @@ impl<'a> StreamBatch<'a> {
                 return Err(Error::Position { offset, end });
             }
             if offset.is_some_and(|offset| offset < end) {
-                reserve = WHILE_DRAINING;
+                reserve = ReserveUse::Repeatable;
             }
             positions.insert(stream.owner().key(POSITION, consumer), *offset);
         }

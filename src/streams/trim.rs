@@ -3,12 +3,12 @@
 //! ```text
 //!  plan each stream ── purge records, thousands per batch ── clock marks, orphans ── free segments
 //!                                   │ disk full
-//!                                   └── use the reserve if that frees the oldest segment; repeat
+//!                                   └── use the reserve if its rule admits them all; else purge, repeat
 //! ```
 
 use super::auxiliary_groups;
 use super::bulk_submit::submit_in_batches;
-use super::error::Result;
+use super::error::{Result, is_conflict};
 use super::retention::{Keep, Planner};
 use super::stream::Stream;
 use super::streams_handle::Streams;
@@ -99,7 +99,7 @@ impl Streams {
 
         let mut trimmed = Trimmed::default();
         match apply(log, &expiries, ReserveUse::Never, &mut trimmed.records) {
-            Err(e) if e.is_full() => apply_on_full_disk(log, expiries, e, &mut trimmed)?,
+            Err(e) if e.is_full() => apply_on_full_disk(log, expiries, &mut trimmed)?,
             applied => applied?,
         }
         match update_auxiliary(log, &marks) {
@@ -121,47 +121,59 @@ fn apply(
     reserve: ReserveUse,
     records: &mut u64,
 ) -> Result<(), GroupError> {
-    let stage = |batch: &mut WriteBatch, expiry: &Expiry| {
-        let Some(nth) = expiry.bind(batch)? else { return Ok(0) };
-        let last = expiry.change;
-        let first = batch.ends(nth)?.purged.map_or(0, |before| before.index + 1);
-        batch.purge(expiry.stream.group().id(), last)?;
-        Ok((last.index + 1).saturating_sub(first))
-    };
     submit_in_batches(log, expiries, 0, reserve, &stage, records)
 }
 
-/// Writes the purge records into the reserve (the disk space set aside for a full disk), as long as
-/// each round frees a segment. Trims that spent the reserve without freeing a segment would use it
-/// up in a few hundred calls, leaving nothing for a later trim that could free one.
+/// Stages a purge record, and returns the number of entries that it drops.
+fn stage(batch: &mut WriteBatch, expiry: &Expiry) -> Result<u64, GroupError> {
+    let Some(nth) = expiry.bind(batch)? else { return Ok(0) };
+    let last = expiry.change;
+    let first = batch.ends(nth)?.purged.map_or(0, |before| before.index + 1);
+    batch.purge(expiry.stream.group().id(), last)?;
+    Ok((last.index + 1).saturating_sub(first))
+}
+
+/// Writes the purge records into the reserve (the disk space set aside for a full disk). They are
+/// judged together, because a segment may become free only with the last of their batches.
 fn apply_on_full_disk(
     log: &GroupLog,
     mut expiries: Vec<Expiry>,
-    full: GroupError,
     trimmed: &mut Trimmed,
 ) -> Result<(), GroupError> {
+    // The log's first LSN before the last purge.
+    let mut purged_from = None;
     loop {
         expiries.retain(|expiry| {
             expiry.stream.group().indexes().is_ok_and(|all| all.contains(&expiry.change.index))
         });
+        let mut all = log.batch();
+        for expiry in &expiries {
+            match stage(&mut all, expiry) {
+                Ok(_) | Err(GroupError::NoSuchGroup { .. }) => {}
+                Err(e) if is_conflict(&e) => {}
+                Err(e) => return Err(e),
+            }
+        }
+        let mut apply = |reserve| apply(log, &expiries, reserve, &mut trimmed.records);
+        if let Some(applied) = all.if_reserve_admits(|| apply(ReserveUse::Admitted)) {
+            return applied;
+        }
+        drop(all);
         let oldest = log.wal().first_lsn();
-        let firsts = expiries.iter().map(|expiry| (expiry.stream.group().id(), expiry.change.index + 1));
-        let forecast = log.forecast(firsts)?;
-        if mutant!(expiries.len() as u64 <= forecast.affordable.max(forecast.spare), TrimSpendsReserve => true)
-        {
-            return apply(log, &expiries, ReserveUse::All, &mut trimmed.records);
-        }
-        if forecast.needed.len() as u64 <= forecast.affordable {
-            let is_needed =
-                |expiry: &&Expiry| forecast.needed.binary_search(&expiry.stream.group().id()).is_ok();
-            let needed: Vec<Expiry> = expiries.iter().filter(is_needed).cloned().collect();
-            apply(log, &needed, ReserveUse::All, &mut trimmed.records)?;
-        }
-        free_segments(log, &mut trimmed.purge)?;
-        match apply(log, &expiries, ReserveUse::Never, &mut trimmed.records) {
-            Err(e) if e.is_full() && log.wal().first_lsn() == oldest => return Err(full),
-            Err(e) if e.is_full() => {}
-            applied => return applied,
+        if purged_from == Some(oldest) {
+            // A purge does not help. Submit the batches that the rule admits one by one.
+            match apply(mutant!(ReserveUse::IfFreeing, TrimSpendsReserve => ReserveUse::Admitted)) {
+                Err(e) if e.is_full() => {
+                    free_segments(log, &mut trimmed.purge)?;
+                    if log.wal().first_lsn() == oldest {
+                        return Err(e);
+                    }
+                }
+                applied => return applied,
+            }
+        } else {
+            purged_from = Some(oldest);
+            free_segments(log, &mut trimmed.purge)?;
         }
     }
 }

@@ -41,16 +41,20 @@ impl Wal {
         Ok(true)
     }
 
-    /// Calls `write` with more free disk space, which the log takes from its own files. Returns
-    /// `None` if it has none to give.
-    pub(crate) fn with_borrowed_space<T>(&self, write: impl FnOnce() -> T) -> Result<Option<T>, Error> {
+    /// Calls `write` with more free disk space, which the log takes from its own files. The reserve
+    /// keeps `kept` bytes. Returns `None` if the log has none to give.
+    pub(crate) fn with_borrowed_space<T>(
+        &self,
+        kept: u64,
+        write: impl FnOnce() -> T,
+    ) -> Result<Option<T>, Error> {
         self.log.pipeline.check_usable()?;
         let _at_work = self.log.pipeline.begin_work();
-        if !self.log.segments.free_space_to_lend()? {
+        if !self.log.segments.free_space_to_lend(kept)? {
             return Ok(None);
         }
         let result = write();
-        self.log.segments.restore_reserve()?;
+        self.log.segments.refill_reserve(self.next_lsn())?;
         Ok(Some(result))
     }
 

@@ -47,8 +47,6 @@ pub(super) enum Accuracy {
     ExactIfStable,
     /// Always estimate a trimmed run from its average entry size.
     Estimate,
-    /// As `Estimate`, but never read: a run of unknown size counts as more than any segment holds.
-    FromMemory,
 }
 
 /// The positions of a group's entries, from its first index to its last.
@@ -177,7 +175,6 @@ impl Positions {
                 Accuracy::Exact => None,
                 Accuracy::ExactIfStable if run.is_stable() => None,
                 Accuracy::ExactIfStable | Accuracy::Estimate => run.about(),
-                Accuracy::FromMemory => run.about().or(Some(u32::MAX.into())),
             };
             if about.is_none() {
                 uncounted.extend(run.resolve_size(counted));
@@ -191,6 +188,20 @@ impl Positions {
             self.earlier.iter_mut().chain(&mut self.last).for_each(Run::note_seen);
         }
         Ok(pieces)
+    }
+
+    /// Like [`Positions::measure`], but reads nothing, and returns upper bounds.
+    pub(super) fn upper_bounds<'a>(&'a mut self, bounds: &'a [Lsn]) -> impl Iterator<Item = (Lsn, u64)> + 'a {
+        self.split_at(bounds);
+        self.runs().filter_map(|run| {
+            let lowest = run.lowest()?;
+            let segment_end = bounds.get(bounds.partition_point(|bound| *bound <= lowest));
+            // The records of a run ascend, so they lie between its first and the segment's end.
+            let to_end =
+                segment_end.zip(run.lsn(run.first)).and_then(|(end, first)| end.distance_from(first));
+            let known = to_end.into_iter().chain(run.untrimmed_bytes()).min();
+            Some((lowest, known.unwrap_or(u32::MAX.into())))
+        })
     }
 
     /// Splits runs that extend over the end of a segment.

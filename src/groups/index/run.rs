@@ -313,6 +313,12 @@ impl Run {
         self.sum.filter(is_its_own).map(|sum| sum.bytes)
     }
 
+    /// The exact size that the run had before it was trimmed, if that is known.
+    pub(in crate::groups) fn untrimmed_bytes(&self) -> Option<u64> {
+        let covers = |sum: &Sum| sum.is_exact && sum.first <= self.first && self.end() <= sum.end();
+        self.sum.filter(covers).map(|sum| sum.bytes)
+    }
+
     /// Estimates the size of the run's records from the average entry size. `None` if no size is
     /// known.
     pub(in crate::groups) fn about(&self) -> Option<u64> {

@@ -1,33 +1,18 @@
-//! Decisions about spending the reserve on a full disk.
+//! The purge of a full disk: frees the oldest segments with the part of the reserve that
+//! [the rule](crate::groups::reserve_rule) keeps from all other writes.
 //!
-//! The reserve is disk space that the log sets aside for the writes that free space. It is refilled
-//! only when a segment is freed. Writes that use it up without freeing a segment leave the log
-//! unable to free anything, so each user first checks that what is left is enough.
+//! **Invariant.** It begins only what it can finish, and only what returns more than it takes.
 
-use super::space::{Sizes, span};
+use super::relocate::{Policy, Relocation};
+use super::space::{Account, account, span};
+use crate::Lsn;
 use crate::SegmentInfo;
-use crate::format::PAGE;
 use crate::groups::error::Result;
-use crate::groups::id_map::ById;
 use crate::groups::index::Accuracy;
+use crate::groups::reserve_rule::{Prefix, Reserve, Segment, block_of, blocks_of};
+use crate::groups::reserve_use::{keep_relocatable, reserve_of};
 use crate::groups::store::Store;
-use crate::groups::table::shared_group::SharedGroup;
-
-/// Whether the last attempt to create a segment found the disk full.
-pub(super) fn is_full(store: &Store) -> bool {
-    store.wal.is_disk_full()
-}
-
-/// Whether the rest of the reserve (disk space set aside for writes that free space) can take this
-/// many bytes of records, with their block padding.
-pub(super) fn fits_in_reserve(store: &Store, bytes: u64) -> bool {
-    with_padding(bytes) <= store.wal.reserve_space().left
-}
-
-/// The space that this many bytes of relocated records take in their blocks.
-pub(super) fn with_padding(bytes: u64) -> u64 {
-    bytes + bytes / 16 + PAGE as u64
-}
+use crate::util::mutant::mutant;
 
 /// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a
 /// full disk that is worth relocating, whatever the size of the log.
@@ -37,65 +22,98 @@ pub(super) fn frees_enough<'a>(segments: impl Iterator<Item = (&'a SegmentInfo, 
     segments.take_while(|(segment, _)| segment.sealed).any(|(segment, bytes)| {
         live += bytes;
         all += span(segment);
-        live <= all / 2
+        is_half_dead(live, all)
     })
 }
 
-/// Whether a full disk refuses small deletes of keys, and relocating these segments, given with
-/// their live bytes, would refill the reserve. The deletes have used it up, a block each. Their
-/// dead blocks are the newest, so they are freed only after all live records before them.
-pub(super) fn refills_reserve<'a>(
-    store: &Store,
-    segments: impl Iterator<Item = (&'a SegmentInfo, &'a u64)>,
-) -> bool {
-    if store.groups.reserve_for_keys() == 0 || !store.is_reserve_low() {
+fn is_half_dead(live: u64, all: u64) -> bool {
+    live <= all / 2
+}
+
+/// The level at which the last refused batch would be admitted, or else the smallest one.
+fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
+    let block = store.reserve.refused().max(block_of(0));
+    reserve.level_for(store.groups.contents(), block).min(reserve.target)
+}
+
+/// Whether the disk is full, and the reserve may refuse a batch that frees space.
+pub(super) fn is_reserve_low(store: &Store) -> bool {
+    if !store.wal.is_disk_full() {
         return false;
     }
-    let dead: u64 = segments.map(|(segment, live)| span(segment).saturating_sub(*live)).sum();
-    dead >= store.wal.reserve_space().peak / 4
+    let reserve = reserve_of(store);
+    reserve.level < wanted_level(store, reserve)
 }
 
-/// The effect that some planned purges would have on the oldest segment.
-#[derive(Debug)]
-pub(crate) struct Forecast {
-    /// The groups whose planned purge removes entries from the oldest segment, by ascending id.
-    pub(crate) needed: Vec<u64>,
-    /// The number of purge records that fit into the reserve while leaving enough to relocate the
-    /// segment's remaining live records.
-    pub(crate) affordable: u64,
-    /// The number of purge records that may be written even if they free nothing: those that fit
-    /// into the first quarter of the reserve, and leave what a later attempt may need.
-    pub(crate) spare: u64,
-}
-
-/// Predicts the effect of purging groups. `planned` has the new first index of each group.
-pub(in crate::groups) fn forecast(store: &Store, planned: &ById<u64>) -> Result<Forecast> {
-    let mut sizes = Sizes::of(&store.wal);
-    let end = store.wal.segments().first().map(|oldest| oldest.end_lsn).unwrap_or_default();
-    let mut needed = Vec::new();
-    let mut rest = 0;
-    for group in store.groups.all() {
-        if group.lowest_lsn().is_none_or(|lsn| lsn >= end) {
-            continue;
+/// Frees the segments below `end` that are worth it. `release` frees those without a live record.
+/// `limit` is the budget of the whole relocation, which only a refill of the reserve may exceed.
+pub(super) fn free_with_reserve(
+    store: &Store,
+    end: Lsn,
+    limit: u64,
+    relocation: &mut Relocation<'_>,
+    mut release: impl FnMut() -> Result<()>,
+) -> Result<()> {
+    let account = account(&store.wal, &store.groups, Accuracy::Exact)?;
+    let segments = freeable(store, &account, end);
+    let reserve = reserve_of(store);
+    let budget = limit.saturating_sub(relocation.bytes());
+    let planned = plan(reserve, wanted_level(store, reserve), budget, &segments);
+    let holders = account.holders_by_segment();
+    let mut sources = account.segments.iter().zip(&holders);
+    let (mut rest, _) = segments.split_at(planned);
+    while !rest.is_empty() {
+        // A reader or another program may have kept the space of the last step from the reserve.
+        let (step, later) = rest.split_at(reserve_of(store).step(rest));
+        if step.is_empty() {
+            break;
         }
-        let mut contents = group.contents.read().clone();
-        if let Some(first) = planned.get(&group.id) {
-            needed.extend(contents.positions.lowest().filter(|lsn| *lsn < end).map(|_| group.id));
-            contents.positions.drop_below(*first);
+        let live: u64 = step.iter().map(|segment| segment.live).sum();
+        let _claim = store.reserve.claim(blocks_of(live));
+        let is_complete = relocation.in_reserve(live, |relocation| {
+            for (Segment { live, .. }, (segment, groups)) in step.iter().zip(&mut sources) {
+                let policy = Policy { limit: u64::MAX, live: *live, is_urgent: true };
+                // The last release has freed it if it had no live record.
+                if store.wal.has_segment(segment.id) && !relocation.segment(segment, groups, policy)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })?;
+        release()?;
+        if !is_complete {
+            break;
         }
-        let pieces = sizes.of_group(&SharedGroup::new(group.id, contents), Accuracy::Exact)?;
-        rest += pieces.iter().flatten().filter(|(lsn, _)| *lsn < end).map(|(_, bytes)| bytes).sum::<u64>();
+        rest = later;
     }
-    store.groups.log_keys().for_each_key(|_, record| {
-        if record.lsn < end {
-            rest += u64::from(record.bytes);
+    Ok(())
+}
+
+fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
+    let held_from = store.wal.lowest_hold().unwrap_or(Lsn::MAX);
+    let is_freeable =
+        |segment: &SegmentInfo| segment.sealed && segment.first_lsn < end && segment.end_lsn <= held_from;
+    let all = account.segments.iter().zip(account.live_by_segment());
+    let sealed = all.take_while(|(segment, _)| is_freeable(segment));
+    let mut segments =
+        sealed.map(|(segment, live)| Segment { file_bytes: segment.file_bytes, live }).collect();
+    keep_relocatable(store, &mut segments);
+    segments
+}
+
+/// The number of segments to free. Mostly live segments are relocated only to bring the reserve to
+/// `wanted`, or as close to it as possible: the blocks that spent it are the newest of the log.
+fn plan(reserve: Reserve, wanted: u64, budget: u64, segments: &[Segment]) -> usize {
+    let mut best = Prefix { level: reserve.level, ..Prefix::default() };
+    for prefix in reserve.prefixes(segments) {
+        let refills = mutant!(best.level < wanted && best.level < prefix.level, RefillUnprotected => false);
+        let gained = prefix.file_bytes - best.file_bytes;
+        let is_cheap = is_half_dead(prefix.live - best.live, gained) && prefix.cost < best.cost + gained;
+        // One segment may exceed the budget, or it could never be freed.
+        let is_affordable = prefix.live <= budget || (best.segments == 0 && budget > 0);
+        if refills || (is_cheap && is_affordable) {
+            best = prefix;
         }
-    });
-    // The inverse of `fits_in_reserve`, with a page for the block of the purge records.
-    let reserve = store.wal.reserve_space();
-    let records = |bytes: u64| bytes / crate::Batch::record_size(0, true);
-    let usable = reserve.left.saturating_sub(2 * PAGE as u64) / 17 * 16;
-    let kept = store.groups.reserve_needed() + store.groups.reserve_for_keys();
-    let spare = reserve.left.saturating_sub((reserve.size / 4 * 3).max(kept));
-    Ok(Forecast { needed, affordable: records(usable.saturating_sub(rest)), spare: records(spare) })
+    }
+    best.segments
 }

@@ -39,13 +39,12 @@
 //! needed again; if it undoes a relocation, the old record is. So nothing is released until
 //! everything submitted before the decision is durable.
 
-pub(super) mod disk_full;
+mod disk_full;
 mod disk_usage;
 pub(super) mod erase;
 pub(super) mod purger;
 pub(super) mod recount;
 pub(super) mod reencrypt;
-pub(super) mod refill;
 pub(super) mod relocate;
 mod relocate_keys;
 pub(super) mod replace_corrupt_entry;
@@ -58,7 +57,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::error::{Error, Result};
+use super::error::Result;
 use super::index::Accuracy;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
@@ -66,9 +65,8 @@ use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::util::yielding::yielding;
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};
-use disk_full::{fits_in_reserve, frees_enough, is_full, refills_reserve};
+use disk_full::{free_with_reserve, frees_enough, is_reserve_low};
 use disk_usage::DiskUsage;
-use refill::must_refill;
 use relocate::{Policy, Relocation, earlier_times};
 use shrink::{ShrinkPass, held_bytes, shrink_segments, small_amount};
 use space::{Account, GroupSpace, account, disk_bytes, release_interval, span};
@@ -168,6 +166,8 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let batches = store.groups.applied();
     let appended = store.appended();
     let purged = relocate_and_describe(store);
+    // The purge has measured sizes that the bound had to overstate.
+    store.reserve.set_bound(None);
     // Appended bytes earn later purges their budget. If a purge's own padding counted, a log that
     // cannot be stored more densely would be rewritten for ever.
     if store.groups.applied() == batches {
@@ -183,7 +183,7 @@ fn relocate_and_describe(store: &Store) -> Result<Purged> {
     let mut report = PurgeReport { released_to: release(store)?, ..PurgeReport::default() };
     let size = wal.segments().last().map_or(0, |s| s.file_bytes);
     let mut relocation = Relocation::new(store, &earlier, size);
-    if !wal.quarantined().is_empty() && !is_full(store) {
+    if !wal.quarantined().is_empty() && !wal.is_disk_full() {
         // Restore only tombstones in sealed segments, so that this purge does not relocate an entry
         // into the same segment twice.
         let sealed = wal.segments().iter().rfind(|s| s.sealed).map_or(Lsn::ZERO, |s| s.end_lsn);
@@ -194,36 +194,7 @@ fn relocate_and_describe(store: &Store) -> Result<Purged> {
         }
         report.released_to = release(store)?;
     }
-    let mut budget = None;
-    // On a full disk, each segment that is freed provides the space to relocate the next one.
-    loop {
-        let oldest = wal.first_lsn();
-        let was_full = is_full(store);
-        let reserve = wal.reserve_space().left;
-        let mut account = account(wal, &store.groups, Accuracy::ExactIfStable)?;
-        let budget = budget.get_or_insert_with(|| Budget::new(store, account.live_bytes()));
-        let ShrinkPass { total: shrunk, no_room } = shrink_segments(store, &account, budget.all)?;
-        budget.cannot_shrink = no_room;
-        if shrunk.bytes_written > 0 {
-            report.entries_relocated += shrunk.entries;
-            report.bytes_relocated += shrunk.bytes_written;
-            account = space::account(wal, &store.groups, Accuracy::Estimate)?;
-        }
-        report.no_room = match relocate_and_release(store, &account, budget, &mut relocation, &mut report) {
-            Err(Error::Log(e)) if e.is_full() => true,
-            done => done.map(|()| false)?,
-        };
-        if !report.no_room {
-            break;
-        }
-        report.released_to = release(store)?;
-        // Freed space reaches the reserve only with a request for a segment, even one that fails.
-        let has_refilled = wal.reserve_space().left > reserve;
-        if wal.first_lsn() == oldest && was_full == is_full(store) && !has_refilled {
-            break;
-        }
-    }
-    report.no_room |= budget.is_some_and(|budget| budget.cannot_shrink);
+    free_segments(store, &mut relocation, &mut report)?;
     let outcome = relocation.finish();
     report.states_rewritten = outcome.states;
     report.entries_relocated += outcome.entries;
@@ -244,6 +215,49 @@ fn relocate_and_describe(store: &Store) -> Result<Purged> {
     store.groups.list_unreadable(report.unreadable);
     describe(store, &before, &mut report)?;
     Ok(Purged { report, unreadable })
+}
+
+/// Shrinks, relocates and releases segments. On a full disk, each segment that is freed provides
+/// the space to relocate the next one.
+fn free_segments(store: &Store, relocation: &mut Relocation<'_>, report: &mut PurgeReport) -> Result<()> {
+    let wal = &store.wal;
+    let end = wal.next_lsn();
+    let mut budget = None;
+    loop {
+        let oldest = wal.first_lsn();
+        let was_full = wal.is_disk_full();
+        let mut account = account(wal, &store.groups, Accuracy::ExactIfStable)?;
+        let budget = budget.get_or_insert_with(|| Budget::new(store, account.live_bytes()));
+        let ShrinkPass { total: shrunk, no_room } = shrink_segments(store, &account, budget.all)?;
+        budget.cannot_shrink = no_room;
+        if shrunk.bytes_written > 0 {
+            report.entries_relocated += shrunk.entries;
+            report.bytes_relocated += shrunk.bytes_written;
+            account = space::account(wal, &store.groups, Accuracy::Estimate)?;
+        }
+        let has_failed = is_full(relocate_and_release(store, &account, budget, relocation, report))?;
+        report.no_room = has_failed || no_room;
+        if !has_failed && !is_reserve_low(store) {
+            return Ok(());
+        }
+        let mut release = || release(store).map(|to| report.released_to = to);
+        release()?;
+        if is_full(free_with_reserve(store, end, budget.all, relocation, &mut release))? {
+            release()?;
+        }
+        if wal.first_lsn() == oldest && was_full == wal.is_disk_full() {
+            return Ok(());
+        }
+    }
+}
+
+/// Whether a call has failed because the disk is full. Returns any other error.
+fn is_full(result: Result<()>) -> Result<bool> {
+    match result {
+        Ok(()) => Ok(false),
+        Err(e) if e.is_full() => Ok(true),
+        Err(e) => Err(e),
+    }
 }
 
 /// Relocates the quarantined entries that can be read again. A backup copies no quarantined file,
@@ -282,6 +296,7 @@ fn release(store: &Store) -> Result<Lsn> {
     mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
     unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
+    store.wal.refill_reserve_if_full()?;
     Ok(to)
 }
 
@@ -351,23 +366,11 @@ fn relocate_and_release(
         }
         let is_cheap = *live <= small.unwrap_or(span(segment) / CHEAP)
             || store.groups.corrupt.should_free(segment.first_lsn);
-        let is_full = is_full(store);
-        let rest = || segments.clone().skip(n);
+        let is_full = store.wal.is_disk_full() || budget.cannot_shrink;
         let is_urgent = usage.get(&store.wal, waiting, relocation.bytes()) > aim
-            || ((is_full || budget.cannot_shrink) && frees_enough(rest()))
-            || (is_full && (refills_reserve(store, rest()) || must_refill(store, rest())));
+            || (is_full && frees_enough(segments.clone().skip(n)));
         if !is_cheap && !is_urgent {
             break;
-        }
-        // Free the earlier segments first, which refills the reserve. `live` is an estimate, and if
-        // it were too low, they would fail with this one.
-        if is_full && waiting > 0 && !fits_in_reserve(store, relocation.staged() + 2 * live) {
-            (waiting, released_at) = (0, flush_and_release(store, relocation, report)?);
-            // That also freed this segment if it has no live record.
-            if !store.wal.has_segment(segment.id) {
-                usage.note_freed(segment);
-                continue;
-            }
         }
         let groups = holders.get(n).map_or(&[][..], Vec::as_slice);
         let limit = if is_cheap { budget.all } else { budget.expensive };
@@ -403,9 +406,8 @@ fn flush_and_release(
 /// Fills in the report from the state after the purge.
 fn describe(store: &Store, before: &[SegmentInfo], report: &mut PurgeReport) -> Result<()> {
     let account = account(&store.wal, &store.groups, Accuracy::Estimate)?;
-    let state_bytes =
-        |group: &Arc<SharedGroup>| group.contents.read().record.map_or(0, |r| u64::from(r.bytes));
-    store.groups.set_state_bytes(account.groups.iter().map(|live| state_bytes(&live.group)).sum());
+    let state_bytes = account.groups.iter().map(|live| live.group.contents.read().state_bytes());
+    store.groups.set_state_bytes(state_bytes.sum());
     let is_freed = |s: &&SegmentInfo| account.segments.first().is_none_or(|oldest| s.id < oldest.id);
     report.segments_freed = before.iter().filter(is_freed).count();
     let kept = before.iter().filter(|s| !is_freed(s)).zip(&account.segments);

@@ -10,7 +10,6 @@
 
 use std::sync::atomic::Ordering;
 
-use super::disk_full::is_full;
 use super::relocate::{Policy, Relocation, earlier_times};
 use super::replace_corrupt_entry::seal;
 use super::space::{account, release_interval};
@@ -113,7 +112,7 @@ fn relocate_older_than(store: &Store, first_clean: SegmentId) -> Result<()> {
         store.written.reencrypted.fetch_add(moved.bytes, Ordering::Relaxed);
         let unreadable = moved.unreadable.filter(|_| !is_empty);
         unreleased += segment.file_bytes;
-        if unreleased >= interval || unreadable.is_some() || is_full(store) {
+        if unreleased >= interval || unreadable.is_some() || store.wal.is_disk_full() {
             release(store)?;
             unreleased = 0;
         }

@@ -58,7 +58,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::disk_full::{fits_in_reserve, is_full};
 use super::relocate_keys::{FramedKey, LiveKey};
 use super::salvage::{EntryReader, Read};
 use super::space::StateSize;
@@ -74,6 +73,8 @@ use crate::groups::index::location::RecordLocation;
 use crate::groups::key_types::KeyScope;
 use crate::groups::position::Position;
 use crate::groups::read::{entry_kind, read_original};
+use crate::groups::reserve_rule::{Purpose, RELOCATION_BLOCK, Write, block_of, blocks_of};
+use crate::groups::reserve_use::{Decision, decide};
 use crate::groups::staged::push_state;
 use crate::groups::state::{EntryKind, Root};
 use crate::groups::store::Store;
@@ -177,6 +178,8 @@ pub(in crate::groups) struct Relocation<'a> {
     moved: Moved,
     /// The value of `moved.bytes` at which the current segment is expected to be free.
     goal: u64,
+    /// The value of `moved.bytes` up to which the purge of a full disk has planned the reserve.
+    planned: Option<u64>,
     pieces: Vec<Piece>,
     /// The groups whose State must be rewritten, with the State's current LSN.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
@@ -208,6 +211,7 @@ impl<'a> Relocation<'a> {
             stored_form: StoredForm::Copy,
             moved: Moved::default(),
             goal: 0,
+            planned: None,
             pieces: Vec::new(),
             states: Vec::new(),
             keys: Vec::new(),
@@ -227,9 +231,18 @@ impl<'a> Relocation<'a> {
         self.moved.bytes + self.staged
     }
 
-    /// Bytes that are waiting for the next [`Relocation::flush`].
-    pub(in crate::groups) fn staged(&self) -> u64 {
-        self.staged
+    /// Calls `relocate` and flushes, with the reserve that was planned for `live` bytes.
+    pub(super) fn in_reserve<T>(
+        &mut self,
+        live: u64,
+        relocate: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let usual = std::mem::replace(&mut self.batch_bytes, RELOCATION_BLOCK - BLOCK_HEADER as u64);
+        self.planned = Some(self.bytes() + live);
+        let result = relocate(self).and_then(|done| self.flush().map(|()| done));
+        self.planned = None;
+        self.batch_bytes = usual;
+        result
     }
 
     pub(in crate::groups) fn finish(self) -> Moved {
@@ -527,12 +540,8 @@ impl<'a> Relocation<'a> {
                 restated.iter().for_each(|state| state.note(at));
                 keys.iter().for_each(|key| key.note(at));
             };
-            // Spend the disk space reserved for a full disk only if it is enough to free the
-            // segment.
-            let needed = self.goal.saturating_sub(self.moved.bytes).max(batch.size_in_log());
-            let may_be_full = is_full(self.store) || self.store.wal.reserve_space().is_estimate;
-            let is_hopeless = may_be_full && !fits_in_reserve(self.store, needed);
-            let how = SubmitOptions::new().from_reserve(!is_hopeless);
+            let decision = self.ask_for_reserve(batch.size_in_log());
+            let how = SubmitOptions::new().from_reserve(matches!(decision, Decision::Admitted(_)));
             let ticket = match self.store.wal.submit_with(&batch, how, admit, place) {
                 Ok(ticket) => ticket,
                 Err(Refused::Changed) if states.len() > 1 => return Ok(false),
@@ -547,6 +556,20 @@ impl<'a> Relocation<'a> {
             self.ahead = Some(ticket);
             return Ok(true);
         }
+    }
+
+    /// Decides whether a batch may use the reserve. It asks for the rest of its segment too, because
+    /// a part of a segment frees nothing.
+    fn ask_for_reserve(&self, batch_bytes: u64) -> Decision<'a> {
+        let goal = self.planned.unwrap_or(self.goal);
+        let block = block_of(batch_bytes);
+        let rest = goal.saturating_sub(self.moved.bytes);
+        let bytes = if rest > batch_bytes { blocks_of(rest) } else { block };
+        if self.planned.is_some() {
+            self.store.wal.size_next_piece(bytes);
+            return Decision::Admitted(None);
+        }
+        decide(self.store, Write { purpose: Purpose::Drops, bytes, block }, None)
     }
 
     /// Adds the entries of a submitted batch to the result.

@@ -20,7 +20,6 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 
-use super::disk_full::is_full;
 use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::error::Result;
@@ -172,6 +171,8 @@ pub(super) fn unneeded_quarantines(store: &Store) -> Vec<SegmentId> {
             !segment.has_io_errors() && lsns.iter().all(is_corrupt)
         })
     };
-    unneeded.retain(|id| originals.get(id).is_none_or(|lsns| is_full(store) && is_still_corrupt(*id, lsns)));
+    unneeded.retain(|id| {
+        originals.get(id).is_none_or(|lsns| store.wal.is_disk_full() && is_still_corrupt(*id, lsns))
+    });
     unneeded
 }

@@ -16,6 +16,7 @@ use super::space::{Account, disk_bytes, span};
 use crate::SegmentInfo;
 use crate::groups::error::{Error, Result};
 use crate::groups::read::is_unreadable;
+use crate::groups::reserve_use::with_borrowed_space;
 use crate::groups::store::Store;
 use crate::util::trace::event;
 
@@ -69,7 +70,7 @@ pub(super) fn shrink_segments(store: &Store, account: &Account, limit: u64) -> R
         }
         let mut attempt = shrink_segment(store, segment, live);
         if attempt.as_ref().is_err_and(Error::is_full) {
-            let again = store.wal.with_borrowed_space(|| shrink_segment(store, segment, live))?;
+            let again = with_borrowed_space(store, || shrink_segment(store, segment, live))?;
             attempt = again.unwrap_or(attempt);
         }
         match attempt {

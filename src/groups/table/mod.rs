@@ -14,25 +14,26 @@ mod stored_value;
 mod tombstones;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
 use crate::Label;
 use crate::error::{Corruption, CorruptionReason};
-use crate::format::PAGE;
 use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::key_types::counted_size;
+use crate::groups::raft_signature::is_of_raft;
+use crate::groups::reserve_rule::Contents;
 use crate::groups::stream_tag::{self, Role};
 use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::{Batch, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 use keys::KeyTable;
 use known_corruption::KnownCorruption;
 use names::Names;
@@ -52,8 +53,10 @@ pub(crate) struct GroupTable {
     pub(in crate::groups) names: Names,
     /// The highest id that was used or handed out since the log was opened.
     highest_id: AtomicU64,
-    /// The total size of the groups' State records, as of the last purge plus later creations.
+    /// The total size of the groups' State records, as of the last purge, with the groups that were
+    /// created and removed since.
     state_bytes: AtomicU64,
+    has_raft_groups: AtomicBool,
     /// The ranges of unreadable entries, as reported in
     /// [`Health::unreadable`](crate::Health::unreadable).
     unreadable: RwLock<Vec<StreamRange>>,
@@ -135,8 +138,10 @@ impl GroupTable {
         if tag.is_none_or(|tag| tag.role != Role::Auxiliary) {
             self.highest_id.fetch_max(group.id, Ordering::Relaxed);
         }
-        self.state_bytes
-            .fetch_add(contents.record.map_or(0, |record| record.bytes.into()), Ordering::Relaxed);
+        self.state_bytes.fetch_add(contents.state_bytes(), Ordering::Relaxed);
+        if is_of_raft(contents.state()) {
+            self.has_raft_groups.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Registers the names of the groups that may be streams from a release without stream tags.
@@ -189,28 +194,21 @@ impl GroupTable {
         self.state_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// The part of the reserve (disk space set aside for writes that free space) that is kept for
-    /// purging every group once and relocating every State. It is 0 in a log with few groups, which
-    /// cannot use up the reserve with one commit each.
-    pub(in crate::groups) fn reserve_needed(&self) -> u64 {
-        const FEW_GROUPS: u64 = 16;
-        let groups = self.by_id.read().len() as u64;
-        let needed = groups * Batch::record_size(0, true) + self.state_bytes.load(Ordering::Relaxed);
-        // The margin covers block padding, growing States, and recovery's copy of the tail.
-        if groups <= FEW_GROUPS { 0 } else { needed + needed / 4 + 6 * PAGE as u64 }
-    }
-
-    /// The part of the reserve that is kept for relocating every key. An application cannot compact
-    /// its keys as it does entries, so without it they could pin a full disk. It is 0 for keys that
-    /// fit into any reserve.
-    pub(in crate::groups) fn reserve_for_keys(&self) -> u64 {
-        const FEW_BYTES: u64 = 2 * PAGE as u64;
-        let bytes = mutant!(self.key_bytes(), KeyHeadroom => 0);
-        if bytes <= FEW_BYTES { 0 } else { bytes + bytes / 4 + 6 * PAGE as u64 }
+    /// The totals that decide how much of the reserve a full disk must keep.
+    pub(in crate::groups) fn contents(&self) -> Contents {
+        Contents {
+            groups: self.by_id.read().len() as u64,
+            state_bytes: self.state_bytes.load(Ordering::Relaxed),
+            key_bytes: mutant!(self.key_bytes(), KeyHeadroom => 0),
+            are_of_raft: self.has_raft_groups.load(Ordering::Relaxed),
+        }
     }
 
     pub(in crate::groups) fn remove(&self, id: u64) {
-        self.by_id.write().remove(&id);
+        let Some(group) = self.by_id.write().remove(&id) else { return };
+        // A purge may store a new total in between, which is as good.
+        let state_bytes = self.state_bytes.load(Ordering::Relaxed);
+        self.set_state_bytes(state_bytes.saturating_sub(group.contents.read().state_bytes()));
     }
 
     /// All groups by ascending id, so that iteration is deterministic.
@@ -281,10 +279,7 @@ impl Summarizer for GroupSummarizer {
     }
 
     fn reserve_headroom(&self) -> u64 {
-        // Ask for 1.5 times the disk space that the groups need in reserve, so that enough is left
-        // after a first segment has been created from that reserve. Rounding makes resizing rare.
-        let needed = self.groups.reserve_needed() + self.groups.reserve_for_keys();
-        (needed / 2 * 3).next_multiple_of(64 << 10)
+        self.groups.contents().headroom()
     }
 
     fn replaceable(&self) -> Option<fn(Label) -> bool> {

@@ -428,6 +428,11 @@ impl GroupContents {
         self.record.map_or(Lsn::ZERO, |record| record.lsn)
     }
 
+    /// The size of the group's newest State record.
+    pub(in crate::groups) fn state_bytes(&self) -> u64 {
+        self.record.map_or(0, |record| record.bytes.into())
+    }
+
     /// The LSN of an entry's record.
     pub(crate) fn lsn(&self, index: u64) -> Option<Lsn> {
         self.positions.lsn(index)

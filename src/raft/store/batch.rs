@@ -242,6 +242,10 @@ impl WriteBatch {
         self.groups.allow_reserve();
     }
 
+    pub(super) fn set_reserve_use(&mut self, reserve: groups::ReserveUse) {
+        self.groups.set_reserve_use(reserve);
+    }
+
     /// Stages the record of a forced recovery from a lost quorum.
     pub(crate) fn set_forced(&mut self, group: u64, forced: &ForcedConf) -> Result<()> {
         let at = Position { index: forced.index, term: forced.term };

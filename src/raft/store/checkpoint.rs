@@ -8,6 +8,7 @@ use ::raft::eraftpb::ConfState;
 
 use super::batch::WriteBatch;
 use super::codec::state_fields;
+use super::raft_shared::snapshot_reserve_use;
 use super::snapshot::{Meta, NewFiles};
 use super::state::{SnapshotRef, Snapshots};
 use super::storage::{GroupStorage, last};
@@ -58,7 +59,9 @@ pub(in crate::raft) fn save_all(checkpoints: &[Checkpoint<'_>]) -> Result<()> {
     }
     let durable = tickets.into_iter().try_for_each(|ticket| ticket.wait().map(drop));
     shared.sweep_snapshots();
-    outcome.and(durable.map_err(Error::from))
+    // The reserve may have lent the space of the files that were just replaced or discarded.
+    let refilled = shared.wal().refill_reserve_if_full();
+    outcome.and(durable.and(refilled).map_err(Error::from))
 }
 
 impl Checkpoint<'_> {
@@ -68,9 +71,23 @@ impl Checkpoint<'_> {
         let meta = Meta { group: self.storage.id(), at, conf: self.members };
         let mut file = None;
         if self.storage.lacks_snapshot(&meta)? {
-            file = Some(files.write(self.storage.shared().snapshots(), &meta, self.data)?);
+            file = Some(self.write_file(files, &meta)?);
         }
         Ok(Some(Written { checkpoint: self, at, file }))
+    }
+
+    /// Borrows space on a full disk, where nothing can be compacted without a snapshot.
+    fn write_file(&self, files: &mut NewFiles, meta: &Meta<'_>) -> Result<SnapshotRef, crate::Error> {
+        let shared = self.storage.shared();
+        let mut write = || files.write(shared.snapshots(), meta, self.data);
+        let mut written = write();
+        if written.as_ref().is_err_and(crate::Error::is_full) {
+            written = shared.log().with_borrowed_space(write)?.unwrap_or(written);
+        }
+        match written {
+            Err(e) if e.is_full() => Err(shared.log().explain_full_disk(e)),
+            written => written,
+        }
     }
 }
 
@@ -80,6 +97,8 @@ impl Written<'_> {
         let group = storage.id();
         let mut is_referenced = false;
         let submitted = storage.submit_until_admitted(Flush::ByCaller, |batch| {
+            let commit = state_fields::fixed_of(storage.read()?.state()).hard.commit;
+            batch.set_reserve_use(snapshot_reserve_use(self.at.index, commit));
             batch.note_applied(group, self.at, members)?;
             is_referenced = self.file.map_or(Ok(false), |file| batch.refer_to_file(group, file))?;
             batch.compact(group, compact_to)
@@ -109,7 +128,7 @@ impl GroupStorage {
     ///
     /// The next [purge](crate::raft::RaftLog::purge) frees the disk space of the compacted entries.
     /// With a [`ReadyLoop`](crate::raft::ReadyLoop), use its own `checkpoint`, which knows the
-    /// members.
+    /// members. On a full disk, a small snapshot's file gets its space from the log's reserve.
     ///
     /// # Errors
     /// [`Error::SnapshotBeyondApplied`] for an index that the log does not have yet;

@@ -16,7 +16,7 @@ use super::snapshot::provider::Providers;
 use super::state::SnapshotRef;
 use super::validate_batch;
 use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable};
-use crate::groups::{self, Group, GroupLog};
+use crate::groups::{self, Group, GroupLog, ReserveUse};
 use crate::raft::error::{Error, Result};
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
@@ -274,8 +274,8 @@ impl RaftShared {
                 batch.set(id, state_fields::APPLIED, fixed.applied, &[])?;
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
-            let how = SubmitOptions::new().from_reserve(true);
-            match Wait::block(|wait| batch.submit(how, wait, &mut |_, _| {})) {
+            batch.set_reserve_use(snapshot_reserve_use(file.at.index, fixed.hard.commit));
+            match Wait::block(|wait| batch.submit(SubmitOptions::new(), wait, &mut |_, _| {})) {
                 Ok(ticket) => {
                     if let Some(old) = old {
                         self.files.snapshots.discard(id, old, ticket.end());
@@ -287,6 +287,12 @@ impl RaftShared {
             }
         }
     }
+}
+
+/// How the record of a snapshot at `index` asks for the reserve. A full disk takes no new entries,
+/// so a group needs a snapshot at its commit index only once.
+pub(super) fn snapshot_reserve_use(index: u64, commit: u64) -> ReserveUse {
+    if index >= commit { ReserveUse::Precondition } else { ReserveUse::Repeatable }
 }
 
 /// The snapshots that groups refer to.

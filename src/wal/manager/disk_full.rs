@@ -18,6 +18,7 @@ use super::SegmentManager;
 use super::superblock::update_in_either_dir;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
+use crate::lsn::Lsn;
 use crate::wal::segment::SuperblockFile;
 
 impl SegmentManager {
@@ -32,6 +33,29 @@ impl SegmentManager {
             self.errors.record(&self.superblock.lock().write_again());
         }
         has_freed
+    }
+
+    /// Frees disk space for a shrunk file or a small snapshot, by deleting the released files or,
+    /// failing that, cutting the reserve to `kept` bytes. Returns whether there was any to free.
+    pub(crate) fn free_space_to_lend(&self, kept: u64) -> Result<bool> {
+        Ok(self.recycler.delete_all() || self.reserve.free_above(kept)?)
+    }
+
+    /// Grows the reserve of a log that ends at `end` to its full size, as far as there is space.
+    pub(crate) fn refill_reserve(&self, end: Lsn) -> Result<()> {
+        match self.replenish_reserve(self.next_capacity(end)) {
+            Err(e) if e.is_full() => Ok(()),
+            replenished => replenished,
+        }
+    }
+
+    /// Whether the disk was found full, or the reserve does not show that it has space.
+    pub(crate) fn may_be_full(&self) -> bool {
+        self.monitor.is_full() || !self.reserve.is_whole()
+    }
+
+    pub(crate) fn size_next_piece(&self, capacity: u64) {
+        self.reserve.size_next_piece(capacity);
     }
 
     /// Applies `change` to the superblock durably, freeing space for it if necessary.

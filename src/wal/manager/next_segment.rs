@@ -43,6 +43,7 @@ impl SegmentManager {
         if prepared.as_ref().is_err_and(Error::is_full) {
             self.progress.forget_batches();
             self.preallocator.note_disk_full();
+            self.errors.record(&self.reserve.sync(&self.monitor.background));
         }
         prepared
     }
@@ -183,10 +184,7 @@ impl SegmentManager {
         let block = align_up(BLOCK_HEADER as u64 + self.progress.largest_batch(), align);
         // Footers that were written just now may have freed the unused end of an earlier segment
         // made from the reserve. Return that space to the reserve first.
-        match self.replenish_reserve(self.next_capacity(first_lsn)) {
-            Err(e) if e.is_full() => {}
-            replenished => replenished?,
-        }
+        self.refill_reserve(first_lsn)?;
         self.unshare_superblock()?;
         self.reserve.consume(block, &self.monitor.background, |disk, bytes| {
             let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
@@ -254,7 +252,7 @@ impl SegmentManager {
     }
 
     /// The capacity for the segment that starts at `first_lsn`.
-    fn next_capacity(&self, first_lsn: Lsn) -> u64 {
+    pub(super) fn next_capacity(&self, first_lsn: Lsn) -> u64 {
         let log_len = self.table.oldest().and_then(|oldest| first_lsn.distance_from(oldest.first_lsn()));
         let demand =
             Demand::new(log_len.unwrap_or(0), self.progress.largest_batch(), self.progress.block_len());
@@ -264,9 +262,10 @@ impl SegmentManager {
     /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
     /// the reserve to rewrite the tail of the newest segment, so the largest possible tail
     /// determines the reserve's size.
-    fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
+    pub(super) fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
-        let largest = self.preallocator.current_capacity().max(next_capacity);
+        // A piece of a large reserve can exceed the size of a segment, but its batches cannot.
+        let largest = self.preallocator.current_capacity().min(self.options.capacity).max(next_capacity);
         let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom());
         let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.

@@ -34,46 +34,23 @@ pub(super) struct Reserve {
     target: AtomicU64,
     /// Whether the reserve was allocated since the log was opened, as far as there was space.
     is_allocated: AtomicBool,
-    /// The largest size that the reserve has had since the log was opened.
-    peak: AtomicU64,
+    /// Whether the file was allocated without a sync, so that a power failure may undo that.
+    is_unsynced: AtomicBool,
+    /// The capacity that the layer above has chosen for the next piece, or 0.
+    next_piece: AtomicU64,
     /// The first LSN and the limit of the last segment that was made from the reserve.
     segment: [AtomicU64; 2],
 }
 
-/// The space that batches may still take from the reserve.
+/// The state of the reserve, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReserveSpace {
-    /// The capacity of the segments that the reserve file can still yield, plus the unused space in
-    /// the last segment made from it.
-    pub(crate) left: u64,
-    /// The value of `left` when the reserve has its full size.
-    pub(crate) size: u64,
-    /// The log has just been opened and has not yet tried to allocate the reserve, so it does not
-    /// know whether the disk is full either.
-    pub(crate) is_estimate: bool,
+    /// The size of the reserve file.
+    pub(crate) file: u64,
+    /// The size that the file should have; 0 if the log has not worked that out since it was opened.
+    pub(crate) target: u64,
     /// The unused space in the last segment made from the reserve. A restart loses it.
-    in_segment: u64,
-    /// The part of `left` that remains in the reserve file once the next segment is made from it.
-    after_next_segment: u64,
-    /// The value of `left` when the reserve was largest, since the log was opened.
-    pub(crate) peak: u64,
-}
-
-impl ReserveSpace {
-    /// Whether one more small batch would leave less than the `needed` bytes with which the layer
-    /// above can free a segment, if the log were then reopened. Always `false` if the reserve has
-    /// stayed below a third of `needed` since the open: it is too small to be worth saving.
-    pub(crate) fn is_below(self, needed: u64) -> bool {
-        self.after_restart(PAGE as u64) < needed && self.peak >= needed / 3
-    }
-
-    /// The part of `left` that a restart would find after this many more bytes of blocks.
-    pub(crate) fn after_restart(self, bytes: u64) -> u64 {
-        if bytes <= self.in_segment {
-            return self.left - self.in_segment;
-        }
-        self.after_next_segment.min(self.left.saturating_sub(bytes))
-    }
+    pub(crate) in_segment: u64,
 }
 
 impl Reserve {
@@ -84,7 +61,8 @@ impl Reserve {
             lock: Mutex::default(),
             target: Default::default(),
             is_allocated: AtomicBool::new(false),
-            peak: AtomicU64::new(0),
+            is_unsynced: AtomicBool::new(false),
+            next_piece: AtomicU64::new(0),
             segment: Default::default(),
         }
     }
@@ -117,34 +95,30 @@ impl Reserve {
         let in_segment = limit.saturating_sub(start.max(end.get()));
         let is_allocated = self.is_allocated.load(Ordering::Relaxed);
         let bytes = if is_allocated { self.bytes() } else { size_of(&self.active().0, RESERVE_FILE) };
-        ReserveSpace {
-            left: in_segment + self.capacity_of(bytes),
-            size: self.capacity_of(self.target()),
-            in_segment,
-            after_next_segment: self.capacity_of(bytes - self.piece_of(bytes, 0)),
-            peak: self.capacity_of(self.peak.load(Ordering::Relaxed).max(bytes)),
-            is_estimate: !is_allocated,
-        }
+        ReserveSpace { file: bytes, target: self.target(), in_segment }
+    }
+
+    /// Whether the reserve has been allocated at its full size since the log was opened, and still
+    /// has it.
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_allocated.load(Ordering::Relaxed) && self.bytes() >= self.target()
+    }
+
+    pub(super) fn size_next_piece(&self, capacity: u64) {
+        self.next_piece.store(capacity, Ordering::Relaxed);
     }
 
     /// The file size of the next segment from a reserve of `bytes`, for a block of `block` bytes.
     /// If possible, the remaining reserve is at least as large as that segment, so that recovery
     /// can copy that segment's tail.
     fn piece_of(&self, bytes: u64, block: u64) -> u64 {
+        let chosen = self.next_piece.load(Ordering::Relaxed);
+        if chosen > 0 {
+            return bytes.min(DATA_START + chosen.max(block));
+        }
         let usual = (self.target().max(bytes) / 4).min(bytes / 2) / PAGE as u64 * PAGE as u64;
         let piece = usual.max(MIN_PIECE).max(DATA_START + block);
         if piece + MIN_PIECE > bytes { bytes } else { piece }
-    }
-
-    /// The total capacity of the segments that a reserve of `bytes` yields.
-    fn capacity_of(&self, mut bytes: u64) -> u64 {
-        let mut capacity = 0;
-        while bytes > DATA_START {
-            let piece = self.piece_of(bytes, 0);
-            capacity = capacity + piece - DATA_START;
-            bytes -= piece;
-        }
-        capacity
     }
 
     /// Grows the reserve to `wanted` bytes. With `shrink`, a larger reserve is cut to that size.
@@ -167,6 +141,7 @@ impl Reserve {
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
             let sync = if dir_sync_follows() { ReserveSync::ByCaller } else { ReserveSync::Now };
+            self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller, Ordering::Relaxed);
             let made = make_reserve(&disk, wanted, sync, tracker);
             // A failed attempt may leave no reserve at all.
             let allocated = made.as_ref().map_or(0, |allocated| *allocated);
@@ -174,7 +149,6 @@ impl Reserve {
             if let Some(e) = made.as_ref().err().filter(|e| !e.is_full()) {
                 return Err(e.clone());
             }
-            self.peak.fetch_max(allocated, Ordering::Relaxed);
             self.is_allocated.store(true, Ordering::Relaxed);
             drop(locked);
             if allocated < wanted && !free_space()? {
@@ -212,6 +186,18 @@ impl Reserve {
         converted
     }
 
+    /// Makes the allocation of a new log's reserve durable. On a full disk, another program could
+    /// take its space after a power failure.
+    pub(super) fn sync(&self, tracker: &CallTracker) -> Result<()> {
+        let _locked = self.lock.lock();
+        if !self.is_unsynced.swap(false, Ordering::Relaxed) {
+            return Ok(());
+        }
+        let (disk, _) = self.active();
+        let path = disk.path().join(RESERVE_FILE);
+        tracker.call("fsync", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)?.sync_all())
+    }
+
     /// Frees all of the reserve's space. Returns whether it had any.
     pub(super) fn free_all(&self) -> bool {
         let _locked = self.lock.lock();
@@ -229,11 +215,10 @@ impl Reserve {
         })
     }
 
-    /// Frees the space above half of the reserve's full size. Returns whether there was any. The
-    /// other half stays for the writes that free space, in case another program takes this one.
-    pub(super) fn free_half(&self) -> Result<bool> {
-        let half = (self.target() / 2).next_multiple_of(PAGE as u64).max(MIN_PIECE);
-        self.cut(|bytes| (bytes > half).then_some(half))
+    /// Frees the space above `kept` bytes. Returns whether there was any.
+    pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
+        let kept = kept.next_multiple_of(PAGE as u64);
+        self.cut(|bytes| (bytes > kept).then_some(kept))
     }
 
     /// Truncates the reserve to the size that `rest` gives for its present one, if any.

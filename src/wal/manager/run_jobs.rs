@@ -280,6 +280,10 @@ impl SegmentManager {
             summarizer.sealed(id, &summary);
         }
         self.options.observed.notify(|o| o.sealed(id));
+        // The footer has cut off the segment's unused end, which another program could take.
+        if self.monitor.is_full() {
+            self.refill_reserve(end)?;
+        }
         Ok(())
     }
 }

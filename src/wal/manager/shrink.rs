@@ -13,22 +13,6 @@ use crate::util::trace::event;
 use crate::wal::segment::{SegmentReader, ShrunkFile, Summary};
 
 impl SegmentManager {
-    /// Makes room for a shrunk file or a small snapshot on a full disk, by deleting the released
-    /// files or, failing that, freeing half of the reserve. Returns whether there was any to free.
-    pub(crate) fn free_space_to_lend(&self) -> Result<bool> {
-        Ok(self.recycler.delete_all() || self.reserve.free_half()?)
-    }
-
-    /// Grows the reserve again, as far as there is space.
-    pub(crate) fn restore_reserve(&self) -> Result<()> {
-        let tracker = &self.monitor.background;
-        let free_space = || self.recycler.delete_one_pooled(tracker);
-        match self.reserve.replenish(self.reserve.target(), false, tracker, || false, free_space) {
-            Err(e) if e.is_full() => Ok(()),
-            restored => restored,
-        }
-    }
-
     /// Makes a complete file part of the log, and recycles the original. `update_lsns` gets the
     /// summary as the new footer holds it.
     pub(crate) fn replace_by_shrunk(

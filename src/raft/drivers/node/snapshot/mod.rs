@@ -54,7 +54,7 @@ impl SnapshotWriter {
         let save = || self.storage.save_snapshot(self.index, self.conf_state.clone(), data);
         match save() {
             Err(full) if full.is_full() => {
-                self.storage.log().wal().with_borrowed_space(save)?.unwrap_or(Err(full))
+                self.storage.shared().log().with_borrowed_space(save)?.unwrap_or(Err(full))
             }
             saved => saved,
         }

@@ -1,0 +1,317 @@
+//! The rule that decides whether a write may use the reserve on a full disk. It does no I/O.
+//!
+//! The reserve is a file that sets disk space aside. On a full disk, the log cuts *pieces* off it,
+//! which become segments. The space returns only when a purge frees the oldest segments, and the
+//! purge needs a piece itself, for the live records that it relocates. All amounts here are bytes
+//! of files. The unused end of a piece does not count, because a restart cannot append to it.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | *level* | the size of the reserve file |
+//! | *floor* | the cost of one commit that drops everything, a restart, and the purge after it |
+//! | *reach* | the highest level to which a purge can bring the reserve after a restart |
+//!
+//! **The rule.** A write may use the reserve if, with the write applied, the reach is at least the
+//! floor. See [`Reserve::admits`].
+//!
+//! **Why there is always a way out.** Appends never use the reserve, and get a new segment only
+//! when it has its full size, which exceeds the floor ([`Contents::headroom`]). So the reach is at
+//! least the floor when the disk fills up, and the rule keeps it there. A purge carries out the
+//! steps from which the reach was computed ([`Reserve::prefixes`]), with live bytes that are no
+//! larger, so after a purge the level itself is at least the floor. That pays for a commit that
+//! drops everything. Then only States and keys are live, and the rest of the floor pays for
+//! relocating them, which frees every segment. The rule therefore admits that commit. It also
+//! admits any smaller commit after which the oldest segments are cheap enough to free.
+//!
+//! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
+//! of a purge may leave less than a piece for that block.
+//!
+//! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
+//! consumer must store its position. Other writes leave a *share* above the floor for those.
+//!
+//! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
+//! small for the groups and keys of the newest segments. A write is then admitted if it does not
+//! widen the gap between the reach and the floor.
+
+use crate::Batch;
+use crate::format::block::BLOCK_HEADER;
+use crate::format::{self, DATA_START};
+
+const PAGE: u64 = format::PAGE as u64;
+
+/// What a restart takes from the reserve: recovery's copy of a small last block.
+const RESTART: u64 = DATA_START + PAGE;
+
+/// The size of a relocation's blocks in the reserve. Padding wastes at most an eighth of them.
+pub(super) const RELOCATION_BLOCK: u64 = 32 << 10;
+
+/// The space that a batch of this size takes as a block of its own.
+pub(super) fn block_of(batch_bytes: u64) -> u64 {
+    (batch_bytes + BLOCK_HEADER as u64).next_multiple_of(PAGE)
+}
+
+/// The space that records of this size take in several blocks. A relocated entry also gains its
+/// append time.
+pub(super) fn blocks_of(record_bytes: u64) -> u64 {
+    block_of(record_bytes + record_bytes / 4)
+}
+
+/// The bytes that relocating this many live bytes takes from the reserve.
+fn relocation_cost(live: u64) -> u64 {
+    if live == 0 { 0 } else { DATA_START + blocks_of(live) }
+}
+
+/// The level from which on this many live bytes can be relocated: the cost, and a piece in which
+/// recovery can copy the last block.
+pub(super) fn relocation_level(live: u64) -> u64 {
+    if live == 0 {
+        return 0;
+    }
+    relocation_cost(live) + DATA_START + blocks_of(live).min(RELOCATION_BLOCK)
+}
+
+/// What stays live when an application has dropped all its entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Contents {
+    pub(super) groups: u64,
+    pub(super) state_bytes: u64,
+    pub(super) key_bytes: u64,
+    /// Raft groups save their snapshots one by one, so each needs a commit and a file of its own.
+    pub(super) are_of_raft: bool,
+}
+
+impl Contents {
+    /// The floor of a log whose segments have at most `segment` bytes.
+    fn floor(&self, segment: u64) -> u64 {
+        // A purge record, and a field in which the application notes it.
+        let per_group = 2 * Batch::record_size(0, true) + 32;
+        let drop_all = DATA_START + block_of(self.groups * per_group);
+        // Each freed segment pays for relocating the next one, except for the added padding.
+        let lasting = self.state_bytes + self.key_bytes;
+        let at_once = lasting.min(segment).max(1);
+        let purge = relocation_level(at_once) + lasting.saturating_sub(at_once) / 4;
+        // Recovery's copy of the commit takes as much as the commit, but only for a moment.
+        drop_all + drop_all.max(RESTART + purge)
+    }
+
+    /// The space for one snapshot of each Raft group: a block with its part of a piece's header,
+    /// and a small file.
+    fn snapshots(&self) -> u64 {
+        const MAX_GROUPS: u64 = 256;
+        if self.are_of_raft { self.groups.min(MAX_GROUPS) * 3 * PAGE } else { 0 }
+    }
+
+    /// The bytes by which the reserve should exceed the size that it has without groups.
+    pub(super) fn headroom(&self) -> u64 {
+        /// The snapshots of a few groups fit into the smallest reserve.
+        const WITHOUT_HEADROOM: u64 = 12 * PAGE;
+        // A purge that relocates all keys should regain more than its padding costs.
+        let for_deletes = self.key_bytes / 8 * 5;
+        let for_snapshots = self.snapshots().saturating_sub(WITHOUT_HEADROOM);
+        // Rounding makes resizing rare.
+        (RESTART + self.floor(u64::MAX) + for_deletes + for_snapshots).next_multiple_of(64 << 10)
+    }
+}
+
+/// A sealed segment that a purge may free.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Segment {
+    pub(super) file_bytes: u64,
+    /// An upper bound on the bytes that must be relocated first.
+    pub(super) live: u64,
+}
+
+/// The outcome of freeing the oldest segments.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Prefix {
+    pub(super) segments: usize,
+    pub(super) file_bytes: u64,
+    pub(super) live: u64,
+    /// The bytes that relocation takes from the reserve.
+    pub(super) cost: u64,
+    /// The level afterwards.
+    pub(super) level: u64,
+}
+
+/// What a write does for the application's way out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It may be repeated without end, so it must leave the share.
+    Drops,
+    /// It is needed once before data can be dropped, and may use the share.
+    Prepares,
+}
+
+/// A write that asks for the reserve.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Write {
+    pub(super) purpose: Purpose,
+    /// The space that all its blocks take.
+    pub(super) bytes: u64,
+    /// The space that the largest of them takes.
+    pub(super) block: u64,
+}
+
+/// A log, with or without a write. Leaving out segments only lowers the reach.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outlook<'a> {
+    pub(super) contents: Contents,
+    /// Oldest first.
+    pub(super) segments: &'a [Segment],
+}
+
+/// The state of the reserve.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reserve {
+    pub(super) level: u64,
+    /// The level of a whole reserve.
+    pub(super) target: u64,
+    /// The unused space in the newest piece.
+    pub(super) in_piece: u64,
+    /// The size of the log's largest segment.
+    pub(super) segment: u64,
+}
+
+impl Reserve {
+    /// The reserve that is left if writes of this many bytes come first.
+    pub(super) fn without(self, bytes: u64) -> Reserve {
+        if bytes <= self.in_piece {
+            return Reserve { in_piece: self.in_piece - bytes, ..self };
+        }
+        let level = self.level.saturating_sub(DATA_START + bytes - self.in_piece);
+        Reserve { level, in_piece: 0, ..self }
+    }
+
+    /// The floor, with the share that a write of this purpose must leave.
+    fn floor(&self, contents: Contents, purpose: Purpose) -> u64 {
+        let share = match purpose {
+            Purpose::Drops => contents.snapshots().max(self.segment.min(self.target) / 4),
+            Purpose::Prepares => 0,
+        };
+        contents.floor(self.segment) + share
+    }
+
+    /// The level below which no space may be lent to files outside the log.
+    pub(super) fn lowest_level(&self, contents: Contents) -> u64 {
+        RESTART + self.floor(contents, Purpose::Prepares)
+    }
+
+    /// The level at which a block of this size is admitted, whatever it drops.
+    pub(super) fn level_for(&self, contents: Contents, block: u64) -> u64 {
+        let piece = DATA_START + block;
+        piece + piece.max(RESTART + self.floor(contents, Purpose::Drops))
+    }
+
+    /// How many of these segments a purge can free at once, without the space of any of them.
+    pub(super) fn step(&self, segments: &[Segment]) -> usize {
+        let mut live = 0;
+        let fits = |segment: &&Segment| {
+            live += segment.live;
+            relocation_level(live) <= self.level
+        };
+        segments.iter().take_while(fits).count()
+    }
+
+    /// The prefixes of these segments that a purge can free, shortest first. The purge works in
+    /// steps, and each step pays for the next.
+    pub(super) fn prefixes(mut self, mut segments: &[Segment]) -> Vec<Prefix> {
+        let highest = self.target.max(self.level);
+        let mut prefixes = Vec::new();
+        let mut prefix = Prefix::default();
+        loop {
+            let (step, rest) = segments.split_at(self.step(segments));
+            if step.is_empty() {
+                return prefixes;
+            }
+            let start = prefix;
+            for segment in step {
+                prefix.segments += 1;
+                prefix.file_bytes += segment.file_bytes;
+                prefix.live += segment.live;
+                let cost = relocation_cost(prefix.live - start.live);
+                debug_assert!(cost <= self.level, "a step is paid for in advance");
+                prefix.cost = start.cost + cost;
+                prefix.level = (self.level - cost + prefix.file_bytes - start.file_bytes).min(highest);
+                prefixes.push(prefix);
+            }
+            self.level = prefix.level;
+            segments = rest;
+        }
+    }
+
+    /// By how much the reach falls short of the floor.
+    fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
+        let restarted = Reserve { level: self.level.saturating_sub(RESTART), ..self };
+        let prefixes = restarted.prefixes(log.segments);
+        let reach = prefixes.iter().map(|prefix| prefix.level).fold(restarted.level, u64::max);
+        self.floor(log.contents, purpose).saturating_sub(reach)
+    }
+
+    /// Applies the rule to a write that turns the log `before` into `after`. Without `before`,
+    /// no gap to the floor is excused.
+    ///
+    /// Returns the capacity of the piece to cut for the write, or `None` to refuse it. A piece is as
+    /// large as the rule allows, up to a segment or a quarter of the reserve, so that many commits
+    /// share its header.
+    pub(super) fn admits(self, write: Write, before: Option<Outlook<'_>>, after: Outlook<'_>) -> Option<u64> {
+        let tail_copy = DATA_START + write.block;
+        // A restart would lose this space anyway, so using it leaves the reach as it is.
+        if write.bytes <= self.in_piece && tail_copy <= self.level {
+            return Some(write.bytes);
+        }
+        let allowed = before.map_or(0, |before| self.shortfall(before, write.purpose));
+        let mut capacity = (self.target / 4).min(self.segment.saturating_sub(DATA_START)) / PAGE * PAGE;
+        loop {
+            capacity = capacity.max(write.bytes);
+            let level = self.level.saturating_sub(DATA_START + capacity);
+            let is_safe = Reserve { level, ..self }.shortfall(after, write.purpose) <= allowed;
+            if is_safe && tail_copy <= level {
+                return Some(match write.purpose {
+                    Purpose::Drops => capacity,
+                    // The files of later snapshots need the share too, and cannot use a piece.
+                    Purpose::Prepares => (capacity / 2 / PAGE * PAGE).max(write.bytes),
+                });
+            }
+            if capacity == write.bytes {
+                return None;
+            }
+            capacity = capacity / 4 * 3 / PAGE * PAGE;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        /// The step of the proof that depends on the formula of the floor.
+        #[test]
+        fn the_floor_pays_for_dropping_everything(
+            groups in 1..20_000u64,
+            state in 40..300u64,
+            key_bytes in prop_oneof![Just(0), 0..(8u64 << 20)],
+            segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(64 << 20)],
+        ) {
+            let contents = Contents { groups, state_bytes: groups * state, key_bytes, are_of_raft: false };
+            let target = segment.min(16 << 20) + contents.headroom();
+            let whole = Reserve { level: target, target, in_piece: 0, segment };
+            let reserve = Reserve { level: whole.floor(contents, Purpose::Prepares), ..whole };
+            // The States and keys fill the oldest segments. The spent reserve follows them.
+            let mut segments = Vec::new();
+            let mut lasting = contents.state_bytes + key_bytes;
+            while lasting > 0 {
+                let live = lasting.min(segment - DATA_START);
+                segments.push(Segment { file_bytes: live + DATA_START + live / 4, live });
+                lasting -= live;
+            }
+            segments.push(Segment { file_bytes: 2 * target, live: 0 });
+            let block = block_of(groups * Batch::record_size(0, true));
+            let write = Write { purpose: Purpose::Drops, bytes: block, block };
+            let after = Outlook { contents, segments: &segments };
+            prop_assert!(reserve.admits(write, None, after).is_some());
+        }
+    }
+}
