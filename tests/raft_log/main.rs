@@ -37,3 +37,4 @@ mod storage_contract;
 mod storage_on_group;
 mod validation;
 mod view_races;
+mod way_out;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use libtest_mimic::{Failed, Trial};
+use seawall::groups::{GroupLog, Position};
 use seawall::{Options, Wal, verify};
 use seawall_test_support::full_disk::{
     GROUPS, all_entries, compact_and_purge, create, fill, grow, options, save,
@@ -25,6 +26,8 @@ pub fn trials() -> Vec<Trial> {
         trial("full_xfs", xfs, || full("xfs")),
         trial("full_btrfs", btrfs, || full("btrfs")),
         trial("full_tmpfs", tmpfs, || full("tmpfs")),
+        trial("queue_drains_on_full_ext4", ext4, || queue_drains("ext4")),
+        trial("queue_drains_on_full_tmpfs", tmpfs, || queue_drains("tmpfs")),
         trial("ext4_filled_externally", ext4, || filled_by_others("ext4", Copied::Not)),
         trial("xfs_filled_externally", xfs, || filled_by_others("xfs", Copied::Not)),
         trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
@@ -175,6 +178,49 @@ fn full(kind: &str) -> Result<(), Failed> {
     log.close()?;
     assert!(verify(&place)?.is_ok());
     println!("{kind}: {} entries before it was full", seen.iter().map(Vec::len).sum::<usize>());
+    Ok(())
+}
+
+/// A queue with default options drops one entry for each commit, until a segment is freed.
+fn queue_drains(kind: &str) -> Result<(), Failed> {
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    let place = mounted.at.join("log");
+    let mut log = GroupLog::open(&place)?;
+    let queue = log.create_group(0, None)?;
+    while let Ok((_, ticket)) = queue.append(&[[7; 200]; 100]) {
+        ticket.wait()?;
+    }
+    let last = queue.last()?.ok_or("nothing was appended")?;
+    drop(queue);
+    let compact = |log: &GroupLog, index| {
+        let mut batch = log.batch();
+        batch.purge(0, Position { index, ..last })?;
+        log.commit(batch)
+    };
+    let oldest = log.wal().first_lsn();
+    let mut refusals = 0;
+    for index in 0..last.index {
+        // Each refusal asks the file system for space, so try less often after the first.
+        if refusals > 0 && index % 100 != 0 {
+            continue;
+        }
+        if let Err(refused) = compact(&log, index) {
+            assert!(refused.is_full(), "{refused}");
+            refusals += 1;
+            if refusals == 1 {
+                drop(log);
+                fill_up(&mounted.at.join("ballast"))?;
+                log = GroupLog::open(&place)?;
+            }
+        }
+        if index % 100 == 0 && log.purge()?.segments_freed > 0 {
+            break;
+        }
+    }
+    assert!(refusals > 0 && log.wal().first_lsn() > oldest, "{refusals} refusals");
+    compact(&log, last.index)?;
+    log.purge()?;
+    log.group(0).ok_or("the queue is gone")?.append(&["there is space again"])?.1.wait()?;
     Ok(())
 }
 

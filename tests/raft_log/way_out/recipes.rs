@@ -1,0 +1,96 @@
+//! Cases that once were dead ends, or were refused without need.
+
+use std::sync::Arc;
+
+use raft::Config;
+use seawall::Options;
+use seawall::groups::{Error, GroupLog, GroupOptions, Position};
+use seawall::io::Disk as _;
+use seawall::io::sim::SimDisk;
+use seawall::raft::{RaftOptions, ReadyLoop, Work};
+use seawall_test_support::raft::conf;
+
+/// A log whose only group has filled the disk.
+fn full_queue(wal: Options, space: u64, entries: &[Vec<u8>]) -> GroupLog {
+    let disk = SimDisk::new();
+    disk.set_space(Some(space));
+    let log = GroupOptions::new().wal(wal.threads(false)).open_on(Arc::new(disk)).unwrap();
+    let queue = log.create_group(0, None).unwrap();
+    while let Ok((_, ticket)) = queue.append(entries) {
+        ticket.wait().unwrap();
+    }
+    log
+}
+
+fn compact(log: &GroupLog, index: u64) -> Result<(), Error> {
+    let mut batch = log.batch();
+    batch.purge(0, Position { index, term: 0 })?;
+    log.commit(batch).map(drop)
+}
+
+#[test]
+fn a_queue_that_drops_one_entry_for_each_commit_gets_its_space_back() {
+    let log = full_queue(Options::new(), 8 << 20, &vec![vec![7; 200]; 100]);
+    let oldest = log.wal().first_lsn();
+    let mut refusals = 0;
+    for index in 0..10_000 {
+        if let Err(refused) = compact(&log, index) {
+            assert!(refused.is_full(), "{refused}");
+            assert!(refused.to_string().contains("held by group 0"), "{refused}");
+            refusals += 1;
+        }
+        if index % 100 == 0 && log.purge().unwrap().segments_freed > 0 {
+            break;
+        }
+    }
+    assert!(refusals > 0 && log.wal().first_lsn() > oldest, "{refusals} refusals");
+    compact(&log, log.group(0).unwrap().last().unwrap().unwrap().index).unwrap();
+    log.purge().unwrap();
+    log.group(0).unwrap().append(&["there is space again"]).unwrap().1.wait().unwrap();
+}
+
+/// The first commits leave whole segments to a purge, so the later ones take no way out away.
+#[test]
+fn seventy_compactions_need_no_purge_between_them() {
+    for (entries_per_append, step) in [(30, 1), (5, 1), (1, 1), (30, 30), (1, 30)] {
+        let entries = vec![vec![7; 3000]; entries_per_append];
+        let log = full_queue(Options::new().segment_size(256 << 10), 1500 << 10, &entries);
+        for n in 1..=70 {
+            let compacted = compact(&log, step * n - 1);
+            assert!(
+                compacted.is_ok(),
+                "{entries_per_append} entries per append, {step} per commit, commit {n}: {compacted:?}"
+            );
+        }
+        assert!(log.purge().unwrap().segments_freed > 0);
+        compact(&log, 10_000).unwrap();
+        log.purge().unwrap();
+        log.group(0).unwrap().append(&entries).unwrap().1.wait().unwrap();
+    }
+}
+
+#[test]
+fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
+    let disk = SimDisk::new();
+    let wal = Options::new().segment_size(64 << 10).threads(false);
+    let log = RaftOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let storage = log.create_group(1, conf(&[1])).unwrap();
+    let (mut raw, mut ready_loop) = ReadyLoop::start(&Config::new(1), storage, &logger).unwrap();
+    raw.campaign().unwrap();
+    let mut applied = 0;
+    while applied < 100 {
+        match ready_loop.next(&mut raw).unwrap() {
+            Some(Work::Apply(entries)) => applied = entries.last().unwrap().index,
+            Some(_) => {}
+            None => raw.propose(vec![], vec![7; 3000]).unwrap(),
+        }
+    }
+    disk.set_space(Some(u64::MAX / 2));
+    disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
+    let segments = log.wal().segments().len();
+
+    ready_loop.checkpoint(&raw, applied, [1; 100], 0).unwrap();
+    log.purge().unwrap();
+    assert!(log.wal().segments().len() < segments / 2, "{:?}", log.wal().segments());
+}
