@@ -27,7 +27,8 @@
 //! of a purge may leave less than a piece for that block.
 //!
 //! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
-//! consumer must store its position. Other writes leave a *share* above the floor for those.
+//! consumer must store its position. Other writes leave a *share* above the floor for those
+//! ([`Purpose`]).
 //!
 //! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
 //! small for the groups and keys of the newest segments. A write is then admitted if it does not
@@ -39,7 +40,7 @@ use crate::format::{self, DATA_START};
 
 const PAGE: u64 = format::PAGE as u64;
 
-/// What a restart takes from the reserve: recovery's copy of a small last block.
+/// The bytes that a restart takes from the reserve: recovery's copy of a small last block.
 const RESTART: u64 = DATA_START + PAGE;
 
 /// The size of a relocation's blocks in the reserve. Padding wastes at most an eighth of them.
@@ -70,7 +71,7 @@ pub(super) fn relocation_level(live: u64) -> u64 {
     relocation_cost(live) + DATA_START + blocks_of(live).min(RELOCATION_BLOCK)
 }
 
-/// What stays live when an application has dropped all its entries.
+/// The data that stays live when an application has dropped all its entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Contents {
     pub(super) groups: u64,
@@ -133,12 +134,14 @@ pub(super) struct Prefix {
     pub(super) level: u64,
 }
 
-/// What a write does for the application's way out.
+/// The role of a write in freeing space, which decides the share that it must leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// It may be repeated without end, so it must leave the share.
+    /// It drops nothing, and may be repeated without end. It leaves the largest share.
+    Repeats,
+    /// It drops data, but perhaps too little, and may be repeated without end.
     Drops,
-    /// It is needed once before data can be dropped, and may use the share.
+    /// It is needed once before data can be dropped, and leaves no share.
     Prepares,
 }
 
@@ -184,8 +187,10 @@ impl Reserve {
 
     /// The floor, with the share that a write of this purpose must leave.
     fn floor(&self, contents: Contents, purpose: Purpose) -> u64 {
+        let segment = self.segment.min(self.target);
         let share = match purpose {
-            Purpose::Drops => contents.snapshots().max(self.segment.min(self.target) / 4),
+            Purpose::Repeats => contents.snapshots().max(segment / 2),
+            Purpose::Drops => contents.snapshots().max(segment / 4),
             Purpose::Prepares => 0,
         };
         contents.floor(self.segment) + share
@@ -250,9 +255,9 @@ impl Reserve {
     /// Applies the rule to a write that turns the log `before` into `after`. Without `before`,
     /// no gap to the floor is excused.
     ///
-    /// Returns the capacity of the piece to cut for the write, or `None` to refuse it. A piece is as
-    /// large as the rule allows, up to a segment or a quarter of the reserve, so that many commits
-    /// share its header.
+    /// Returns the capacity of the piece to cut for the write, or `None` to refuse it. A piece is
+    /// as large as the rule allows, up to a segment or a quarter of the reserve, so that many
+    /// commits share its header.
     pub(super) fn admits(self, write: Write, before: Option<Outlook<'_>>, after: Outlook<'_>) -> Option<u64> {
         let tail_copy = DATA_START + write.block;
         // A restart would lose this space anyway, so using it leaves the reach as it is.
@@ -267,7 +272,7 @@ impl Reserve {
             let is_safe = Reserve { level, ..self }.shortfall(after, write.purpose) <= allowed;
             if is_safe && tail_copy <= level {
                 return Some(match write.purpose {
-                    Purpose::Drops => capacity,
+                    Purpose::Repeats | Purpose::Drops => capacity,
                     // The files of later snapshots need the share too, and cannot use a piece.
                     Purpose::Prepares => (capacity / 2 / PAGE * PAGE).max(write.bytes),
                 });

@@ -51,9 +51,9 @@ impl ReserveUse {
     pub(super) fn decide<'a>(self, store: &'a Store, staged: &Staged) -> Decision<'a> {
         let purpose = match self {
             ReserveUse::Admitted => return Decision::Admitted(None),
-            ReserveUse::IfFreeing if frees_space(staged) => Purpose::Drops,
+            ReserveUse::IfFreeing | ReserveUse::Repeatable if frees_space(staged) => Purpose::Drops,
             ReserveUse::Repeatable if is_bookkeeping(staged) => {
-                mutant!(Purpose::Drops, PositionsSpendReserve => Purpose::Prepares)
+                mutant!(Purpose::Repeats, PositionsSpendReserve => Purpose::Prepares)
             }
             ReserveUse::Precondition if is_bookkeeping(staged) => Purpose::Prepares,
             _ => return Decision::Ordinary,
