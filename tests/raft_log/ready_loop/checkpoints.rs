@@ -34,7 +34,7 @@ fn requests_during(leader: &mut Member, ticks: usize) -> usize {
 fn a_checkpoint_that_has_failed_is_asked_for_again() {
     let failures: [fn(&mut Member, &SimDisk); 3] = [
         |leader, disk| {
-            disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Create, 0), Fault::Os(28)));
+            disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Create, 0), Fault::Os(5)));
             leader.ready_loop.checkpoint(&leader.raw, 3, b"a", 0).unwrap_err();
         },
         |leader, _| drop(leader.ready_loop.snapshot_sink(3).unwrap()),
