@@ -428,8 +428,8 @@ impl GroupLog {
         &self.shared.store().turnstile
     }
 
-    /// Calls `write` with disk space that the log lends to it, for a small file that lets entries be
-    /// dropped on a full disk. Returns `None` if the log has none to lend.
+    /// Calls `write` with disk space that the log lends to it, for a small file that lets entries
+    /// be dropped on a full disk. Returns `None` if the log has none to lend.
     pub(crate) fn with_borrowed_space<T>(&self, write: impl FnOnce() -> T) -> crate::Result<Option<T>> {
         with_borrowed_space(self.shared.store(), write)
     }

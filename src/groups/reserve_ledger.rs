@@ -1,4 +1,4 @@
-//! What a log remembers between two decisions about its reserve.
+//! The state that a log keeps between two decisions about its reserve.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

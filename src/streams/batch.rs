@@ -121,8 +121,8 @@ impl<'a> StreamBatch<'a> {
         let offsets = self.appends.iter().map(append).collect::<Result<_>>()?;
         // The last operation on a position wins.
         let mut positions = BTreeMap::new();
-        // Storing positions lets an outbox drain. A full disk refuses appends, so a consumer reaches
-        // the end of its stream only once.
+        // Storing positions lets an outbox drain. A full disk refuses appends, so a consumer
+        // reaches the end of its stream only once.
         let mut reserve = ReserveUse::Precondition;
         for PositionChange { stream, consumer, offset } in &self.positions {
             let consumer = consumer.as_ref().map_err(Error::clone)?;

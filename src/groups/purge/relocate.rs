@@ -558,8 +558,8 @@ impl<'a> Relocation<'a> {
         }
     }
 
-    /// Decides whether a batch may use the reserve. It asks for the rest of its segment too, because
-    /// a part of a segment frees nothing.
+    /// Decides whether a batch may use the reserve. It asks for the rest of its segment too,
+    /// because a part of a segment frees nothing.
     fn ask_for_reserve(&self, batch_bytes: u64) -> Decision<'a> {
         let goal = self.planned.unwrap_or(self.goal);
         let block = block_of(batch_bytes);

@@ -47,7 +47,8 @@ pub(super) struct Reserve {
 pub(crate) struct ReserveSpace {
     /// The size of the reserve file.
     pub(crate) file: u64,
-    /// The size that the file should have; 0 if the log has not worked that out since it was opened.
+    /// The size that the file should have; 0 if the log has not worked that out since it was
+    /// opened.
     pub(crate) target: u64,
     /// The unused space in the last segment made from the reserve. A restart loses it.
     pub(crate) in_segment: u64,

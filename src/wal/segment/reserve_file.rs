@@ -99,9 +99,9 @@ pub(crate) fn make_reserve(
     Ok(want)
 }
 
-/// Grows an allocated file of `bytes` by the free pages, to less than `limit`, and returns its size.
-/// [`make_reserve`] halves its request until it fits, which alone could leave up to half of the
-/// available space to other programs.
+/// Grows an allocated file of `bytes` by the free pages, to less than `limit`, and returns its
+/// size. [`make_reserve`] halves its request until it fits, which alone could leave up to half of
+/// the available space to other programs.
 fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
     let page = PAGE as u64;
     // Usually no page is free, which the first attempt shows.
