@@ -196,9 +196,10 @@ impl Reserve {
         contents.floor(self.segment) + share
     }
 
-    /// The level below which no space may be lent to files outside the log.
+    /// The level below which no space may be lent to files outside the log. A page is always above
+    /// it: the block that a restart copies returns when the footer cuts off its original.
     pub(super) fn lowest_level(&self, contents: Contents) -> u64 {
-        RESTART + self.floor(contents, Purpose::Prepares)
+        DATA_START + self.floor(contents, Purpose::Prepares)
     }
 
     /// The level at which a block of this size is admitted, whatever it drops.
