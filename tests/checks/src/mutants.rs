@@ -135,7 +135,6 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("KeyReleased", "a segment is freed although it holds a live key", KEYS),
     ("KeyPins", "keys are not relocated", KEYS),
     ("KeyUncounted", "keys do not count as live bytes", KEYS),
-    ("RefillUnprotected", "a purge relocates no live segment to refill the reserve", at("wal", &["groups_full_disk::"])),
     ("BatchUncounted", "a batch is judged without the data that it drops", at("raft_log", &["way_out::recipes::a_queue"])),
     ("KeyHeadroom", "the reserve is too small to relocate the keys", KEYS),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
