@@ -1,4 +1,8 @@
-//! See `seawall_test_support::fuzz::repair_mutated`.
+//! Repairs a real log with structured corruption. The repair either refuses without changing a
+//! byte, or leaves a log that verifies, opens and holds only what was written.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| seawall_test_support::fuzz::repair_mutated::run(input));
+seawall_fuzz::seeded_target! {
+    seeds: "tests/fuzz_seeds/repair_mutated",
+    body: seawall_test_support::fuzz::repair_mutated::run,
+}
