@@ -496,8 +496,8 @@ pub enum Error {
     },
 
     /// A message to a [`ReadyLoop`](super::ReadyLoop) has proved that this member's directory was
-    /// emptied, swapped or restored. The loop has stopped. Unless the sender is a stranger to the
-    /// group, the loop has also marked the group so that it does not start again.
+    /// emptied, swapped or restored. The loop has stopped, and has marked the group so that it does
+    /// not start again.
     #[error(
         "group {group}: node {from} has proof that this member has lost entries or votes that it had acknowledged, so \
          it must not vote. Find out what happened to its directory, and replace the member"
@@ -680,8 +680,8 @@ pub enum StartProblem {
     /// Another `ReadyLoop` or a `Node` drives the group.
     #[error("another `ReadyLoop` or a `Node` drives it: drop that one first")]
     AlreadyDriven,
-    /// The member is marked as restored from a backup or an archive. A `RawNode` would vote
-    /// regardless.
+    /// The member is marked as having lost data, by a restore, a repair or a message that proved
+    /// it. A `RawNode` would vote regardless.
     #[error(
         "this member has lost data that it had acknowledged, so it must not vote. Replace it, or let a `Node` \
          drive it until it has caught up"
