@@ -288,6 +288,22 @@ fn recoveries_of_identical_logs_differ_in_term() {
     assert_eq!(term(1, alone(1)), terms[0]);
 }
 
+#[test]
+fn recoveries_of_two_restores_of_one_backup_differ_in_term() {
+    let dir = TempDir::new().unwrap();
+    let log = RaftLog::open(dir.path().join("original")).unwrap();
+    log.create_group(GROUP, conf(&[1, 2, 3], &[])).unwrap();
+    log.backup(dir.path().join("first")).unwrap();
+    log.backup(dir.path().join("second")).unwrap();
+    let [first, second] = ["first", "second"].map(|name| {
+        let survey = Survey::of(&disk(&dir.path().join(name)), &RaftOptions::new().node_id(1)).unwrap();
+        survey.replica(GROUP).unwrap().clone()
+    });
+    assert_eq!(first, second);
+    let alone = NewMembers::voters([1]);
+    assert_ne!(first.recovery(&alone).unwrap().term(), second.recovery(&alone).unwrap().term());
+}
+
 fn entry(index: u64, term: u64, change: Option<ConfChangeV2>) -> Entry {
     let mut entry = Entry::default();
     entry.index = index;

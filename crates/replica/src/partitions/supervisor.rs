@@ -101,9 +101,9 @@ impl<M> Supervisor<M> {
     /// that.
     fn is_removed(&self, group: u64) -> bool {
         let Some(storage) = self.host.log().and_then(|log| log.group(group)) else { return false };
-        // Without the option, a sole voter gets that record even if it has led its own history.
-        let may_have_led =
-            !self.context().settings.requires_init && storage.conf_state().voters == [self.host.id()];
+        // A sole voter gets that record even if it has led its own history, unless the host had
+        // `require_init` then. The present setting says nothing about that.
+        let may_have_led = storage.conf_state().voters == [self.host.id()];
         self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
             && storage.recovered().forced_conf.is_none()
             && !may_have_led

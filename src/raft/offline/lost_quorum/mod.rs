@@ -131,10 +131,11 @@ impl Survey {
             (Err(Error::Log(LogError::Corruption(_))), Some(only)) => despite_corruption(&view, only)?,
             (groups, _) => groups?,
         };
+        let directory = replica_state::Directory(fingerprint_of(&**disk)?);
         let mut replicas = BTreeMap::new();
         for (id, contents) in groups.contents() {
             if only.as_ref().is_none_or(|only| only.contains(&id)) {
-                replicas.insert(id, Replica::of(id, contents, &view, node)?);
+                replicas.insert(id, Replica::of(id, contents, &view, node, directory)?);
             }
         }
         Ok(Survey { disk: Arc::clone(disk), options: options.clone(), view, node, only, replicas })
@@ -219,6 +220,10 @@ fn despite_corruption(view: &LogView, needed: &BTreeSet<u64>) -> Result<RaftView
     problems.into_iter().find(|problem| !spares_needed(problem)).map_or(Ok(groups), Err)
 }
 
+fn fingerprint_of(disk: &dyn Disk) -> Result<Option<DirectoryFingerprint>, Error> {
+    Ok(DirectoryFingerprint::of(disk).map_err(LogError::at("open", disk.path().to_owned()))?)
+}
+
 /// Writes one recovery as an ordinary, fully validated batch.
 fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     let group = recovery.group();
@@ -228,9 +233,7 @@ fn write(log: &RaftLog, recovery: &Recovery) -> Result<(), Error> {
     hard.vote = recovery.node();
     hard.commit = forced.index;
     let mut entries = recovery.entries().to_vec();
-    let disk = log.wal().disk();
-    let directory =
-        DirectoryFingerprint::of(&**disk).map_err(LogError::at("open", disk.path().to_owned()))?;
+    let directory = fingerprint_of(&**log.wal().disk())?;
     if let (Some(directory), Some(last)) = (directory, entries.last_mut()) {
         directory.add_to(last);
     }

@@ -97,7 +97,8 @@ impl Replica {
     /// Chooses a term that no leader has used. Elections increment the term by one; a recovery
     /// increments its upper 32 bits. The lower 32 bits are a hash of everything that can
     /// distinguish two recoveries of a group. The log's UUID alone is not enough, because nodes
-    /// restored from the same archive share it.
+    /// restored from the same archive share it. Only the directory tells two restores of one backup
+    /// apart.
     fn next_term(&self, node: u64, members: &NewMembers) -> RecoverResult<u64> {
         let exhausted = RecoverError::TermExhausted { group: self.group, term: self.state.term };
         let upper = (self.state.term.max(self.state.last_term) >> 32).checked_add(1);
@@ -106,7 +107,10 @@ impl Replica {
         let log = self.uuid;
         let group = self.group;
         let last = self.progress();
-        let identity = format!("{log} {group} {last:?} {node} {voters:?} {dropped_learners:?}");
+        let mut identity = format!("{log} {group} {last:?} {node} {voters:?} {dropped_learners:?}");
+        if let Some(directory) = self.directory.0 {
+            identity += &directory.to_string();
+        }
         Ok((upper << 32) | u64::from(crc32(identity.as_bytes())))
     }
 

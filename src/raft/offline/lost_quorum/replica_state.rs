@@ -2,6 +2,7 @@
 
 use ::raft::eraftpb::{ConfState, Entry, EntryType};
 
+use super::directory_binding::DirectoryFingerprint;
 use super::error::RecoverResult;
 use super::membership_changes::{Members, all, is_quorum, sorted};
 use crate::error::LogUuid;
@@ -33,6 +34,17 @@ pub struct Replica {
     pub(super) committed: ConfState,
     /// The log's UUID; an input to [`Recovery::term`](super::Recovery::term).
     pub(super) uuid: LogUuid,
+    pub(super) directory: Directory,
+}
+
+/// Where a replica was read. It takes no part in comparisons, so that copies of a replica are equal.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Directory(pub(super) Option<DirectoryFingerprint>);
+
+impl PartialEq for Directory {
+    fn eq(&self, _: &Directory) -> bool {
+        true
+    }
 }
 
 impl Replica {
@@ -41,6 +53,7 @@ impl Replica {
         contents: &GroupContents,
         view: &LogView,
         node: Option<u64>,
+        directory: Directory,
     ) -> RecoverResult<Replica> {
         let state = Recovered::of(contents);
         if state.conf_state != ConfState::default()
@@ -69,7 +82,7 @@ impl Replica {
             }
         }
         let members = members.state();
-        Ok(Replica { group, node, state, members, changes, committed, uuid: view.uuid() })
+        Ok(Replica { group, node, state, members, changes, committed, uuid: view.uuid(), directory })
     }
 
     /// Whether a recovery on this replica can make `id` a voter. It must be a member at the end of
