@@ -575,6 +575,20 @@ fn a_crash_at_any_call_while_a_peers_snapshot_is_adopted_loses_nothing() {
 }
 
 #[test]
+fn step_refuses_the_message_of_a_peers_stream_even_below_the_commit_index() {
+    let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
+    let mut message = Message { from: 3, to: 1, log_term: 9, request_snapshot: 1, ..Message::default() };
+    message.set_msg_type(MessageType::MsgSnapshot);
+    message.context = b"seawall: streamed".to_vec().into();
+    let meta = message.mut_snapshot().mut_metadata();
+    meta.index = 3;
+    meta.term = TERMS[2];
+    meta.set_conf_state(ConfState::from((vec![1, 2, 3], vec![])));
+    let refusal = cluster.node(1).step(message).unwrap_err();
+    assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
+}
+
+#[test]
 fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
     let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
     let offer = |to, index, term| {

@@ -358,6 +358,27 @@ fn a_later_call_copies_a_snapshot_that_could_not_be_read() {
 }
 
 #[test]
+fn a_later_call_copies_no_snapshot_once_the_node_has_applied_more() {
+    let new = SimDisk::new();
+    let old_dir = SimDisk::new();
+    let migrate = |storage, applied| {
+        options()
+            .migrate_on(Arc::new(new.clone()), &old_dir, &[OldGroup { id: 7, storage, applied }])
+            .unwrap()
+    };
+    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::at(80) };
+    let log = migrate(&unreadable, 80);
+    let group = log.group(7).unwrap();
+    let mut batch = log.batch();
+    batch.set_hard_state(7, &HardState { commit: 90, ..group.hard_state() }).unwrap();
+    batch.set_applied(7, 90, group.term(90).unwrap()).unwrap();
+    log.commit(batch).unwrap();
+    drop((group, log));
+    let readable = WithSnapshot::at(80);
+    assert_eq!(migrate(&readable, 90).group(7).unwrap().recovered().snapshot, None);
+}
+
+#[test]
 fn without_groups_and_without_a_record_no_log_is_created() {
     let mount_point = tempfile::tempdir().unwrap();
     let migrate = || options().migrate::<MemStorage>(&mount_point, &mount_point, &[]);

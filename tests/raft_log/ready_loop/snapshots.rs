@@ -154,6 +154,22 @@ fn a_stream_that_is_dropped_unread_is_lost_at_its_deadline() {
     assert_eq!(lost_at, Some(201));
 }
 
+#[test]
+fn each_deadline_repeats_a_snapshot_once() {
+    let (mut leader, _) = sending_leader(b"state");
+    let mut response = Message { from: 2, to: 1, term: leader.raw.raft.term, ..Message::default() };
+    response.set_msg_type(MessageType::MsgHeartbeatResponse);
+    let mut sent = 0;
+    for _ in 0..300 {
+        leader.raw.tick();
+        leader.run();
+        leader.step(response.clone()).unwrap();
+        leader.run();
+        sent += leader.outbox.extract_if(.., is_snapshot).count();
+    }
+    assert_eq!(sent, 1);
+}
+
 /// The manual's `select!` calls the loop only while it is not idle.
 #[test]
 fn a_loop_that_is_called_only_while_it_has_work_repeats_its_request_for_a_checkpoint() {

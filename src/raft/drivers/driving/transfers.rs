@@ -203,7 +203,7 @@ impl Transfers {
 impl Transfer {
     /// The reason, if the data was dropped before its end, or has made no progress for too long.
     fn why_lost(&mut self, now: u64) -> Option<&'static str> {
-        let Sent { progress, deadline, .. } = self.sent.as_ref()?;
+        let Sent { progress, deadline, .. } = self.sent.as_mut()?;
         let bytes = progress.bytes.load(Ordering::Relaxed);
         if self.seen_bytes != bytes {
             self.seen_bytes = bytes;
@@ -214,6 +214,9 @@ impl Transfer {
             return None;
         }
         self.timeouts += 1;
+        // Raft sends the next snapshot before the driver registers it, which this record must not
+        // report as lost too.
+        *deadline = u64::MAX;
         Some(if progress.is_unreadable.load(Ordering::Relaxed) {
             "its data could not be read"
         } else if !is_aborted {

@@ -49,8 +49,10 @@ impl Node {
         let lacks_data = m.get_msg_type() == MessageType::MsgSnapshot
             && m.get_snapshot().data.is_empty()
             && snapshot_data::is(m, Declared::Streamed);
-        // Raft only answers a snapshot below its commit index, so that one needs no data.
-        let is_needed = m.get_snapshot().get_metadata().index >= self.raft.raft_log.committed;
+        // Raft only answers a snapshot below its commit index, so that one needs no data. A peer's
+        // snapshot does not go to raft.
+        let index = m.get_snapshot().get_metadata().index;
+        let is_needed = is_peer_snapshot(m) || index >= self.raft.raft_log.committed;
         if lacks_data && is_needed && self.storage.snapshot_policy() == SnapshotPolicy::Kept {
             let why = "its data is streamed; pass it to `Node::receive_snapshot`";
             return self.guard().refuse(m, why).map_err(NodeError::of_refusal);

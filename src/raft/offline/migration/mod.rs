@@ -184,7 +184,9 @@ fn copy_missing_snapshots<S: Storage>(
         let new = new.recovered();
         let has_run = (new.term, new.vote) != (old.term, old.vote)
             || new.last_index > old.last.max(new.first_index - 1)
-            || new.applied != group.applied;
+            || new.applied != group.applied
+            // The first call has stored the members at the applied index of that time.
+            || new.conf_state_index != group.applied;
         if new.snapshot.is_none() && new.durably_applied.is_none() && !has_run {
             group.copy_snapshot_to(log)?;
         }

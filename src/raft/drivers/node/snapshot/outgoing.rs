@@ -99,7 +99,10 @@ impl OutgoingSnapshot {
         let mut data = Vec::new();
         self.read_to_end(&mut data)?;
         let mut message = std::mem::take(&mut self.message);
-        if !data.is_empty() {
+        // The length of a view may have been unknown so far.
+        if data.is_empty() {
+            snapshot_data::declare(&mut message, Declared::Empty);
+        } else {
             message.clear_context();
         }
         #[allow(clippy::useless_conversion)] // `Bytes` under one codec, `Vec<u8>` under the other
