@@ -21,6 +21,12 @@ const END_PREFIX: &str = "end-";
 /// interrupted, the log no longer shows them.
 const WRITTEN_SINCE: &str = "written-since";
 
+/// The repaired log has groups. The labels of any other log are its writer's own.
+const HAS_GROUPS: &str = "has-groups";
+
+/// The repair has left a log that is known to lack its end.
+const LACKS_END: &str = "lacks-end";
+
 /// The label kind of the lost-data mark, which the open of a Raft log may write.
 pub(crate) const MARK_KIND: u8 = 0xc1;
 
@@ -42,7 +48,20 @@ fn view_of(disk: &Arc<dyn Disk>) -> Result<Option<LogView>> {
 /// Records the end of the repaired log.
 pub(crate) fn record_end(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
     let Some(view) = view_of(disk)? else { return Ok(()) };
+    if lacks_records_from(&view, view.end_lsn()) {
+        create_empty(undo_dir, LACKS_END)?;
+    }
     create_empty(undo_dir, &format!("{END_PREFIX}{}", view.end_lsn().get()))
+}
+
+/// Records that a purge of the repaired log may relocate records.
+pub(super) fn record_groups(undo_dir: &Arc<dyn Disk>) -> Result<()> {
+    create_empty(undo_dir, HAS_GROUPS)
+}
+
+/// Whether the log proves that it had records from `lsn` on, which it has lost.
+fn lacks_records_from(view: &LogView, lsn: Lsn) -> bool {
+    view.damage().is_some_and(|damage| damage.lsns.start >= lsn && damage.lsns.end > lsn)
 }
 
 fn parse_end(name: &str) -> Option<Lsn> {
@@ -70,8 +89,12 @@ pub fn is_written_since(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Resul
     if end < first || view.end_lsn() < end {
         return Ok(true);
     }
+    if lacks_records_from(&view, end) && !saved.iter().any(|name| name == LACKS_END) {
+        return Ok(true);
+    }
     let is_raft = is_raft_log(disk)?;
-    let is_maintenance = |kind| is_relocation(kind) || (is_raft && kind == MARK_KIND);
+    let has_groups = is_raft || saved.iter().any(|name| name == HAS_GROUPS);
+    let is_maintenance = |kind| (has_groups && is_relocation(kind)) || (is_raft && kind == MARK_KIND);
     for segment in view.segments().iter().filter(|segment| segment.end_lsn() > end) {
         for head in segment.salvage() {
             let is_write = match head {

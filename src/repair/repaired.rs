@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::later_writes::record_end;
+use super::later_writes::{record_end, record_groups};
 use crate::error::Result;
 use crate::io::Disk;
 
@@ -49,6 +49,11 @@ pub(crate) struct Saved {
 impl Saved {
     pub(super) fn new(disk: &Arc<dyn Disk>, undo_dir: Arc<dyn Disk>, done: Repaired) -> Saved {
         Saved { disk: Arc::clone(disk), undo_dir, done }
+    }
+
+    /// Lets an undo pass over the records that a later purge only relocates.
+    pub(crate) fn record_groups(&self) -> Result<()> {
+        record_groups(&self.undo_dir)
     }
 
     /// Ends the repair. An undo takes all later writes for the application's.

@@ -65,17 +65,15 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
             return Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::WrittenSince });
         }
         later_writes::record_discard(undo_dir)?;
-        if replica_files::is_raft_log(disk)? {
-            replica_files::mark_all_groups(disk)?;
-        }
     }
+    let marks_groups = discards_writes && replica_files::is_raft_log(disk)?;
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
     // The identity goes last, so that an interruption cannot leave it beside the truncated log.
     let (identity, others): (Vec<_>, Vec<_>) =
         manifest.directories.iter().partition(|layer| **layer == replica_files::layer());
     for layer in others.into_iter().map(Some).chain([None]).chain(identity.into_iter().map(Some)) {
-        restore(disk, undo_dir, &manifest, layer, &mut done)?;
+        restore(disk, undo_dir, &manifest, layer, marks_groups, &mut done)?;
     }
     match manifest.entries.iter().find(|entry| entry.name == STANDBY_SUPERBLOCK).zip(dirs.standby()) {
         Some((entry, standby)) => {
@@ -182,6 +180,7 @@ fn restore(
     undo_dir: &Arc<dyn Disk>,
     manifest: &Manifest,
     layer: Option<&Layer>,
+    marks_groups: bool,
     done: &mut Undone,
 ) -> Result<()> {
     let directory = layer.map(|layer| layer.directory.as_str());
@@ -210,6 +209,10 @@ fn restore(
         copied().for_each(|e| drop(to.remove(&temporary(&e.name))));
     }
     restored?;
+    // Only now, because an undo that fails before this point has discarded nothing.
+    if marks_groups {
+        replica_files::mark_all_groups(disk)?;
+    }
     create_empty(disk, UNFINISHED_UNDO)?;
     for entry in copied() {
         let name = temporary(&entry.name);

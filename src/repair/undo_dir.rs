@@ -175,7 +175,9 @@ fn path_in(directory: Option<&str>, name: &str) -> String {
 pub(super) fn files_of(disk: &Arc<dyn Disk>, layer: &Layer) -> Result<Vec<String>> {
     let directory = Some(layer.directory.as_str());
     let Some(from) = existing(disk, directory)? else { return Ok(Vec::new()) };
-    Ok(names(&*from)?.iter().map(|name| path_in(directory, name)).collect())
+    // The next open deletes temporary files, so the undo needs their copies.
+    let lasting = names(&*from)?.into_iter().filter(|name| !name.ends_with(TEMPORARY));
+    Ok(lasting.map(|name| path_in(directory, &name)).collect())
 }
 
 /// The space that [`copy_to_undo_dir`] needs.

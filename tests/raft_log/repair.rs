@@ -9,7 +9,7 @@ use std::time::Duration;
 use seawall::error::RepairProblem;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, SimDisk};
-use seawall::raft::repair::DropPlan;
+use seawall::raft::repair::{CopyPlan, DropPlan};
 use seawall::raft::{Error, RaftLog, RaftOptions};
 use seawall::repair::undo;
 use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
@@ -417,6 +417,23 @@ fn unreadable_snapshot_drops_its_group() {
         undo(&on(&disk), &on(&disk).subdir("repair-1").unwrap()).unwrap();
         assert!(own(&disk) == own(&disk_of(&damaged)), "{what}");
     }
+}
+
+#[test]
+fn a_copy_plan_replaces_a_snapshot_and_leaves_an_entry_that_has_no_copy() {
+    let (mut source, _) = sample();
+    corrupt_entry(&mut source, 2, 20);
+    let mut files = source.clone();
+    let snapshot = files.keys().find(|name| name.starts_with("snapshots/0000000000000002-")).unwrap().clone();
+    files.remove(&snapshot);
+    let disk = disk_of(&files);
+    let plan = CopyPlan::of(&on(&disk), &on(&disk_of(&source)), &options()).unwrap();
+    assert!(matches!(plan.entries(), [entry] if entry.problem.is_some()), "{plan:?}");
+    assert!(matches!(plan.snapshots(), [snapshot] if snapshot.problem.is_none()), "{plan:?}");
+    plan.apply(None).unwrap();
+    let group = open(&disk).unwrap().group(2).unwrap();
+    group.snapshot_data().unwrap();
+    assert_eq!((group.recovered().first_index, group.recovered().last_index), (1, 40));
 }
 
 fn problem(e: &Error) -> RepairProblem {

@@ -267,6 +267,17 @@ impl Draft {
         }
     }
 
+    /// Leaves the entries that have no copy as they are, so that nothing is dropped or compacted
+    /// because of them.
+    pub(super) fn keep_unreadable(&mut self) {
+        let unreadable = self.runs.iter().filter(|run| run.slot.origin == Origin::Unreadable).cloned();
+        for Run { indexes, slot } in unreadable.collect::<Vec<_>>() {
+            for index in indexes {
+                self.runs.set(index, Slot { origin: Origin::Own, ..slot });
+            }
+        }
+    }
+
     /// Fills the holes from a source. If one remains, the error says why.
     fn take_missing(
         &mut self,

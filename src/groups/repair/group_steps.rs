@@ -138,6 +138,11 @@ impl GroupSteps {
         self.has_corrupt_segment || !self.can_edit_all()
     }
 
+    /// Whether a source supplies every corrupt entry.
+    pub(super) fn has_all_copies(&self) -> bool {
+        self.groups().flat_map(|group| &group.unreadable).all(|wanted| wanted.problem.is_none())
+    }
+
     /// Whether the log opens, and ordinary writes can bring all groups to their planned state.
     pub(super) fn can_edit_all(&self) -> bool {
         self.opens && self.drafts.iter().all(|draft| can_edit(draft.outline()))
@@ -146,7 +151,8 @@ impl GroupSteps {
     /// Restores the corrupt entries in place, if that leaves no corrupt byte. Then only their own
     /// segments change, and no record moves.
     pub(super) fn try_patches(&mut self, diagnosis: &mut Diagnosis) -> Result<()> {
-        if !self.has_corrupt_segment || !self.can_edit_all() || self.loses_content() {
+        let is_lossless = self.has_all_copies() && !self.loses_content();
+        if !self.has_corrupt_segment || !self.can_edit_all() || !is_lossless {
             return Ok(());
         }
         let patches: Vec<_> = self.drafts.iter().flat_map(|draft| draft.patches(&self.view)).collect();
@@ -360,6 +366,10 @@ fn plan_group(
     match only {
         Some(Only::DropGroups) if needs_file || !draft.holes().is_empty() => draft.drop_group(),
         Some(Only::DropGroups) => {}
+        Some(Only::Copies) if cx.gaps.is_empty() => {
+            draft.keep_unreadable();
+            protocol.settle(draft, cx)?;
+        }
         _ => protocol.settle(draft, cx)?,
     }
     draft.finish(cx, protocol.first_uncertain(draft));

@@ -137,7 +137,7 @@ impl RepairPlan {
         let can_purge = steps.can_edit_all() && !steps.loses_content() && steps.other_records() == 0;
         self.cleanup = match only {
             None if needs_cleanup => Cleanup::Rewrite { bytes: self.measure_rewrite(&steps)? },
-            Some(Only::Copies) if needs_cleanup && can_purge => Cleanup::Purge,
+            Some(Only::Copies) if needs_cleanup && can_purge && steps.has_all_copies() => Cleanup::Purge,
             _ => Cleanup::None,
         };
         self.groups = Some(steps);
@@ -418,6 +418,9 @@ impl RepairPlan {
 
         let disk = Arc::clone(repairing.disk());
         let (log, saved) = repairing.finish();
+        if self.rules.is_some() {
+            saved.record_groups()?;
+        }
         // The log stays locked until then, so that no write of the application passes for ours.
         let finish = || {
             if let Some(loss) = loss {

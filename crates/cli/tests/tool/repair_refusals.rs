@@ -4,7 +4,7 @@ use std::path::Path;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::raft::{RaftLog, RaftOptions};
-use seawall::{LogView, Options};
+use seawall::{Batch, Label, LogView, Options};
 use tempfile::TempDir;
 
 use crate::tool_support::{contents, edit, is_refused_for_lost_data, seawall, segments, text};
@@ -147,6 +147,43 @@ fn a_late_undo_needs_consent_and_marks_the_member() {
     run(0, "repair", &dir, &["--undo", "--yes", "--accept-loss"]);
     run(0, "repair", &dir, &from_peer);
     assert_eq!(refused(&dir), [SHARED]);
+}
+
+#[test]
+fn an_undo_is_late_even_if_the_later_writes_are_lost() {
+    let dir = member(1);
+    let peer = member(2);
+    corrupt(&dir, "shared 5.");
+    run(0, "repair", &dir, &["--from", peer.path().to_str().unwrap(), "--yes"]);
+    let repaired = segments(dir.path());
+    let log = open_as(1, dir.path());
+    append(&log, SHARED, 11, "later");
+    log.close().unwrap();
+    drop(log);
+    let later: Vec<_> = segments(dir.path()).into_iter().filter(|it| !repaired.contains(it)).collect();
+    assert!(!later.is_empty());
+    later.iter().for_each(|segment| std::fs::remove_file(segment).unwrap());
+    assert!(run(2, "repair", &dir, &["--undo", "--yes"]).contains("--accept-loss"));
+}
+
+#[test]
+fn the_labels_of_a_plain_log_do_not_hide_later_writes_from_an_undo() {
+    let dir = TempDir::new().unwrap();
+    let open = || Options::new().segment_size(64 << 10).threads(false).open(dir.path()).unwrap();
+    let wal = open();
+    wal.append(b"first").unwrap();
+    wal.append(b"second").unwrap();
+    wal.close().unwrap();
+    drop(wal);
+    corrupt(&dir, "second");
+    run(0, "repair", &dir, &["--yes", "--cut"]);
+    let wal = open();
+    let mut batch = Batch::new();
+    batch.push_labelled(Label { kind: 0xa0, stream: 1, sequence: 1, extra: 0 }, &[b"later"]);
+    wal.submit(batch).unwrap().wait().unwrap();
+    wal.close().unwrap();
+    drop(wal);
+    assert!(run(2, "repair", &dir, &["--undo", "--yes"]).contains("--accept-loss"));
 }
 
 #[test]
