@@ -247,10 +247,14 @@ impl Reserve {
 
     /// By how much the reach falls short of the floor.
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
-        let restarted = Reserve { level: self.level.saturating_sub(RESTART), ..self };
+        let level = self.level.saturating_sub(RESTART);
+        // Snapshots spend their share before any purge, so a purge cannot count on it.
+        let spare = level.saturating_sub(log.contents.floor(self.segment));
+        let spent = if purpose == Purpose::Prepares { 0 } else { spare.min(log.contents.snapshots()) };
+        let restarted = Reserve { level: level - spent, ..self };
         let prefixes = restarted.prefixes(log.segments);
         let reach = prefixes.iter().map(|prefix| prefix.level).fold(restarted.level, u64::max);
-        self.floor(log.contents, purpose).saturating_sub(reach)
+        self.floor(log.contents, purpose).saturating_sub(reach + spent)
     }
 
     /// Applies the rule to a write that turns the log `before` into `after`. Without `before`,

@@ -79,7 +79,8 @@ pub(crate) fn make_reserve(
     while let Err(e) =
         caller.call("allocate", &path, || mutant!(allocate(&*file, want), ReserveHole => file.set_len(want)))
     {
-        if !e.is_full() || want / 2 < LEAST {
+        let keeps_its_size = (LEAST..want).contains(&had);
+        if !e.is_full() || (want / 2 < LEAST && !keeps_its_size) {
             // A smaller reserve would be useless, so free the file's space. The original error is
             // the one to report.
             drop(caller.call("truncate", &path, || file.set_len(0)));

@@ -289,8 +289,8 @@ fn run_seed(seed: u64) -> u64 {
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    // In the last three, the neighbour can take space that the reserve has lent or not synced.
-    let known = (0..10).chain([69, 193, 300]);
+    // In the last five, the neighbour can take space that the reserve has lent or not synced.
+    let known = (0..10).chain([69, 193, 300, 2044, 2414]);
     let refusals: u64 = seeds(known).map(run_seed).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }
