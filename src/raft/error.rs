@@ -482,8 +482,8 @@ pub enum Error {
         group: u64,
     },
 
-    /// The application has passed the message of a streamed snapshot to `RawNode::step`, without its
-    /// data. Nothing was installed.
+    /// The application has passed the message of a streamed snapshot to `RawNode::step`, without
+    /// its data. Nothing was installed.
     #[error(
         "group {group} streams its snapshots, but raft was given the one at {index} without its data: receive the data \
          with `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`"

@@ -50,6 +50,7 @@ impl OfflineLog {
     /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use; `MissingKey` or
     /// `UnknownCodec` when `view` lacks what the open requires;
     /// [`Error::Io`](crate::Error::Io). Nothing was changed.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn save(
         &self,
         view: &LogView,

@@ -410,6 +410,7 @@ impl Wal {
     }
 
     /// Checks that the log accepts a labelled record with this payload in a batch of its own.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn check_record(&self, parts: &[&[u8]]) -> Result<()> {
         self.log.pipeline.check_record(parts)
     }

@@ -426,8 +426,9 @@ impl ReadyLoop {
     }
 
     /// Adds a key (`docs/log/keys.md`) to the loop's next write, atomically with the entries and
-    /// the HardState in that write if one batch holds them all, and otherwise before them. If raft has nothing to write at the loop's next call, the keys
-    /// are written alone. [`RaftLog::get`](crate::raft::RaftLog::get) sees them from then on.
+    /// the HardState in that write if one batch holds them all, and otherwise before them. If raft
+    /// has nothing to write at the loop's next call, the keys are written alone.
+    /// [`RaftLog::get`](crate::raft::RaftLog::get) sees them from then on.
     ///
     /// A key costs no sync. It is durable no later than any entry, vote or checkpoint that is
     /// begun after this call, or once [`RaftLog::sync`](crate::raft::RaftLog::sync) follows its

@@ -598,7 +598,8 @@ impl GroupWrite for Taken<'_> {
             writer.readys.give_back(raw, ready, written);
             return writer.persists.await_buffer_space(writer.storage.shared().wal(), bytes);
         }
-        // Heartbeats and committed entries need not wait for the commit index. The next write has it.
+        // Heartbeats and committed entries need not wait for the commit index. The next write has
+        // it.
         writer.positions.commit = ready.hs().map_or(writer.positions.commit, |hard_state| hard_state.commit);
         if let Err(e) = writer.advance(raw, ready, None) {
             writer.fail(e);

@@ -37,7 +37,8 @@ pub struct Replica {
     pub(super) directory: Directory,
 }
 
-/// Where a replica was read. It takes no part in comparisons, so that copies of a replica are equal.
+/// Where a replica was read. It takes no part in comparisons, so that copies of a replica are
+/// equal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Directory(pub(super) Option<DirectoryFingerprint>);
 

@@ -47,8 +47,8 @@ impl RaftOptions {
     /// [`RaftOptions::snapshots_on_demand`], no snapshot is copied.
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
-    /// not ahead of them and writes the record. The old store is not modified. Without `groups`, the
-    /// call never creates a log.
+    /// not ahead of them and writes the record. The old store is not modified. Without `groups`,
+    /// the call never creates a log.
     ///
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
