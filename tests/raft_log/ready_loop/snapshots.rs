@@ -54,7 +54,7 @@ fn sending_leader(state: &[u8]) -> (Member, Message) {
     }
 }
 
-/// What a transport with a message type of its own delivers, if that has only the snapshot.
+/// The message as a transport delivers it whose own message type has only the snapshot.
 fn copied(message: &Message) -> Message {
     let mut copy = from_leader(MessageType::MsgSnapshot);
     copy.mut_snapshot().set_metadata(message.get_snapshot().get_metadata().clone());

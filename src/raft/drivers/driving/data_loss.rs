@@ -27,7 +27,7 @@
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{Raft, Storage};
 
-/// What a message shows that this member once had.
+/// The entry and the term that this member once had, according to a message.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::raft) struct Proof {
     /// An index that it has acknowledged, or 0.

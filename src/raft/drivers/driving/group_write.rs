@@ -1,4 +1,4 @@
-//! What a driver writes for one group, and how one batch of it is submitted.
+//! A driver's write for one group, and the submission of one batch of it.
 
 use std::sync::Arc;
 

@@ -110,7 +110,7 @@ fn rewrites_stored_entries(storage: &GroupStorage, ready: &Ready) -> bool {
     !ready.snapshot().is_empty() && ready.entries().first().is_some_and(is_stored)
 }
 
-/// What all parts of one write have in common.
+/// The values that all parts of one write share.
 struct Parts {
     storage: GroupStorage,
     hard_state: HardState,

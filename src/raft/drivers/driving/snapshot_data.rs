@@ -1,4 +1,4 @@
-//! What a sender declares about a snapshot whose message has no data.
+//! A sender's declaration about a snapshot whose message has no data.
 //!
 //! Either the state machine is empty, or the data is streamed. A codec or a transport can lose a
 //! declaration, so `ReadyLoop::step` demands [`Declared::Empty`]: a loss then refuses a harmless

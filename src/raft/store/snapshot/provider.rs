@@ -306,7 +306,7 @@ impl SnapshotData {
     }
 }
 
-/// What a driver sees of the data that waits for its sender.
+/// A driver's view of the data that waits for its sender.
 pub(in crate::raft) struct Parked {
     pub(in crate::raft) len: u64,
     pub(in crate::raft) progress: Arc<DataProgress>,
