@@ -248,9 +248,13 @@ impl Reserve {
     /// By how much the reach falls short of the floor.
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
         let level = self.level.saturating_sub(RESTART);
-        // Snapshots spend their share before any purge, so a purge cannot count on it.
-        let spare = level.saturating_sub(log.contents.floor(self.segment));
-        let spent = if purpose == Purpose::Prepares { 0 } else { spare.min(log.contents.snapshots()) };
+        let floor = log.contents.floor(self.segment);
+        // Writes that prepare spend their share before any purge, so a purge cannot count on it.
+        let spent = match purpose {
+            Purpose::Repeats => level.min(self.floor(log.contents, purpose) - floor),
+            Purpose::Drops => level.saturating_sub(floor).min(log.contents.snapshots()),
+            Purpose::Prepares => 0,
+        };
         let restarted = Reserve { level: level - spent, ..self };
         let prefixes = restarted.prefixes(log.segments);
         let reach = prefixes.iter().map(|prefix| prefix.level).fold(restarted.level, u64::max);
