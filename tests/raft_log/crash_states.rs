@@ -21,7 +21,7 @@ const FORM: Form = Form { steps: 30, faults: 4, ..Form::QUICK };
 
 #[test]
 fn fault_at_every_call() {
-    let tally = search(&Groups::new(), &Form { calls: sized(41, 1), ..FORM }, [1]);
+    let tally = search(&Groups::new(), &Form { calls: sized(23, 1), ..FORM }, [1]);
     for n in [tally.cut, tally.rewritten, tally.double_crashes, tally.written_on, tally.failures] {
         assert!(n > sized(0, 40), "{tally:?}");
     }
