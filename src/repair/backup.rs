@@ -77,9 +77,8 @@ fn is_shrunk(one: &UnchainedSegment) -> bool {
 /// Whether two segments with different ids have blocks at the same LSN. A rewritten tail has them
 /// too, but it names the other segment as its predecessor.
 fn competes(our: &UnchainedSegment, their: &UnchainedSegment) -> bool {
-    let predecessor = our.header.and_then(|header| header.predecessor);
     let first = our.segment.first_lsn().max(their.segment.first_lsn());
-    first < our.end.min(their.end) && predecessor.is_none_or(|it| it.id != their.segment.id())
+    first < our.end.min(their.end) && our.predecessor().is_none_or(|it| it.id != their.segment.id())
 }
 
 /// Compares two files of one segment. Advances `equal_end` over the equal blocks with records.

@@ -25,7 +25,7 @@ use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::{BLOCK_ALIGN, Options};
-use crate::wal::recovery::{SalvagedChain, identity, rebuild, rebuild_across_gaps};
+use crate::wal::recovery::{SalvagedChain, identity, rebuild};
 use crate::wal::segment::{FoundSuperblock, SegmentReader, SuperblockFile, segments_from};
 
 /// Restoring one structure can reveal the next: a page, a block's header, a record's header, its
@@ -100,11 +100,9 @@ pub struct Diagnosis {
 enum Origin {
     /// It is intact, and says that the log begins with this segment.
     Found { oldest: SegmentId },
-    /// The segments determine it.
-    Rebuilt,
-    /// A segment is missing between the others. It was lost, or it was released together with the
-    /// files before it. If so, the log begins with `newest_chain`.
-    Assumed { newest_chain: Option<SegmentId> },
+    /// It is rebuilt from the segments. If one is missing between the others, it was lost, or it was
+    /// released together with the files before it. The log then begins with `newest_chain`.
+    Rebuilt { newest_chain: Option<SegmentId> },
 }
 
 impl Diagnosis {
@@ -137,7 +135,10 @@ impl Diagnosis {
                 Some(superblock) => superblock,
                 None => Superblock::of_new_log(identity(disk)?.ok_or_else(|| no_segment(disk))?),
             },
-            origin: found.map_or(Origin::Rebuilt, |found| Origin::Found { oldest: found.oldest }),
+            origin: match found {
+                Some(found) => Origin::Found { oldest: found.oldest },
+                None => Origin::Rebuilt { newest_chain: None },
+            },
             diverged: BTreeMap::new(),
             foreign_superblock,
             request,
@@ -201,18 +202,13 @@ impl Diagnosis {
     /// Rebuilds a lost superblock from the overlay, and verifies the overlay with it.
     fn settle_superblock(&mut self) -> Result<()> {
         if self.is_superblock_lost() {
-            let disk = self.overlay.as_disk();
             let Request { oldest, owner, only, .. } = self.request;
-            (self.superblock, self.origin) = match rebuild(&disk, oldest, owner) {
-                Ok(rebuilt) => (rebuilt.superblock, Origin::Rebuilt),
-                Err(Error::Repair { problem, .. })
-                    if only.is_none() && problem != RepairProblem::NoSegment =>
-                {
-                    let (superblock, newest_chain) = rebuild_across_gaps(&disk, oldest, owner)?;
-                    (superblock, Origin::Assumed { newest_chain })
-                }
-                Err(e) => return Err(e),
-            };
+            let mut rebuilt = rebuild(&self.overlay.as_disk(), oldest, owner)?;
+            if only.is_some() {
+                rebuilt = rebuilt.without_doubt()?;
+            }
+            self.superblock = rebuilt.superblock;
+            self.origin = Origin::Rebuilt { newest_chain: rebuilt.after_gap };
             self.use_surviving_superblock()?;
         }
         self.verify_overlay()
@@ -338,7 +334,7 @@ impl Diagnosis {
     /// The segment that the log begins with if the files before its last gap were released.
     pub(crate) fn newest_chain(&self) -> Option<SegmentId> {
         match self.origin {
-            Origin::Assumed { newest_chain } if self.request.oldest.is_none() => newest_chain,
+            Origin::Rebuilt { newest_chain } if self.request.oldest.is_none() => newest_chain,
             _ => None,
         }
     }

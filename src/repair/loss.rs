@@ -8,7 +8,7 @@ use crate::error::{Corruption, Error, Result};
 use crate::format::superblock::Superblock;
 use crate::lsn::{Lsn, StreamRange};
 use crate::wal::codec::Decoder;
-use crate::wal::recovery::{Beyond, KeptSegment};
+use crate::wal::recovery::{KeptSegment, LooseFile};
 use crate::wal::segment::{Segment, SegmentReader, last_block_end};
 
 /// The data that [`Choice::Cut`](super::Choice::Cut) discards.
@@ -33,7 +33,7 @@ pub struct Loss {
 impl Loss {
     /// Counts the records that truncation discards: those in the last retained segment after
     /// `last.end`, and those in the later files, `beyond`.
-    pub(super) fn after(last: &KeptSegment, beyond: &[Beyond], sb: &Superblock) -> Result<Loss> {
+    pub(super) fn after(last: &KeptSegment, beyond: &[LooseFile], sb: &Superblock) -> Result<Loss> {
         let mut counter = LossCounter {
             from: last.end,
             loss: Loss {

@@ -154,7 +154,7 @@ impl Plan {
         let found = SuperblockFile::read(disk);
         let (superblock, rebuilt) = match (choice, found) {
             (Choice::RebuildSuperblock { owner, oldest }, Err(Error::Corruption(_))) => {
-                let rebuilt = rebuild(disk, oldest, owner)?;
+                let rebuilt = rebuild(disk, oldest, owner)?.without_doubt()?;
                 (rebuilt.superblock, Some(rebuilt))
             }
             (_, found) => (found?, None),

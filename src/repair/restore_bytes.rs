@@ -203,7 +203,7 @@ impl Restorer<'_> {
                 let find = |id| segments.iter().find(|one| one.segment.id() == id);
                 let Some(one) = find(id).filter(|one| backup.is_copy_up_to(one.end)) else { continue };
                 // The file must continue an intact predecessor, which would otherwise look corrupt.
-                let predecessor = one.header.and_then(|header| header.predecessor).map(|it| it.id);
+                let predecessor = one.predecessor().map(|it| it.id);
                 let intact = predecessor.filter(|id| !wanted.contains(id)).and_then(find);
                 let is_whole = |one| is_whole(one, self.superblock, is_superblock_intact);
                 if is_whole(one)? && intact.map_or(Ok(true), is_whole)? {
@@ -241,7 +241,7 @@ impl Restorer<'_> {
             let mut segments = Unchained::read(&tried, superblock)?.segments;
             let Some(one) = segments.pop().filter(|one| one.segment.name == name) else { continue };
             let is_longer = one.end > last.as_ref().map_or(one.segment.first_lsn(), |last| last.end);
-            let predecessor = one.header.and_then(|header| header.predecessor).map(|it| it.id);
+            let predecessor = one.predecessor().map(|it| it.id);
             let continues = match segments.last().filter(|before| Some(before.segment.id()) == predecessor) {
                 Some(before) => id == first || is_whole(before, superblock, true)?,
                 None => id == first,

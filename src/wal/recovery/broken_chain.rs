@@ -1,24 +1,25 @@
 //! Reads the segments of a log whose chain of predecessor links is broken, each file on its own.
 //!
-//! [`Catalog`](super::Catalog) fails at the first inconsistency, and [`Prefix`](super::Prefix) ends
-//! there. To find *all* corruption, or to read whatever is readable, this module trusts each file
-//! separately: its first page gives its position in the log, and any segment that records it as its
-//! predecessor gives its end.
+//! [`Catalog`](super::Catalog) fails at the first inconsistency. To find *all* corruption, or to
+//! read whatever is readable, this module trusts each file separately: its first page gives its
+//! position in the log, and any segment that records it as its predecessor gives its end. Every
+//! repair takes its segments from here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::listing::{Candidate, Listing};
-use crate::error::{Corruption, CorruptionReason, Result, Witness, WitnessSource};
+use super::segment_catalog::check_ready;
+use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::PAGE;
-use crate::format::segment::{Predecessor, SegmentHeader};
+use crate::format::segment::{Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::{self, Superblock};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::segment::{Segment, last_block_end};
+use crate::wal::segment::{Segment, last_block_end, search_from};
 
 /// A segment with a valid generation page (the first page of its file).
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct UnchainedSegment {
     pub(crate) segment: Arc<Segment>,
     /// `None` if its header page is corrupt.
@@ -27,6 +28,31 @@ pub(crate) struct UnchainedSegment {
     pub(crate) ended: Option<Predecessor>,
     /// The LSN after its last readable block.
     pub(crate) end: Lsn,
+}
+
+/// A file of the log that has no place in the chain.
+#[derive(Debug)]
+pub(crate) struct LooseFile {
+    pub(crate) name: String,
+    /// `None` if its generation page is invalid, which makes the whole file unreadable.
+    pub(crate) segment: Option<Arc<Segment>>,
+    pub(super) has_header: bool,
+}
+
+impl LooseFile {
+    pub(super) fn id(&self) -> Option<SegmentId> {
+        parse_file_name(&self.name).map(|(id, _)| id)
+    }
+
+    /// Whether the file has a header, a block or a footer. Otherwise it was only preallocated.
+    pub(super) fn was_written(&self) -> Result<bool> {
+        let mut was_written = self.has_header;
+        if let Some(segment) = &self.segment {
+            search_from(&*segment.file, &segment.generation, segment.first_lsn(), |_| was_written = true)
+                .map_err(Error::at("read", &segment.path))?;
+        }
+        Ok(was_written)
+    }
 }
 
 /// The segments of a log, each read on its own, so that a broken chain of predecessor links hides
@@ -39,20 +65,61 @@ pub(crate) struct Unchained {
     pub(crate) damage: Vec<Corruption>,
     /// Files that do not belong to the log, whatever their names.
     pub(crate) foreign: Vec<String>,
+    pub(super) loose: Vec<LooseFile>,
+    /// Files that a shrunk file has replaced.
+    pub(super) superseded: Vec<String>,
+    /// Whether a preallocated file is lost, which may have held records.
+    pub(super) lacks_ready_file: bool,
+    /// The highest segment id that may be in use.
+    pub(super) highest_id: SegmentId,
+    /// No record of the log is known to have had this LSN or a higher one.
+    pub(super) lsn_limit: Lsn,
 }
 
 impl Unchained {
     /// Examines the files. Changes nothing.
     pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Unchained> {
-        let Listing { candidates, contradictions, foreign, .. } = Listing::read(disk, sb, Access::Read)?;
-        let damage = contradictions.into_iter().map(|(_, damage)| damage).collect();
-        let mut unchained = Unchained { segments: Vec::new(), damage, foreign };
+        let Listing { candidates, contradictions, foreign, superseded, highest_id, .. } =
+            Listing::read(disk, sb, Access::Read)?;
+        let recorded = sb.newest.max(sb.ready.map(|(id, _)| id)).unwrap_or_default();
+        let limits = candidates.values().map(|file| match file.generation {
+            Ok(generation) => generation.first_lsn.plus(generation.capacity),
+            Err(_) => file.first_lsn,
+        });
+        let mut unchained = Unchained {
+            segments: Vec::new(),
+            damage: Vec::new(),
+            foreign,
+            loose: Vec::new(),
+            superseded,
+            lacks_ready_file: check_ready(disk, sb, &candidates).is_err(),
+            highest_id: highest_id.max(recorded).max(sb.oldest),
+            lsn_limit: limits.chain(sb.ready.map(|(_, lsn)| lsn)).fold(sb.durable, Lsn::max),
+        };
+        for (name, damage) in contradictions {
+            unchained.damage.push(damage);
+            unchained.loose.push(LooseFile { name, segment: None, has_header: false });
+        }
         let referenced = referenced_segments(sb, &candidates);
         unchained.add_missing(disk, &referenced, &candidates);
         for (id, candidate) in candidates {
             unchained.sort(disk, candidate, referenced.get(&id))?;
         }
         Ok(unchained)
+    }
+
+    /// The segments that no later one has replaced. Recovery and repair rewrite a segment into a
+    /// file with a higher id and the same predecessor, and then remove the files in between.
+    pub(super) fn chain(&self) -> Vec<&UnchainedSegment> {
+        let mut chain: Vec<&UnchainedSegment> = Vec::new();
+        for one in &self.segments {
+            if one.header.is_some() {
+                let named = one.predecessor().map(|predecessor| predecessor.id);
+                while chain.pop_if(|earlier| Some(earlier.segment.id()) > named).is_some() {}
+            }
+            chain.push(one);
+        }
+        chain
     }
 
     /// Reports the segments that other files refer to and that do not exist.
@@ -88,6 +155,10 @@ impl Unchained {
             self.damage.push(damage.witnessed(ended.map(witness)));
         };
         let Ok(generation) = candidate.generation else {
+            if candidate.ours {
+                let name = candidate.name.clone();
+                self.loose.push(LooseFile { name, segment: None, has_header: header.is_some() });
+            }
             // A file that nothing refers to and that has no valid page was being preallocated, or
             // is foreign.
             if header.is_some() || ended.is_some() {
@@ -97,14 +168,16 @@ impl Unchained {
             }
             return Ok(());
         };
+        let name = candidate.name;
+        let segment =
+            Arc::new(Segment::without_mapping(generation, candidate.file, name.clone(), path.clone())?);
         if header.is_none() {
             if ended.is_none() {
+                self.loose.push(LooseFile { name, segment: Some(segment), has_header: false });
                 return Ok(());
             }
             damaged(PAGE as u64, CorruptionReason::SegmentHeader);
         }
-        let segment =
-            Arc::new(Segment::without_mapping(generation, candidate.file, candidate.name, path.clone())?);
         let end = match ended.filter(|p| (first_lsn..=segment.limit()).contains(&p.end)) {
             Some(p) => p.end,
             None => last_block_end(&segment)?,
@@ -118,6 +191,21 @@ impl UnchainedSegment {
     /// The digest of the block before this segment's first block, if known.
     pub(crate) fn previous(&self) -> Option<u32> {
         self.header.map(|h| h.previous_digest())
+    }
+
+    pub(crate) fn predecessor(&self) -> Option<Predecessor> {
+        self.header?.predecessor
+    }
+
+    /// Whether records are missing directly before this segment. `earlier` is the one before it in
+    /// the chain, and `oldest` the one that the log begins with.
+    pub(super) fn follows_gap(&self, earlier: Option<&UnchainedSegment>, oldest: SegmentId) -> bool {
+        match (self.predecessor(), earlier) {
+            _ if self.header.is_none() => self.segment.id() != oldest,
+            (None, earlier) => earlier.is_some(),
+            (Some(named), None) => named.id >= oldest,
+            (Some(named), Some(earlier)) => named.id != earlier.segment.id() || named.end != earlier.end,
+        }
     }
 }
 

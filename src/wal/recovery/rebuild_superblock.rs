@@ -13,28 +13,26 @@
 //! predecessor is gone, and a log that lost a segment looks the same. The chain is therefore
 //! followed as far as files exist. A segment that was released but not yet removed rejoins the log,
 //! which resurrects released records but loses none. If older segments exist before a gap in the
-//! chain, either choice would be a guess, so the rebuild is refused unless the operator names the
-//! oldest segment.
+//! chain, either choice would be a guess. The result then begins with the oldest file and has a
+//! doubt, which only the operator or the groups in the log can settle.
 //!
 //! If the newest segment was lost together with the superblock, this is noticed only if another
 //! segment shows that it existed. This module only reads.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::broken_chain::{Unchained, UnchainedSegment};
 use super::find_corruption::proven_by;
-use super::intact_prefix::has_blocks;
-use super::listing::{Candidate, Listing, identity};
-use super::salvaged_chain::SalvagedChain;
+use super::listing::identity;
 use super::segment_catalog::Catalog;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::encrypted;
-use crate::format::segment::Predecessor;
 use crate::format::superblock::Superblock;
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::codec::Decoder;
-use crate::wal::segment::{Segment, SegmentReader, last_block_end};
+use crate::wal::segment::SegmentReader;
 
 /// A superblock reconstructed from the segments.
 #[derive(Clone, Debug)]
@@ -42,162 +40,130 @@ pub(crate) struct Rebuilt {
     pub(crate) superblock: Superblock,
     /// The segment before the oldest one: either released or lost.
     pub(crate) before: Option<SegmentId>,
+    /// The first segment after the last gap, if readable segments precede that gap.
+    pub(crate) after_gap: Option<SegmentId>,
+    doubt: Option<Doubt>,
+}
+
+/// The reason why the segments do not determine the superblock, and the file that shows it.
+#[derive(Clone, Debug)]
+struct Doubt {
+    path: PathBuf,
+    problem: RepairProblem,
+}
+
+impl Rebuilt {
+    /// Fails with [`Error::Repair`] if the chain of segments is broken.
+    pub(crate) fn without_doubt(self) -> Result<Rebuilt> {
+        match self.doubt {
+            Some(Doubt { path, problem }) => Err(Error::Repair { path, problem }),
+            None => Ok(self),
+        }
+    }
 }
 
 /// Reconstructs a lost superblock from the segments. Writes nothing. The module's documentation
 /// lists the source of each field.
 ///
 /// # Errors
-/// [`Error::Repair`] when the segments do not reveal enough or contradict each other.
+/// [`Error::Repair`] when no segment is readable.
 pub(crate) fn rebuild(
     disk: &Arc<dyn Disk>,
     oldest: Option<SegmentId>,
     owner: Option<u64>,
 ) -> Result<Rebuilt> {
-    let Some(uuid) = identity(disk)? else {
-        return refuse(disk, "", RepairProblem::NoSegment);
-    };
-    let base = Superblock { owner, ..Superblock::of_new_log(uuid) };
-    // Ignore contradictions: a file that claims another segment's position was in the middle of
-    // being recycled.
-    let mut files = Listing::read(disk, &base, Access::Read)?.candidates;
-    let Some(newest) = files.iter().rev().find(|(_, c)| c.header.is_ok()).map(|(id, _)| *id) else {
-        return refuse(disk, "", RepairProblem::NoSegment);
-    };
-    let mut wanted: Option<(SegmentId, Option<Predecessor>)> = Some((newest, None));
-    let mut first = newest;
-    let mut last = None;
-    let mut before = None;
-    let mut predecessor = None;
-    let mut version = base.version;
-    while let Some((id, end)) = wanted.take() {
-        if oldest.is_some_and(|oldest| id < oldest) {
-            before = Some(id);
-            break;
-        }
-        let Some(candidate) = files.remove(&id) else {
-            before = Some(id);
-            break;
-        };
-        let name = candidate.name.clone();
-        let (Ok(generation), Ok(header)) = (candidate.generation, candidate.header) else {
-            return refuse(disk, &name, RepairProblem::UnknownBefore);
-        };
-        let path = disk.path_of(&name);
-        let segment = Segment::without_mapping(generation, candidate.file, name, path)?;
-        if end.is_none() {
-            version = generation.version;
-            let proven = proven_by(&segment, header.predecessor.map(|p| p.digest))?.max(header.durable);
-            last = Some((header.predecessor, proven, proven > segment.first_lsn()));
-        }
-        if generation.shrunk.is_some() {
-            version = version.max(generation.version);
-        }
-        first = id;
-        predecessor = header.predecessor;
-        wanted = predecessor.map(|p| (p.id, Some(p)));
-    }
-    match oldest {
-        Some(oldest) if first != oldest => {
-            return refuse(disk, "", RepairProblem::UnknownBefore);
-        }
-        Some(_) => {}
-        None => {
-            // Ignore a file with the same predecessor as the oldest segment: the oldest segment
-            // replaced that file, so the file is not an earlier part of the log.
-            files.retain(|_, c| c.header.is_err() || c.header.is_ok_and(|h| h.predecessor != predecessor));
-            no_older(disk, files, first)?;
-        }
-    }
-    let mut superblock = Superblock { version, oldest: first, ..base };
-    if let Some((predecessor, proven, is_proven)) = last {
-        superblock.durable = proven.max(predecessor.map_or(Lsn::ZERO, |p| p.end));
-        let before = predecessor.map(|p| p.id).filter(|id| *id >= first);
-        superblock.newest = if is_proven { Some(newest) } else { before };
-    }
-    superblock.codec = is_encrypted(&read_catalog(disk, &superblock)?).then_some(encrypted::CODEC);
-    Ok(Rebuilt { superblock, before })
-}
-
-/// A superblock for a log whose chain of segments is broken too. It begins with `oldest`, or else
-/// with the oldest file. Also returns the first segment after the last gap, if that is a later one.
-pub(crate) fn rebuild_across_gaps(
-    disk: &Arc<dyn Disk>,
-    oldest: Option<SegmentId>,
-    owner: Option<u64>,
-) -> Result<(Superblock, Option<SegmentId>)> {
-    let Some(uuid) = identity(disk)? else {
-        return refuse(disk, "", RepairProblem::NoSegment);
-    };
-    let mut superblock = Superblock { owner, ..Superblock::of_new_log(uuid) };
-    let chain = SalvagedChain::read(disk, &superblock)?;
-    let Some(first) = chain.segments.first() else {
-        return refuse(disk, "", RepairProblem::NoSegment);
-    };
+    let no_segment = || Error::Repair { path: disk.path_of(""), problem: RepairProblem::NoSegment };
+    let mut superblock =
+        Superblock { owner, ..Superblock::of_new_log(identity(disk)?.ok_or_else(no_segment)?) };
+    let files = Unchained::read(disk, &superblock)?;
+    let mut chain = files.chain();
+    let first = chain.first().ok_or_else(no_segment)?;
     // A file before the first readable segment is a part of the log that can no longer be read.
-    let files = Listing::read(disk, &superblock, Access::Read)?.candidates;
-    let first = chain.predecessor.filter(|id| files.contains_key(id)).unwrap_or(first.segment.id());
-    superblock.oldest = oldest.unwrap_or(first);
-    superblock.version = chain.segments.iter().map(|one| one.segment.generation.version).max().unwrap_or(1);
-    let reader = |segment: &Arc<Segment>, end| SegmentReader::new(Arc::clone(segment), end, Decoder::new(0));
-    let is_encrypted = chain
-        .segments
-        .iter()
-        .rev()
-        .any(|one| reader(&one.segment, one.end).encrypted_heads().next().is_some());
-    superblock.codec = is_encrypted.then_some(encrypted::CODEC);
-    let after_gap = chain.segments.iter().skip(1).rfind(|one| one.follows_gap);
-    Ok((superblock, after_gap.map(|one| one.segment.id())))
-}
+    let exists = |id: &SegmentId| !files.damage.iter().any(|damage| damage.missing == Some(*id));
+    let unreadable = first.predecessor().map(|named| named.id).filter(exists);
+    superblock.oldest = oldest.or(unreadable).unwrap_or(first.segment.id());
+    chain.retain(|one| one.segment.id() >= superblock.oldest);
+    let versions = chain.iter().map(|one| one.segment.generation.version);
+    superblock.version = versions.max().unwrap_or(superblock.version);
+    // Without the codec, the log would open without a key and append plain text.
+    superblock.codec = chain.iter().copied().rev().any(is_encrypted).then_some(encrypted::CODEC);
 
-/// Reads the segments as an open would with the rebuilt superblock.
-fn read_catalog(disk: &Arc<dyn Disk>, superblock: &Superblock) -> Result<Catalog> {
-    Catalog::read(disk, superblock, Access::Read).map_err(|error| match error {
-        Error::Corruption(c) => Error::Repair { path: c.file, problem: RepairProblem::UnknownBefore },
-        other => other,
+    let mut pairs = chain.iter().zip(chain.iter().skip(1));
+    let after_gap = pairs.rfind(|(earlier, one)| one.follows_gap(Some(earlier), superblock.oldest));
+    let mut doubt = broken_link(disk, &superblock, &chain, oldest.is_some())?;
+    if doubt.is_none() && oldest.is_none() {
+        doubt = older_file(disk, &files, superblock.oldest)?;
+    }
+    if let Some(newest) = chain.last().filter(|_| doubt.is_none()) {
+        record_end(&mut superblock, newest)?;
+    }
+    Ok(Rebuilt {
+        superblock,
+        before: chain.first().and_then(|first| first.predecessor()).map(|named| named.id),
+        after_gap: after_gap.map(|(_, one)| one.segment.id()),
+        doubt,
     })
 }
 
-/// Whether any record is encrypted. Without that fact in the superblock, the log would open without
-/// a key and append plain text.
-fn is_encrypted(catalog: &Catalog) -> bool {
-    catalog.members.iter().rev().any(|member| {
-        let segment = &member.segment;
-        let end = segment.end().or_else(|| last_block_end(segment).ok()).unwrap_or(segment.first_lsn());
-        SegmentReader::new(Arc::clone(segment), end, Decoder::new(0)).encrypted_heads().next().is_some()
+fn is_encrypted(one: &UnchainedSegment) -> bool {
+    SegmentReader::new(Arc::clone(&one.segment), one.end, Decoder::new(0)).encrypted_heads().next().is_some()
+}
+
+/// Follows the chain as an open would with this superblock. `is_chosen` says whether the operator
+/// has named the oldest segment.
+fn broken_link(
+    disk: &Arc<dyn Disk>,
+    superblock: &Superblock,
+    chain: &[&UnchainedSegment],
+    is_chosen: bool,
+) -> Result<Option<Doubt>> {
+    let unknown = |path| Some(Doubt { path, problem: RepairProblem::UnknownBefore });
+    let damage = match Catalog::read(disk, superblock, Access::Read) {
+        Ok(catalog) if catalog.members.first().is_some_and(|it| it.segment.id() == superblock.oldest) => {
+            return Ok(None);
+        }
+        Ok(_) => return Ok(unknown(disk.path_of(""))),
+        Err(Error::Corruption(damage)) => damage,
+        Err(e) => return Err(e),
+    };
+    Ok(match chain.iter().rfind(|one| Some(one.segment.id()) < damage.missing) {
+        Some(older) if !is_chosen => {
+            Some(Doubt { path: older.segment.path.clone(), problem: RepairProblem::OlderSegments })
+        }
+        _ if damage.missing.is_some() => unknown(disk.path_of("")),
+        _ => unknown(damage.file),
     })
+}
+
+/// A corrupt file before `oldest` may be a released segment, or a part of the log.
+fn older_file(disk: &Arc<dyn Disk>, files: &Unchained, oldest: SegmentId) -> Result<Option<Doubt>> {
+    for file in files.loose.iter().rev().filter(|file| file.id() < Some(oldest)) {
+        if file.was_written()? {
+            return Ok(Some(Doubt { path: disk.path_of(&file.name), problem: RepairProblem::OlderSegments }));
+        }
+    }
+    Ok(None)
+}
+
+fn record_end(superblock: &mut Superblock, newest: &UnchainedSegment) -> Result<()> {
+    let in_header = newest.header.map_or(Lsn::ZERO, |header| header.durable);
+    let proven = proven_by(&newest.segment, newest.previous())?.max(in_header);
+    let predecessor = newest.predecessor();
+    superblock.durable = proven.max(predecessor.map_or(Lsn::ZERO, |named| named.end));
+    superblock.newest = if proven > newest.segment.first_lsn() {
+        Some(newest.segment.id())
+    } else {
+        predecessor.map(|named| named.id).filter(|id| *id >= superblock.oldest)
+    };
+    Ok(())
 }
 
 /// A stand-in superblock, sufficient to examine the segments of a log that has lost its own; `None`
 /// if no file says which log it belongs to.
 pub(crate) fn assumed(disk: &Arc<dyn Disk>) -> Result<Option<Superblock>> {
-    match rebuild(disk, None, None) {
+    match rebuild(disk, None, None).and_then(Rebuilt::without_doubt) {
         Ok(rebuilt) => Ok(Some(rebuilt.superblock)),
         Err(Error::Repair { .. }) => Ok(identity(disk)?.map(Superblock::of_new_log)),
         Err(e) => Err(e),
     }
-}
-
-/// Refuses if a file older than `first` holds data. It could be a released segment, or one that the
-/// broken chain should have reached.
-fn no_older(disk: &Arc<dyn Disk>, files: BTreeMap<SegmentId, Candidate>, first: SegmentId) -> Result<()> {
-    for (_, candidate) in files.into_iter().filter(|(id, _)| *id < first).rev() {
-        let name = candidate.name.clone();
-        let path = disk.path_of(&candidate.name);
-        let holds = match (candidate.generation, candidate.header.is_ok()) {
-            (_, true) => true,
-            (Err(_), _) => false,
-            (Ok(generation), _) => {
-                has_blocks(&Segment::without_mapping(generation, candidate.file, name.clone(), path)?)?
-            }
-        };
-        if holds {
-            return refuse(disk, &name, RepairProblem::OlderSegments);
-        }
-    }
-    Ok(())
-}
-
-fn refuse<T>(disk: &Arc<dyn Disk>, name: &str, problem: RepairProblem) -> Result<T> {
-    Err(Error::Repair { path: disk.path_of(name), problem })
 }

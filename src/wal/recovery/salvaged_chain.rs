@@ -14,12 +14,9 @@ use std::sync::Arc;
 use super::broken_chain::{Unchained, UnchainedSegment};
 use super::find_corruption::{proven_by, walk};
 use super::flipped_bit::has_flipped_bit;
-use super::intact_prefix::has_blocks;
-use super::listing::Listing;
-use super::segment_catalog::check_ready;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::superblock::Superblock;
-use crate::io::{Access, Disk};
+use crate::io::Disk;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::ReadMode;
 use crate::wal::segment::{Blocks, Segment, load_footer};
@@ -68,86 +65,44 @@ pub(crate) struct SalvagedChain {
 
 impl SalvagedChain {
     pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<SalvagedChain> {
-        let mut found = without_replaced(Unchained::read(disk, sb)?.segments);
-        let mut ends_in_gap = lacks_newest_files(disk, sb, found.last())?;
+        let files = Unchained::read(disk, sb)?;
+        let mut found: Vec<UnchainedSegment> = files.chain().into_iter().cloned().collect();
+        let mut ends_in_gap = lacks_newest_files(&files, sb)?;
         match found.last_mut() {
             Some(newest) => ends_in_gap |= settle_end(newest, sb)?,
             None => ends_in_gap |= sb.durable > Lsn::ZERO,
         }
-        let predecessor = found.first().and_then(|first| Some(first.header?.predecessor?.id));
-        let mut segments: Vec<SalvagedSegment> = Vec::new();
-        for one in found {
-            let follows_gap = match (one.header.map(|header| header.predecessor), segments.last()) {
-                (Some(None), previous) => previous.is_some(),
-                (Some(Some(named)), None) => named.id >= sb.oldest,
-                (Some(Some(named)), Some(previous)) => {
-                    (named.id, named.end) != (previous.segment.id(), previous.end)
-                }
-                (None, _) => one.segment.id() != sb.oldest,
-            };
+        let mut segments = Vec::new();
+        let mut earlier = None;
+        for one in &found {
             if let Some(footer) = load_footer(&one.segment, one.end, ReadMode::Pread)?
                 && one.ended.is_none_or(|ended| ended.digest == footer.footer.digest)
             {
                 one.segment.set_footer(footer);
             }
             segments.push(SalvagedSegment {
-                segment: one.segment,
+                segment: Arc::clone(&one.segment),
                 end: one.end,
                 has_header: one.header.is_some(),
-                follows_gap,
+                follows_gap: one.follows_gap(earlier, sb.oldest),
             });
+            earlier = Some(one);
         }
-        let listing = Listing::read(disk, sb, Access::Read)?;
-        let recorded = sb.newest.max(sb.ready.map(|(id, _)| id)).unwrap_or_default();
-        let of_file = listing.candidates.values().map(|file| match file.generation {
-            Ok(generation) => generation.first_lsn.plus(generation.capacity),
-            Err(_) => file.first_lsn,
-        });
-        let lsn_limit = of_file.chain(sb.ready.map(|(_, lsn)| lsn)).fold(sb.durable, Lsn::max);
-        let highest_id = listing.highest_id.max(recorded).max(sb.oldest);
+        let predecessor = found.first().and_then(UnchainedSegment::predecessor).map(|named| named.id);
+        let Unchained { highest_id, lsn_limit, .. } = files;
         Ok(SalvagedChain { segments, predecessor, ends_in_gap, highest_id, lsn_limit })
     }
 }
 
-/// Of two files with the same predecessor, the one with the higher id has replaced the other.
-fn without_replaced(found: Vec<UnchainedSegment>) -> Vec<UnchainedSegment> {
-    let predecessor = |one: &UnchainedSegment| one.header.map(|header| header.predecessor);
-    let mut kept: Vec<UnchainedSegment> = Vec::new();
-    for one in found {
-        if let Some(named) = predecessor(&one) {
-            while kept.pop_if(|earlier| predecessor(earlier) == Some(named)).is_some() {}
-        }
-        kept.push(one);
-    }
-    kept
-}
-
-/// Whether a file after `newest` may have held records, and is missing or unreadable.
-fn lacks_newest_files(
-    disk: &Arc<dyn Disk>,
-    sb: &Superblock,
-    newest: Option<&UnchainedSegment>,
-) -> Result<bool> {
-    let newest = newest.map(|newest| newest.segment.id());
-    let candidates = Listing::read(disk, sb, Access::Read)?.candidates;
-    match check_ready(disk, sb, &candidates) {
-        Err(Error::Corruption(_)) => return Ok(true),
-        checked => checked?,
-    }
-    for (_, file) in candidates.into_iter().filter(|(id, _)| Some(*id) > newest) {
-        let held_records = match file.generation {
-            _ if file.header.is_ok() => true,
-            Ok(generation) => {
-                let path = disk.path_of(&file.name);
-                has_blocks(&Segment::without_mapping(generation, file.file, file.name, path)?)?
-            }
-            Err(_) => false,
-        };
-        if held_records {
+/// Whether a file after the newest readable segment may have held records.
+fn lacks_newest_files(files: &Unchained, sb: &Superblock) -> Result<bool> {
+    let newest = files.segments.last().map(|newest| newest.segment.id());
+    for file in files.loose.iter().filter(|file| file.id() > newest) {
+        if file.was_written()? {
             return Ok(true);
         }
     }
-    Ok(sb.newest > newest)
+    Ok(files.lacks_ready_file || sb.newest > newest)
 }
 
 /// Ends the newest segment before its torn tail, as an open would. Returns whether any evidence
