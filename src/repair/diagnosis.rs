@@ -306,7 +306,15 @@ impl Diagnosis {
     /// Whether the superblock is missing, corrupt or another log's.
     #[must_use]
     pub fn is_superblock_lost(&self) -> bool {
-        !matches!(self.origin, Origin::Found { .. })
+        self.oldest_found().is_none()
+    }
+
+    /// The first segment of the log before the repair, if the superblock says so.
+    pub(super) fn oldest_found(&self) -> Option<SegmentId> {
+        match self.origin {
+            Origin::Found { oldest } => Some(oldest),
+            Origin::Rebuilt { .. } => None,
+        }
     }
 
     /// The superblock that would be written, if it is lost or the log is to begin later.

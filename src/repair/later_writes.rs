@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use super::replica_files::is_raft_log;
-use super::undo_dir::create_empty;
+use super::undo_dir::{create_empty, remove_if_present};
 use crate::error::{Error, Result};
 use crate::format::UNFINISHED_UNDO;
 use crate::inspect::view::LogView;
@@ -46,7 +46,7 @@ fn view_of(disk: &Arc<dyn Disk>) -> Result<Option<LogView>> {
 }
 
 /// Records the end of the repaired log.
-pub(crate) fn record_end(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
+pub(super) fn record_end(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>) -> Result<()> {
     let Some(view) = view_of(disk)? else { return Ok(()) };
     if lacks_records_from(&view, view.end_lsn()) {
         create_empty(undo_dir, LACKS_END)?;
@@ -119,7 +119,7 @@ pub(super) fn record_discard(undo_dir: &Arc<dyn Disk>) -> Result<()> {
 pub(super) fn remove_end(undo_dir: &Arc<dyn Disk>) -> Result<()> {
     for name in names(&**undo_dir)? {
         if parse_end(&name).is_some() {
-            undo_dir.remove(&name).map_err(Error::at("remove", undo_dir.path_of(&name)))?;
+            remove_if_present(undo_dir, &name)?;
         }
     }
     sync_names(&**undo_dir)

@@ -56,7 +56,6 @@ use crate::io::{Access, Dirs, Disk, Side, sync_names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::random::random_u64;
 use crate::wal::options::ReadMode;
-use crate::wal::recovery::take_lock;
 use crate::wal::recovery::{FooterState, History, KeptSegment, Prefix, Rebuilt, Rewrite, rebuild};
 use crate::wal::segment::{Segment, SpacePool, SuperblockFile, clear_footer};
 
@@ -83,10 +82,10 @@ pub use space::SpaceNeeded;
 #[doc(hidden)]
 pub use undo::undo_with;
 pub use undo::{Undone, undo};
+use undo_dir::Selection;
 #[doc(hidden)]
 pub use undo_dir::UNFINISHED_LOSS;
 pub use undo_dir::{Layer, UNDO_DIR_PREFIX};
-use undo_dir::{Selection, copy_to_undo_dir};
 
 /// The kind of repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -276,31 +275,22 @@ impl Plan {
     /// [`Error::Io`], nothing was changed if the copies were incomplete; otherwise [`undo`]
     /// restores the earlier state.
     pub fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
-        let lock = take_lock(&self.dirs)?;
-        let again =
-            Plan { directories: self.directories.clone(), ..Plan::of(self.dirs.disk(), self.choice)? };
+        let log = OfflineLog::lock(self.dirs.disk())?;
+        let again = Plan::of(self.dirs.disk(), self.choice)?;
         if !again.does_the_same_as(self) {
             let path = self.dirs.disk().path().to_owned();
             return Err(Error::Repair { path, problem: RepairProblem::Changed });
         }
-        SuperblockFile::write_to_primary(&self.dirs)?;
-        if self.dirs.pair().is_some() {
-            // Write back the blocks that a failover saved on the other disk: the plan was made as
-            // if they were in their segments.
-            crate::wal::recovery::restore_blocks(self.dirs.disk(), &self.superblock)?;
+        if again.is_empty() {
+            return Ok(Repaired::nothing());
         }
-        let removed = again.files_to_remove();
-        let footers = again.footers_to_rebuild();
-        let mut done = Repaired { removed, footers, ..Repaired::nothing() };
-        if !again.is_empty() {
-            let (undo_dir, copied) = again.save(undo_dir)?;
-            done.undo_dir = Some(undo_dir.path().to_owned());
-            done.copied = copied;
-            done.written = again.change()?;
-            later_writes::record_end(self.dirs.disk(), &undo_dir)?;
-        }
-        drop(lock);
-        Ok(done)
+        let selection = Selection {
+            untouched: &again.untouched(),
+            corrupt: &[],
+            rebuilds_superblock: again.rebuilt.is_some(),
+        };
+        let saved = log.save_files(&again.superblock, undo_dir, selection, &self.directories)?;
+        saved.finish(again.change()?)
     }
 
     /// Compares everything that determines what a repair does.
@@ -327,26 +317,9 @@ impl Plan {
         good.map(|k| k.member.segment.name.as_str()).collect()
     }
 
-    fn save(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<(Arc<dyn Disk>, Vec<String>)> {
-        copy_to_undo_dir(
-            self.dirs.disk(),
-            undo_dir,
-            self.superblock.uuid,
-            Selection {
-                untouched: &self.untouched(),
-                corrupt: &[],
-                rebuilds_superblock: self.rebuilt.is_some(),
-            },
-            &self.directories,
-        )
-    }
-
-    /// Changes the log. Returns the file that the last segment was rewritten into.
-    fn change(&self) -> Result<Option<String>> {
+    /// Changes the log, whose directory entries must be synced.
+    fn change(&self) -> Result<Repaired> {
         let disk = self.dirs.disk();
-        // An earlier process may have left directory entries unsynced, and the following steps
-        // depend on them.
-        sync_names(&**disk)?;
         // Without its superblock, nothing proves that the log still has its newest segments.
         if self.loss.is_some() || self.rebuilt.is_some() {
             History::mark_rewound_if_tracked(&*self.dirs.at(Side::Primary))?;
@@ -355,9 +328,10 @@ impl Plan {
         let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
         if self.loss.is_some() || drops_segments {
             replica_files::mark_host(disk)?;
-            if replica_files::is_raft_log(disk)? {
-                replica_files::mark_all_groups(disk)?;
-            }
+        }
+        // A group that needs older segments is incomplete, so an open refuses it without a mark.
+        if self.loss.is_some() && replica_files::is_raft_log(disk)? {
+            replica_files::mark_all_groups(disk)?;
         }
         for kept in self.footers() {
             let segment = &kept.member.segment;
@@ -365,14 +339,15 @@ impl Plan {
             let file = file.map_err(Error::at("open", &segment.path))?;
             clear_footer(&*file, segment, kept.end)?;
         }
+        let mut written = None;
         if self.rebuilt.is_some() {
             create_superblock(&self.dirs, self.superblock)?;
-            return Ok(Some(crate::format::superblock::FILE_NAME.to_owned()));
+            written = Some(crate::format::superblock::FILE_NAME.to_owned());
+        } else if let Some(last) = self.prefix.kept.last().filter(|_| self.loss.is_some()) {
+            written = Some(self.cut(last)?.name.clone());
         }
-        match (&self.loss, self.prefix.kept.last()) {
-            (Some(_), Some(last)) => self.cut(last).map(|s| Some(s.name.clone())),
-            _ => Ok(None),
-        }
+        let removed = self.files_to_remove();
+        Ok(Repaired { written, removed, footers: self.footers_to_rebuild(), ..Repaired::nothing() })
     }
 
     /// Truncates the log. Until the superblock is updated, the old superblock and the files after

@@ -8,19 +8,21 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::repaired::{Repaired, Saved};
-use super::undo_dir::{Layer, Selection, copy_to_undo_dir};
+use super::later_writes::{record_end, record_groups};
+use super::repaired::Repaired;
+use super::undo_dir::{Layer, Selection, UNFINISHED_LOSS, copy_to_undo_dir, create_empty, remove_if_present};
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
+use crate::format::superblock::Superblock;
 use crate::inspect::verify::verify_on;
 use crate::inspect::view::LogView;
-use crate::io::{Access, Dirs, Disk, Lock, pin, write_all_at};
+use crate::io::{Access, Dirs, Disk, Lock, pin, sync_names, write_all_at};
 use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::inner::FoundLog;
 use crate::wal::options::Options;
-use crate::wal::recovery::take_lock;
-use crate::wal::segment::{SegmentReader, Summarizer};
+use crate::wal::recovery::{restore_blocks, take_lock};
+use crate::wal::segment::{SegmentReader, Summarizer, SuperblockFile};
 
 /// A log that is locked but not open. Dropping it releases the lock.
 #[derive(Debug)]
@@ -42,14 +44,34 @@ impl OfflineLog {
     }
 
     /// Copies what a repair may change into `undo_dir`, which must be empty, or into a new
-    /// directory `repair-<n>` in the log's directory, so that [`undo`](super::undo) can restore it:
-    /// all files of the log except the `untouched` ones, which neither the repair nor later use of
-    /// the log writes to. The files of the `layers` are copied too.
+    /// directory `repair-<n>` in the log's directory, so that [`undo`](super::undo) can restore it.
     ///
     /// # Errors
-    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use; `MissingKey` or
-    /// `UnknownCodec` when `view` lacks what the open requires;
-    /// [`Error::Io`](crate::Error::Io). Nothing was changed.
+    /// [`Error::Repair`](crate::Error::Repair) when `undo_dir` is in use;
+    /// [`Error::Io`](crate::Error::Io). No record was changed.
+    pub(super) fn save_files(
+        &self,
+        superblock: &Superblock,
+        undo_dir: Option<&Arc<dyn Disk>>,
+        selection: Selection<'_>,
+        layers: &[Layer],
+    ) -> Result<Saved> {
+        let disk = self.dirs.disk();
+        if !selection.rebuilds_superblock {
+            SuperblockFile::write_to_primary(&self.dirs)?;
+        }
+        if self.dirs.pair().is_some() {
+            // The plan was made as if the blocks that a failover saved were in their segments.
+            restore_blocks(disk, superblock)?;
+        }
+        let (undo_dir, copied) = copy_to_undo_dir(disk, undo_dir, superblock.uuid, selection, layers)?;
+        // An earlier process may have left directory entries unsynced.
+        sync_names(&**disk)?;
+        Ok(Saved { disk: Arc::clone(disk), undo_dir, copied })
+    }
+
+    /// Saves all files except the `untouched` ones, which neither a higher layer's repair nor later
+    /// use of the log writes to. Fails if `view` lacks a key or a codec that the open requires.
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn save(
         &self,
@@ -61,10 +83,7 @@ impl OfflineLog {
         // The open would refuse too, but the copy would then look like an interrupted repair.
         view.check_keys_and_codecs()?;
         let selection = Selection { untouched, corrupt: &[], rebuilds_superblock: false };
-        let disk = self.dirs.disk();
-        let (undo_dir, copied) = copy_to_undo_dir(disk, undo_dir, view.uuid(), selection, layers)?;
-        let done = Repaired { undo_dir: Some(undo_dir.path().to_owned()), copied, ..Repaired::nothing() };
-        Ok(Saved::new(disk, undo_dir, done))
+        self.save_files(&SuperblockFile::read(self.dirs.disk())?, undo_dir, selection, layers)
     }
 
     /// Opens the log with the lock already held, so that no other process can open it in between.
@@ -102,6 +121,40 @@ impl OfflineLog {
     /// Like [`OfflineLog::open`], for a log without groups.
     pub(crate) fn open_plain(self, options: &Options, view: &LogView) -> Result<Wal> {
         options_for(options, view).open_locked(self.dirs, self.lock, None, |_| Ok(()))
+    }
+}
+
+/// The undo copies of a repair that may still write to the log.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Saved {
+    disk: Arc<dyn Disk>,
+    undo_dir: Arc<dyn Disk>,
+    copied: Vec<String>,
+}
+
+impl Saved {
+    pub(super) fn has_copy_of(&self, name: &String) -> bool {
+        self.copied.contains(name)
+    }
+
+    /// Lets an undo pass over the records that a later purge only relocates.
+    pub(crate) fn record_groups(&self) -> Result<()> {
+        record_groups(&self.undo_dir)
+    }
+
+    /// Durably records that a replica is about to lose acknowledged data, so that a repeated repair
+    /// can still warn of it.
+    pub(crate) fn begin_loss(&self) -> Result<()> {
+        create_empty(&self.undo_dir, UNFINISHED_LOSS)
+    }
+
+    /// Ends the repair, which has made these `changes`. An undo takes all later writes for the
+    /// application's.
+    pub(crate) fn finish(self, changes: Repaired) -> Result<Repaired> {
+        remove_if_present(&self.undo_dir, UNFINISHED_LOSS)?;
+        record_end(&self.disk, &self.undo_dir)?;
+        Ok(Repaired { undo_dir: Some(self.undo_dir.path().to_owned()), copied: self.copied, ..changes })
     }
 }
 

@@ -1,11 +1,6 @@
 //! The result of a repair.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-
-use super::later_writes::{record_end, record_groups};
-use crate::error::Result;
-use crate::io::Disk;
 
 /// A summary of a completed repair.
 #[derive(Clone, Debug)]
@@ -34,31 +29,5 @@ impl Repaired {
             removed: Vec::new(),
             footers: Vec::new(),
         }
-    }
-}
-
-/// A repair that has saved its undo copies, and may still write to the log.
-#[derive(Debug)]
-#[must_use]
-pub(crate) struct Saved {
-    disk: Arc<dyn Disk>,
-    undo_dir: Arc<dyn Disk>,
-    done: Repaired,
-}
-
-impl Saved {
-    pub(super) fn new(disk: &Arc<dyn Disk>, undo_dir: Arc<dyn Disk>, done: Repaired) -> Saved {
-        Saved { disk: Arc::clone(disk), undo_dir, done }
-    }
-
-    /// Lets an undo pass over the records that a later purge only relocates.
-    pub(crate) fn record_groups(&self) -> Result<()> {
-        record_groups(&self.undo_dir)
-    }
-
-    /// Ends the repair. An undo takes all later writes for the application's.
-    pub(crate) fn finish(self) -> Result<Repaired> {
-        record_end(&self.disk, &self.undo_dir)?;
-        Ok(self.done)
     }
 }

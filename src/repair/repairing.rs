@@ -8,13 +8,11 @@ use std::sync::Arc;
 
 use super::diagnosis::{Diagnosis, Only};
 use super::new_segments::{Mode, NewSegments};
-use super::offline::OfflineLog;
-use super::repaired::{Repaired, Saved};
+use super::offline::{OfflineLog, Saved};
+use super::repaired::Repaired;
 use super::salvage::Salvage;
 use super::space::{SpaceNeeded, size_of_copy};
-use super::undo_dir::{
-    Layer, Selection, UNFINISHED_LOSS, copy, copy_to_undo_dir, create_empty, files_of, size_of_copies,
-};
+use super::undo_dir::{Layer, Selection, copy, files_of, replace, size_of_copies};
 use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
@@ -22,18 +20,15 @@ use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::format::{TEMPORARY, UNDO, VERSION};
 use crate::io::{Access, Dirs, Disk, Side, names, sync_names, write_all_at};
 use crate::lsn::SegmentId;
-use crate::wal::recovery::{History, restore_blocks};
+use crate::wal::recovery::History;
 use crate::wal::segment::{FoundSuperblock, SegmentReader, SuperblockFile};
 
 #[derive(Debug)]
 pub(crate) struct Repairing<'a> {
     diagnosis: &'a Diagnosis,
     dirs: Dirs,
-    log: OfflineLog,
-    undo_dir: Arc<dyn Disk>,
-    done: Repaired,
-    /// The first segment of the log before the repair, if the superblock says so.
-    oldest_before: Option<SegmentId>,
+    saved: Saved,
+    changes: Repaired,
     has_superblock: bool,
 }
 
@@ -53,34 +48,23 @@ impl Diagnosis {
     /// Saves all files for an undo, except the `untouched` ones.
     pub(crate) fn save(
         &self,
-        log: OfflineLog,
+        log: &OfflineLog,
         undo_dir: Option<&Arc<dyn Disk>>,
         untouched: &[String],
         layers: &[Layer],
     ) -> Result<Repairing<'_>> {
-        let disk = self.real_disk();
-        let dirs = Dirs::of(disk);
-        let has_superblock = !self.is_superblock_lost();
-        let mut oldest_before = None;
-        if has_superblock {
-            oldest_before = Some(SuperblockFile::read(disk)?.oldest);
-            SuperblockFile::write_to_primary(&dirs)?;
-        }
-        if dirs.pair().is_some() {
-            // The plan was made as if the blocks that a failover saved were in their segments.
-            restore_blocks(disk, &self.superblock())?;
-        }
-        let untouched = self.left_alone(untouched);
         let selection = Selection {
-            untouched: &untouched,
+            untouched: &self.left_alone(untouched),
             corrupt: &self.corrupt_files(),
-            rebuilds_superblock: !has_superblock,
+            rebuilds_superblock: self.is_superblock_lost(),
         };
-        let (undo_dir, copied) = copy_to_undo_dir(disk, undo_dir, self.superblock().uuid, selection, layers)?;
-        // An earlier process may have left directory entries unsynced.
-        sync_names(&**disk)?;
-        let done = Repaired { undo_dir: Some(undo_dir.path().to_owned()), copied, ..Repaired::nothing() };
-        Ok(Repairing { diagnosis: self, dirs, log, undo_dir, done, oldest_before, has_superblock })
+        Ok(Repairing {
+            diagnosis: self,
+            dirs: Dirs::of(self.real_disk()),
+            saved: log.save_files(&self.superblock(), undo_dir, selection, layers)?,
+            changes: Repaired::nothing(),
+            has_superblock: !self.is_superblock_lost(),
+        })
     }
 
     /// Those of the `untouched` files that the steps neither change nor discard.
@@ -151,21 +135,9 @@ impl Diagnosis {
     }
 }
 
-/// The file [`UNFINISHED_LOSS`] in an undo directory.
-pub(crate) struct UnfinishedLoss(Arc<dyn Disk>);
-
-impl UnfinishedLoss {
-    pub(crate) fn finish(self) -> Result<()> {
-        self.0.remove(UNFINISHED_LOSS).map_err(Error::at("remove", self.0.path_of(UNFINISHED_LOSS)))
-    }
-}
-
 impl Repairing<'_> {
-    /// Durably records that a replica is about to lose acknowledged data, so that a repeated repair
-    /// can still warn of it.
-    pub(crate) fn begin_loss(&self) -> Result<UnfinishedLoss> {
-        create_empty(&self.undo_dir, UNFINISHED_LOSS)?;
-        Ok(UnfinishedLoss(Arc::clone(&self.undo_dir)))
+    pub(crate) fn saved(&self) -> &Saved {
+        &self.saved
     }
 
     /// Durably records that the log is about to use some LSNs, indexes or offsets again.
@@ -183,8 +155,8 @@ impl Repairing<'_> {
         replica_files::mark_all_groups(self.dirs.disk())
     }
 
-    /// Writes the overlay's files and patches.
-    pub(crate) fn restore_files(&mut self) -> Result<()> {
+    /// Writes the overlay's files and patches. The later steps need `reserved` bytes of free space.
+    pub(crate) fn restore_files(&mut self, reserved: u64) -> Result<()> {
         let disk = self.dirs.disk();
         let overlay = self.diagnosis.overlay();
         for (name, source) in overlay.substitutes() {
@@ -198,6 +170,16 @@ impl Repairing<'_> {
         }
         sync_names(&**disk)?;
         for (name, patches) in overlay.patches() {
+            // A power failure can destroy the sector that is being written, with its intact records.
+            // So a patched copy replaces the file, unless there is no space for one.
+            let side = self.dirs.standby().filter(|standby| standby.open(name, Access::Read).is_ok());
+            let side = side.unwrap_or_else(|| self.dirs.at(Side::Primary));
+            let needed = reserved.saturating_add(size_of_copy(disk, name)?);
+            if side.free_space().is_ok_and(|free| free >= needed) {
+                replace(&overlay.as_disk(), &side, name, name)?;
+                sync_names(&*side)?;
+                continue;
+            }
             let path = disk.path_of(name);
             let file = disk.open(name, Access::ReadWrite).map_err(Error::at("open", &path))?;
             for patch in patches {
@@ -211,11 +193,11 @@ impl Repairing<'_> {
     /// Writes the planned superblock, if it differs from the log's.
     fn write_superblock(&mut self) -> Result<()> {
         let planned = self.diagnosis.superblock();
-        if self.oldest_before == Some(planned.oldest) {
+        if self.diagnosis.oldest_found() == Some(planned.oldest) {
             return Ok(());
         }
         self.update_superblock(|sb| Superblock { oldest: planned.oldest, newest: planned.newest, ..sb })?;
-        self.done.written = Some(FILE_NAME.to_owned());
+        self.changes.written = Some(FILE_NAME.to_owned());
         self.remove_files_before(planned.oldest)
     }
 
@@ -230,13 +212,13 @@ impl Repairing<'_> {
     /// recycled. Files that the log had released before are left to it.
     fn remove_files_before(&mut self, oldest: SegmentId) -> Result<()> {
         let disk = self.dirs.disk();
-        let first = self.oldest_before.unwrap_or(self.diagnosis.superblock().oldest);
+        let first = self.diagnosis.oldest_found().unwrap_or(self.diagnosis.superblock().oldest);
         for name in names(&**disk)? {
             let is_old = parse_file_name(&name).is_some_and(|(id, _)| (first..oldest).contains(&id));
-            let is_ours = self.done.copied.contains(&name) || self.diagnosis.overlay().changes(&name);
+            let is_ours = self.saved.has_copy_of(&name) || self.diagnosis.overlay().changes(&name);
             if is_old && is_ours {
                 disk.remove(&name).map_err(Error::at("remove", disk.path_of(&name)))?;
-                self.done.removed.push(name);
+                self.changes.removed.push(name);
             }
         }
         sync_names(&**disk)
@@ -256,10 +238,10 @@ impl Repairing<'_> {
     }
 
     fn cut(&mut self) -> Result<()> {
-        let plan = Plan::of(self.dirs.disk(), Choice::Cut)?;
-        self.done.removed.extend(plan.files_to_remove());
-        self.done.footers = plan.footers_to_rebuild();
-        self.done.written = plan.change()?.or(self.done.written.take());
+        let cut = Plan::of(self.dirs.disk(), Choice::Cut)?.change()?;
+        self.changes.removed.extend(cut.removed);
+        self.changes.footers = cut.footers;
+        self.changes.written = cut.written.or(self.changes.written.take());
         Ok(())
     }
 
@@ -279,9 +261,9 @@ impl Repairing<'_> {
         self.dirs.disk()
     }
 
-    /// The log, still locked, and the result so far.
-    pub(crate) fn finish(self) -> (OfflineLog, Saved) {
-        (self.log, Saved::new(self.dirs.disk(), self.undo_dir, self.done))
+    /// Ends the repair, while the log must still be locked.
+    pub(crate) fn finish(self) -> Result<Repaired> {
+        self.saved.finish(self.changes)
     }
 }
 

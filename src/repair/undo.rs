@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::consent::Consent;
 use super::undo_dir::{
     Entry, Layer, MANIFEST, Manifest, STANDBY_SUPERBLOCK, copy, create_empty, existing, fingerprint_of,
-    is_ours, place,
+    is_ours, place, remove_if_present, replace,
 };
 use super::{later_writes, replica_files};
 use crate::error::{Error, RepairProblem, Result};
@@ -81,12 +81,17 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
             if needs_standby && entry.fingerprint.len == 0 {
                 keep_a_segment_on_standby(&dirs.at(Side::Primary), &standby, undo_dir, &manifest)?;
             }
-            restore_standby_superblock(undo_dir, entry, &standby)?;
+            replace(undo_dir, &standby, STANDBY_SUPERBLOCK, SUPERBLOCK)?;
+            if entry.fingerprint.len == 0 {
+                remove_if_present(&standby, SUPERBLOCK)?;
+            }
+            sync_names(&*standby)?;
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
-    if !discards_writes {
-        remove_mark_of_repair(disk, &manifest)?;
+    // The discarded records are back, and durable.
+    if !discards_writes && !manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
+        remove_if_present(disk, LOST_DATA)?;
     }
     later_writes::remove_end(undo_dir)?;
     disk.remove(UNFINISHED_UNDO).map_err(Error::at("remove", disk.path_of(UNFINISHED_UNDO)))?;
@@ -96,18 +101,6 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
     sync_names(&**undo_dir)?;
     drop(lock);
     Ok(done)
-}
-
-/// Removes the lost-data mark, unless the log had it before the repair. The discarded records must
-/// be back, and durable.
-fn remove_mark_of_repair(disk: &Arc<dyn Disk>, manifest: &Manifest) -> Result<()> {
-    if manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
-        return Ok(());
-    }
-    match disk.remove(LOST_DATA) {
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(Error::at("remove", disk.path_of(LOST_DATA))),
-    }
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,
@@ -128,23 +121,7 @@ fn keep_a_segment_on_standby(
     // Removed first, so that an interruption cannot leave two files of the segment.
     primary.remove(name).map_err(Error::at("remove", primary.path_of(name)))?;
     sync_names(&**primary)?;
-    let temporary = format!("{name}{UNDO}{TEMPORARY}");
-    copy(undo_dir, standby, name, &temporary)?;
-    standby.rename(&temporary, name).map_err(Error::at("rename", standby.path_of(&temporary)))?;
-    sync_names(&**standby)
-}
-
-fn restore_standby_superblock(
-    undo_dir: &Arc<dyn Disk>,
-    entry: &Entry,
-    standby: &Arc<dyn Disk>,
-) -> Result<()> {
-    let temporary = format!("{SUPERBLOCK}{UNDO}{TEMPORARY}");
-    copy(undo_dir, standby, &entry.name, &temporary)?;
-    standby.rename(&temporary, SUPERBLOCK).map_err(Error::at("rename", standby.path_of(&temporary)))?;
-    if entry.fingerprint.len == 0 {
-        standby.remove(SUPERBLOCK).map_err(Error::at("remove", standby.path_of(SUPERBLOCK)))?;
-    }
+    replace(undo_dir, standby, name, name)?;
     sync_names(&**standby)
 }
 

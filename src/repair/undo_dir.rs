@@ -27,7 +27,7 @@ use super::space::size_of_copy;
 use crate::error::{Error, LogUuid, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME;
-use crate::format::{PAGE, TEMPORARY, align_up, crc32};
+use crate::format::{PAGE, TEMPORARY, UNDO, align_up, crc32};
 use crate::io::{
     Access, Dirs, Disk, File, PIECE, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
@@ -47,7 +47,9 @@ pub(super) const MANIFEST: &str = "manifest";
 /// The name of the copy of the standby's superblock. The copy is empty if that file was missing.
 pub(super) const STANDBY_SUPERBLOCK: &str = "superblock.standby";
 
-const TITLE: &str = "seawall repair 1";
+/// The manifest's first line, up to its version.
+const TITLE: &str = "seawall repair ";
+const VERSION: u32 = 1;
 
 /// Length and checksum of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,22 +143,49 @@ pub(super) fn create_empty(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
     sync_names(&**disk)
 }
 
+/// Removes a file, if it exists. Does not sync the directory.
+pub(super) fn remove_if_present(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
+    match disk.remove(name) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(Error::at("remove", disk.path_of(name))),
+    }
+}
+
+/// Copies a file under a temporary name, and then renames it to `new_name`.
+pub(super) fn replace(from: &Arc<dyn Disk>, to: &Arc<dyn Disk>, name: &str, new_name: &str) -> Result<()> {
+    let temporary = format!("{new_name}{UNDO}{TEMPORARY}");
+    copy(from, to, name, &temporary)?;
+    to.rename(&temporary, new_name).map_err(Error::at("rename", to.path_of(&temporary)))
+}
+
 /// Saves the files that [`undo`](super::undo()) must restore: the selected files of the log,
-/// plus the files in `directories` and a host's identity. The target is `undo_dir`, which must be
+/// plus the files of the `layers` and a host's identity. The target is `undo_dir`, which must be
 /// empty, or a new subdirectory of the log. Returns that directory and the copied files, all
-/// synced. The log's lock must be held.
+/// synced. On failure, removes all copies. The log's lock must be held.
 pub(super) fn copy_to_undo_dir(
     disk: &Arc<dyn Disk>,
     undo_dir: Option<&Arc<dyn Disk>>,
     uuid: LogUuid,
     selection: Selection<'_>,
-    directories: &[Layer],
+    layers: &[Layer],
 ) -> Result<(Arc<dyn Disk>, Vec<String>)> {
-    let directories = &with_identity(disk, directories)?;
-    let undo_dir =
-        undo_dir.map_or_else(|| fresh_undo_dir(disk, directories), |given| Ok(Arc::clone(given)))?;
-    let copied = save(disk, &undo_dir, uuid, selection, directories)?;
-    Ok((undo_dir, copied))
+    let layers = with_identity(disk, layers)?;
+    let undo_dir = match undo_dir {
+        Some(given) => Arc::clone(given),
+        None => fresh_undo_dir(disk, &layers)?,
+    };
+    remove_interrupted(&undo_dir, &layers)?;
+    if !names(&*undo_dir)?.is_empty() {
+        let path = undo_dir.path().to_owned();
+        return Err(Error::Repair { path, problem: RepairProblem::UndoDirInUse });
+    }
+    let mut manifest = Manifest { uuid, directories: layers, entries: Vec::new() };
+    if let Err(e) = copy_all(disk, &undo_dir, selection, &mut manifest) {
+        // Best effort: the original error is the one to report.
+        drop(remove_interrupted(&undo_dir, &manifest.directories));
+        return Err(e);
+    }
+    Ok((undo_dir, manifest.entries.iter().filter(|entry| entry.copied).map(Entry::path).collect()))
 }
 
 fn with_identity(disk: &Arc<dyn Disk>, layers: &[Layer]) -> Result<Vec<Layer>> {
@@ -169,6 +198,27 @@ fn path_in(directory: Option<&str>, name: &str) -> String {
         None => name.to_owned(),
         Some(directory) => format!("{directory}/{name}"),
     }
+}
+
+/// The log's directory or a layer's, with the files that an undo restores there.
+struct Listed {
+    directory: Option<String>,
+    disk: Arc<dyn Disk>,
+    names: Vec<String>,
+}
+
+fn list(disk: &Arc<dyn Disk>, layers: &[Layer]) -> Result<Vec<Listed>> {
+    let mut listed = Vec::new();
+    for layer in std::iter::once(None).chain(layers.iter().map(Some)) {
+        let directory = layer.map(|layer| layer.directory.clone());
+        let Some(disk) = existing(disk, directory.as_deref())? else { continue };
+        let mut files = names(&*disk)?;
+        // The standby's superblock must not be taken for the primary's.
+        let has_superblock = names(&*Dirs::of(&disk).at(Side::Primary))?.iter().any(|name| name == FILE_NAME);
+        files.retain(|name| is_ours(layer, name) && (has_superblock || name != FILE_NAME));
+        listed.push(Listed { directory, disk, names: files });
+    }
+    Ok(listed)
 }
 
 /// The files of a layer, as [`Selection::untouched`] names them.
@@ -184,17 +234,14 @@ pub(super) fn files_of(disk: &Arc<dyn Disk>, layer: &Layer) -> Result<Vec<String
 pub(super) fn size_of_copies(disk: &Arc<dyn Disk>, untouched: &[&str], layers: &[Layer]) -> Result<u64> {
     /// More than the manifest takes for a file, apart from its name.
     const MANIFEST_LINE: usize = 64;
-    let layers = with_identity(disk, layers)?;
-    let mut copies = 0;
+    let mut copies = Dirs::of(disk).standby().map_or(Ok(0), |standby| size_of_copy(&standby, FILE_NAME))?;
     let mut manifest = PAGE;
-    for layer in std::iter::once(None).chain(layers.iter().map(Some)) {
-        let directory = layer.map(|layer| layer.directory.as_str());
-        let Some(from) = existing(disk, directory)? else { continue };
-        for name in names(&*from)?.iter().filter(|name| is_ours(layer, name)) {
-            let path = path_in(directory, name);
+    for Listed { directory, disk, names } in list(disk, &with_identity(disk, layers)?)? {
+        for name in names {
+            let path = path_in(directory.as_deref(), &name);
             manifest += MANIFEST_LINE + path.len();
             if !untouched.contains(&path.as_str()) {
-                copies += size_of_copy(&from, name)?;
+                copies += size_of_copy(&disk, &name)?;
             }
         }
     }
@@ -229,34 +276,6 @@ fn fresh_undo_dir(disk: &Arc<dyn Disk>, directories: &[Layer]) -> Result<Arc<dyn
     Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::UndoDirInUse })
 }
 
-/// Copies the files that a repair may change, and returns their names. On failure, removes all
-/// copies.
-pub(super) fn save(
-    disk: &Arc<dyn Disk>,
-    undo_dir: &Arc<dyn Disk>,
-    uuid: LogUuid,
-    selection: Selection<'_>,
-    directories: &[Layer],
-) -> Result<Vec<String>> {
-    remove_interrupted(undo_dir, directories)?;
-    if !names(&**undo_dir)?.is_empty() {
-        let path = undo_dir.path().to_owned();
-        return Err(Error::Repair { path, problem: RepairProblem::UndoDirInUse });
-    }
-    let mut manifest = Manifest { uuid, directories: directories.to_vec(), entries: Vec::new() };
-    // The temporary manifest is removed last, so that it marks any leftovers of a failed copy.
-    let mut begun = vec![(None, unfinished_manifest())];
-    let saved = copy_all(disk, undo_dir, selection, &mut manifest, &mut begun);
-    if let Err(e) = saved {
-        for (directory, name) in begun.into_iter().rev() {
-            // Best effort: the original error is the one to report.
-            drop(existing(undo_dir, directory.as_deref()).map(|d| d.map(|d| d.remove(&name))));
-        }
-        return Err(e);
-    }
-    Ok(manifest.entries.into_iter().filter(|e| e.copied).map(|e| e.path()).collect())
-}
-
 impl Entry {
     pub(super) fn path(&self) -> String {
         path_in(self.directory.as_deref(), &self.name)
@@ -268,37 +287,21 @@ fn copy_all(
     undo_dir: &Arc<dyn Disk>,
     selection: Selection<'_>,
     manifest: &mut Manifest,
-    begun: &mut Vec<(Option<String>, String)>,
 ) -> Result<()> {
     let unfinished = undo_dir.create(&unfinished_manifest());
     let unfinished = unfinished.map_err(Error::at("create", undo_dir.path().join(MANIFEST)))?;
     // Sync the temporary manifest's directory entry first, so that after any crash it shows that
     // the copy was interrupted.
     sync_names(&**undo_dir)?;
-    let inner = manifest.directories.clone();
-    for layer in std::iter::once(None).chain(inner.into_iter().map(Some)) {
-        let directory = layer.as_ref().map(|layer| layer.directory.clone());
-        let Some(from) = existing(disk, directory.as_deref())? else { continue };
+    for Listed { directory, disk: from, names } in list(disk, &manifest.directories)? {
         let to = place(undo_dir, directory.as_deref())?;
-        let mut names = names(&*from)?;
-        names.retain(|name| is_ours(layer.as_ref(), name));
-        if layer.is_none() {
-            // The standby's superblock must not be taken for the primary's.
-            let has_own =
-                crate::io::names(&*Dirs::of(disk).at(Side::Primary))?.iter().any(|name| name == FILE_NAME);
-            names.retain(|name| has_own || name != FILE_NAME);
-        }
         for name in names {
             // A copy from a backup also replaces a file of that segment that was shrunk since.
             let is_corrupt = selection.corrupt.iter().any(|it| parse_file_name(it) == parse_file_name(&name));
-            if layer.is_none() && !is_corrupt && is_foreign(&from, &name, manifest.uuid)? {
+            if directory.is_none() && !is_corrupt && is_foreign(&from, &name, manifest.uuid)? {
                 continue;
             }
             let copied = !selection.untouched.contains(&path_in(directory.as_deref(), &name).as_str());
-            if copied {
-                // Record the name before copying, so that a partial copy is removed on failure too.
-                begun.push((directory.clone(), name.clone()));
-            }
             let fingerprint =
                 if copied { copy(&from, &to, &name, &name)? } else { fingerprint_of(&from, &name)? };
             manifest.entries.push(Entry { directory: directory.clone(), name, fingerprint, copied });
@@ -306,7 +309,6 @@ fn copy_all(
         sync_names(&*to)?;
     }
     if let Some(standby) = Dirs::of(disk).standby().filter(|_| selection.rebuilds_superblock) {
-        begun.push((None, STANDBY_SUPERBLOCK.to_owned()));
         manifest.entries.push(copy_standby_superblock(&standby, undo_dir)?);
     }
     write(undo_dir, &*unfinished, manifest)
@@ -340,18 +342,12 @@ fn remove_interrupted(undo_dir: &Arc<dyn Disk>, directories: &[Layer]) -> Result
     {
         return Ok(());
     }
-    let remove = |from: &Arc<dyn Disk>, name: &str| {
-        from.remove(name).map_err(Error::at("remove", from.path().join(name)))
-    };
-    for layer in directories {
-        let Some(inner) = existing(undo_dir, Some(&layer.directory))? else { continue };
-        names(&*inner)?
-            .iter()
-            .filter(|name| layer.has_named(name))
-            .try_for_each(|name| remove(&inner, name))?;
+    for Listed { disk, names, .. } in list(undo_dir, directories)? {
+        names.iter().try_for_each(|name| remove_if_present(&disk, name))?;
     }
-    found.iter().filter(|name| **name != unfinished).try_for_each(|name| remove(undo_dir, name))?;
-    remove(undo_dir, &unfinished)?;
+    remove_if_present(undo_dir, STANDBY_SUPERBLOCK)?;
+    // Removed last, so that it marks any leftovers.
+    remove_if_present(undo_dir, &unfinished)?;
     sync_names(&**undo_dir)
 }
 
@@ -421,7 +417,7 @@ fn write(undo_dir: &Arc<dyn Disk>, file: &dyn File, manifest: &Manifest) -> Resu
 impl Manifest {
     /// Human-readable lines; the last one holds the checksum of the others.
     fn encode(&self) -> String {
-        let mut text = format!("{TITLE}\nlog {}\n", self.uuid);
+        let mut text = format!("{TITLE}{VERSION}\nlog {}\n", self.uuid);
         for layer in &self.directories {
             text.push_str(&format!("directory {} {}\n", layer.directory, layer.ending));
         }
@@ -434,15 +430,19 @@ impl Manifest {
         text
     }
 
-    fn decode(text: &str) -> Option<Self> {
+    /// The version, and the lines between the first and the last. Every version has those two.
+    fn split(text: &str) -> Option<(u32, &str)> {
         let (body, sum) = text.strip_suffix('\n')?.rsplit_once("end ")?;
         if u32::from_str_radix(sum, 16).ok()? != crc32(body.as_bytes()) {
             return None;
         }
+        let (version, rest) = body.strip_prefix(TITLE)?.split_once('\n')?;
+        Some((version.parse().ok()?, rest))
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (VERSION, body) = Manifest::split(text)? else { return None };
         let mut lines = body.lines();
-        if lines.next()? != TITLE {
-            return None;
-        }
         let uuid = lines.next()?.strip_prefix("log ")?.replace('-', "");
         let uuid = LogUuid(u128::from_str_radix(&uuid, 16).ok()?.to_be_bytes());
         let mut manifest = Manifest { uuid, directories: Vec::new(), entries: Vec::new() };
@@ -484,10 +484,11 @@ impl Manifest {
             Ok(())
         })
         .map_err(Error::at("read", &path))?;
-        match std::str::from_utf8(&bytes).ok().and_then(Manifest::decode) {
-            Some(manifest) => Ok(manifest),
-            None => refuse(RepairProblem::Manifest),
+        let text = std::str::from_utf8(&bytes).unwrap_or_default();
+        if let Some((found, _)) = Manifest::split(text).filter(|(found, _)| *found > VERSION) {
+            return Err(Error::UnsupportedVersion { path, found, supported: VERSION });
         }
+        Manifest::decode(text).map_or_else(|| refuse(RepairProblem::Manifest), Ok)
     }
 }
 

@@ -436,6 +436,25 @@ fn a_copy_plan_replaces_a_snapshot_and_leaves_an_entry_that_has_no_copy() {
     assert_eq!((group.recovered().first_index, group.recovered().last_index), (1, 40));
 }
 
+#[test]
+fn a_copy_plan_keeps_its_copies_when_the_source_is_gone() {
+    let (whole, models) = sample();
+    let mut files = whole.clone();
+    corrupt_entry(&mut files, 2, 20);
+    files.retain(|name, _| !name.starts_with("snapshots/0000000000000002-"));
+    let disk = disk_of(&files);
+    let source = disk_of(&whole);
+    let plan = CopyPlan::of(&on(&disk), &on(&source), &options()).unwrap();
+    source.files().iter().for_each(|name| source.remove(name).unwrap());
+    // A refused attempt uses nothing up.
+    let in_use = SimDisk::new();
+    in_use.put("other", b"file");
+    assert_eq!(problem(&plan.apply(Some(&on(&in_use))).unwrap_err()), RepairProblem::UndoDirInUse);
+    plan.apply(None).unwrap();
+    assert_eq!(problem(&plan.apply(None).unwrap_err()), RepairProblem::Changed);
+    assert_eq!(see(&open(&disk).unwrap()).unwrap(), models);
+}
+
 fn problem(e: &Error) -> RepairProblem {
     match e {
         Error::Log(seawall::Error::Repair { problem, .. }) => *problem,

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::error::RepairProblem;
-use seawall::groups::repair::{CopyPlan, DropPlan};
+use seawall::groups::repair::{CopyPlan, DropPlan, RepairPlan, Rules};
 use seawall::groups::{Entry, Error, Field, GroupLog, GroupOptions, Position, State, verify_on};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::repair::undo;
+use seawall::repair::{Choice, Consent, Diagnosis, Plan, Request, undo};
 use seawall::{LogView, Options, Verdict};
 use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 
@@ -212,6 +212,30 @@ fn a_copy_plan_repairs_any_segment_and_can_keep_the_corrupt_one() {
         plan.apply(None).unwrap();
         assert_eq!(is_intact(&disk), !keeps_segments, "entry {index}");
         assert_eq!(contents(&open(&disk)), seen);
+    }
+}
+
+/// The rewritten segment has a higher id than the files that the cut has not removed yet.
+#[test]
+fn a_repair_continues_an_interrupted_cut() {
+    let (mut files, _) = sample();
+    corrupt_entry(&mut files, 2, 7);
+    let disk = disk_of(&files);
+    disk.keep_history();
+    Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
+    let truncated = contents(&open(&disk.kill()));
+    let trace = disk.trace();
+    let is_removal =
+        |call: &u64| trace[*call as usize].contains("remove") && trace[*call as usize].ends_with(".seg");
+    let removals: Vec<u64> = disk.history().into_iter().filter(is_removal).collect();
+    assert!(removals.len() > 2, "{trace:#?}");
+    for call in removals {
+        let killed = disk.before(call).unwrap().kill();
+        let diagnosis = Diagnosis::locked(&on(&killed), Request { options: wal(), ..Request::default() });
+        let mut plan = RepairPlan::of(diagnosis.unwrap(), Some(Rules::of_plain_groups())).unwrap();
+        assert!(plan.has_loss(), "call {call}");
+        plan.apply(Consent::Loss, None).unwrap();
+        assert!(contents(&open(&killed)) == truncated, "call {call}");
     }
 }
 

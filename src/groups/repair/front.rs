@@ -1,8 +1,9 @@
-//! [`Front`]: what the public plans share. Each shows a part of a [`RepairPlan`], and applies it by
-//! planning again under the log's lock.
+//! [`Front`]: what the public plans share. Each shows a part of a restricted [`RepairPlan`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::draft::Draft;
 use super::outline::{GroupOutline, Wanted};
@@ -13,7 +14,7 @@ use crate::error::{Corruption, Error as LogError, LogUuid, RepairProblem};
 use crate::groups::error::{Error, Result};
 use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
-use crate::repair::{Consent, Diagnosis, Only, Repaired, Request};
+use crate::repair::{Consent, Diagnosis, OfflineLog, Only, Repaired, Request};
 use crate::{Lsn, Options, SegmentId};
 
 /// Everything that must be the same when a plan is applied.
@@ -24,22 +25,13 @@ struct Findings {
     end: Lsn,
     /// The file and the offset of each corruption.
     places: Vec<(PathBuf, u64)>,
-    entries: Vec<Wanted>,
-    snapshots: Vec<Wanted>,
 }
 
 impl Findings {
     fn of(plan: &RepairPlan) -> Result<Findings> {
-        let steps = plan.groups().ok_or_else(|| Error::internal("a plan for groups has none"))?;
-        let view = steps.view();
-        Ok(Findings {
-            uuid: view.uuid(),
-            oldest: view.oldest(),
-            end: view.end_lsn(),
-            places: plan.corruption().map(|problem| (problem.file.clone(), problem.offset)).collect(),
-            entries: steps.groups().flat_map(|group| group.unreadable.iter().copied()).collect(),
-            snapshots: steps.drafts().iter().filter_map(wanted_snapshot).collect(),
-        })
+        let view = plan.groups().ok_or_else(|| Error::internal("a plan for groups has none"))?.view();
+        let places = plan.corruption().map(|problem| (problem.file.clone(), problem.offset)).collect();
+        Ok(Findings { uuid: view.uuid(), oldest: view.oldest(), end: view.end_lsn(), places })
     }
 }
 
@@ -58,68 +50,59 @@ fn wanted_snapshot(draft: &Draft) -> Option<Wanted> {
     Some(Wanted { group: outline.group, at: replica.snapshot?, problem })
 }
 
-/// A restricted plan, which holds no lock and no file.
+/// A restricted plan, which holds no lock. It has its copies, so the source may change or vanish.
 #[derive(Debug)]
 pub(crate) struct Front {
     disk: Arc<dyn Disk>,
-    request: Request,
     rules: fn() -> Rules,
+    plan: Box<Mutex<RepairPlan>>,
     findings: Findings,
     problems: Vec<Corruption>,
-    keeps_segments: bool,
+    entries: Vec<Wanted>,
+    snapshots: Vec<Wanted>,
 }
 
 impl Front {
-    /// Plans to drop the groups that need corrupt data. `visit` is called for each group, in
-    /// ascending order.
-    pub(crate) fn dropping<E: From<Error>>(
+    /// Plans to replace corrupt data with the copies in `source`, or else to drop the groups that
+    /// need it.
+    pub(crate) fn of(
         disk: &Arc<dyn Disk>,
-        options: &Options,
-        rules: fn() -> Rules,
-        mut visit: impl FnMut(&GroupOutline, &GroupContents) -> Result<(), E>,
-    ) -> Result<Front, E> {
-        let request =
-            Request { options: options.clone(), only: Some(Only::DropGroups), ..Request::default() };
-        let (front, plan) = Front::of(disk, request, rules)?;
-        if let Some(steps) = plan.groups() {
-            for draft in steps.drafts() {
-                visit(draft.outline(), draft.found(steps.view()).contents)?;
-            }
-        }
-        Ok(front)
-    }
-
-    /// Plans to replace corrupt data with the copies in `source`.
-    pub(crate) fn copying(
-        disk: &Arc<dyn Disk>,
-        source: &Arc<dyn Disk>,
+        source: Option<&Arc<dyn Disk>>,
         options: &Options,
         rules: fn() -> Rules,
     ) -> Result<Front> {
         let request = Request {
             options: options.clone(),
-            sources: vec![Arc::clone(source)],
-            only: Some(Only::Copies),
+            sources: source.into_iter().cloned().collect(),
+            only: Some(if source.is_some() { Only::Copies } else { Only::DropGroups }),
             ..Request::default()
         };
-        Ok(Front::of(disk, request, rules)?.0)
-    }
-
-    fn of(disk: &Arc<dyn Disk>, request: Request, rules: fn() -> Rules) -> Result<(Front, RepairPlan)> {
-        let plan = RepairPlan::of(Diagnosis::of(disk, request.clone())?, Some(rules()))?;
-        let front = Front {
+        let plan = RepairPlan::of(Diagnosis::of(disk, request)?, Some(rules()))?;
+        let drafts = || plan.groups().into_iter().flat_map(|steps| steps.drafts());
+        Ok(Front {
             disk: Arc::clone(disk),
-            request,
             rules,
             findings: Findings::of(&plan)?,
             problems: plan.corruption().cloned().collect(),
-            keeps_segments: false,
-        };
-        Ok((front, plan))
+            entries: drafts().flat_map(|draft| draft.outline().unreadable.iter().copied()).collect(),
+            snapshots: drafts().filter_map(wanted_snapshot).collect(),
+            plan: Box::new(Mutex::new(plan)),
+        })
     }
 
-    pub(crate) fn keep_segments(self) -> Front {
-        Front { keeps_segments: true, ..self }
+    /// Calls `visit` for each group as it was found, in ascending order.
+    pub(crate) fn for_each_group<E>(
+        &self,
+        mut visit: impl FnMut(&GroupOutline, &GroupContents) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let plan = self.plan.lock();
+        let Some(steps) = plan.groups() else { return Ok(()) };
+        steps.drafts().iter().try_for_each(|draft| visit(draft.outline(), draft.found(steps.view()).contents))
+    }
+
+    pub(crate) fn keep_segments(mut self) -> Front {
+        self.plan.get_mut().keep_segments();
+        self
     }
 
     pub(crate) fn problems(&self) -> &[Corruption] {
@@ -131,28 +114,27 @@ impl Front {
     }
 
     pub(crate) fn entries(&self) -> &[Wanted] {
-        &self.findings.entries
+        &self.entries
     }
 
     pub(crate) fn snapshots(&self) -> &[Wanted] {
-        &self.findings.snapshots
+        &self.snapshots
     }
 
     pub(crate) fn apply(&self, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
-        let is_copying = self.request.only == Some(Only::Copies);
-        let mut wanted = self.entries().iter().chain(self.snapshots());
-        if is_copying && wanted.all(|wanted| wanted.problem.is_some()) {
+        let mut plan = self.plan.lock();
+        let request = Request { sources: Vec::new(), ..plan.diagnosis().request().clone() };
+        let is_copying = request.only == Some(Only::Copies);
+        if is_copying && self.entries.iter().chain(&self.snapshots).all(|wanted| wanted.problem.is_some()) {
             return Ok(Repaired::nothing());
         }
-        let diagnosis = Diagnosis::locked(&self.disk, self.request.clone())?;
-        let mut plan = RepairPlan::of(diagnosis, Some((self.rules)()))?;
-        if Findings::of(&plan)? != self.findings {
+        let log = OfflineLog::lock(&self.disk)?;
+        let again = RepairPlan::of(Diagnosis::of(&self.disk, request)?, Some((self.rules)()))?;
+        if Findings::of(&again)? != self.findings {
             let path = self.disk.path().to_owned();
             return Err(LogError::Repair { path, problem: RepairProblem::Changed }.into());
         }
-        if self.keeps_segments {
-            plan.keep_segments();
-        }
-        plan.apply(if is_copying { Consent::Lossless } else { Consent::Loss }, undo_dir)
+        drop(again);
+        plan.apply_to(log, if is_copying { Consent::Lossless } else { Consent::Loss }, undo_dir)
     }
 }

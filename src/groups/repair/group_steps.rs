@@ -7,7 +7,7 @@ use std::path::Path;
 use super::consumers;
 use super::draft::{Context, Draft};
 use super::outline::{GroupOutline, KeyOutline};
-use super::remains::{Doubts, RemainingGroup, Remains, other_records};
+use super::remains::{Doubts, Extent, RemainingGroup, Remains, other_records};
 use super::rules::Protocol;
 use super::source::{Kinship, SourceLimit, SourceLog, StoredGroup};
 use crate::error::CorruptionReason;
@@ -245,17 +245,18 @@ fn replay(diagnosis: &mut Diagnosis, protocol: &dyn Protocol) -> Result<(LogView
     let mut chain = diagnosis.chain()?;
     let mut view = diagnosis.view_of(&chain);
     view.check_keys_and_codecs()?;
-    let mut remains = Remains::of(&view, &chain, diagnosis.begins_later()?)?;
+    let extent = if diagnosis.begins_later()? { Extent::AfterLostStart } else { Extent::Whole };
+    let mut remains = Remains::of(&view, &chain, extent)?;
     // A lost superblock no longer says which files were released. Those before a gap were, if they
     // have nothing that the segments after it lack.
     if let Some(oldest) = diagnosis.newest_chain() {
         let newest_chain = diagnosis.chain_from(oldest)?;
-        let of_newest = Remains::of(&diagnosis.view_of(&newest_chain), &newest_chain, false)?;
+        let of_newest = Remains::of(&diagnosis.view_of(&newest_chain), &newest_chain, Extent::Whole)?;
         if is_complete(&of_newest) && !of_newest.lacks_anything_of(&remains) {
             diagnosis.begin_with(oldest)?;
             chain = diagnosis.chain()?;
             view = diagnosis.view_of(&chain);
-            remains = Remains::of(&view, &chain, false)?;
+            remains = Remains::of(&view, &chain, Extent::Whole)?;
         }
     }
     // If no gap explains why a group is incomplete, its records were before the first segment.
@@ -265,7 +266,7 @@ fn replay(diagnosis: &mut Diagnosis, protocol: &dyn Protocol) -> Result<(LogView
         !protocol.is_complete(*id, &group.contents) && !is_explained(group) && group.doubts.fields.is_empty()
     };
     if remains.groups.iter().any(is_unexplained) {
-        remains = Remains::of(&view, &chain, true)?;
+        remains = Remains::of(&view, &chain, Extent::AfterLostStart)?;
         for (id, group) in &mut remains.groups {
             if !protocol.is_complete(*id, &group.contents) && group.doubts.state_at_gap.is_none() {
                 group.doubts = Doubts::of_unknown_group(Lsn::ZERO);

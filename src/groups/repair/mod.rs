@@ -73,12 +73,13 @@ pub struct CopyPlan(Front);
 impl CopyPlan {
     /// Finds the unreadable entries of the log in `disk`, and looks for each in `source`: another
     /// member's directory, which may be in use or corrupt elsewhere, or a backup. Takes no lock.
-    /// Uses the owner and the codecs of `options`.
+    /// Uses the owner and the codecs of `options`. The plan keeps the copies, so `source` may change
+    /// afterwards.
     ///
     /// # Errors
     /// As [`DropPlan::of`] if the log does not open, or if `source` has no log.
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &Options) -> Result<CopyPlan> {
-        Front::copying(disk, source, options, Rules::of_plain_groups).map(CopyPlan)
+        Front::of(disk, Some(source), options, Rules::of_plain_groups).map(CopyPlan)
     }
 
     /// The unreadable entries, by ascending group and index.
@@ -128,7 +129,8 @@ impl DropPlan {
     pub fn of(disk: &Arc<dyn Disk>, options: &Options) -> Result<DropPlan> {
         let mut indexes = BTreeMap::new();
         let mut dropped = BTreeMap::new();
-        let front = Front::dropping::<Error>(disk, options, Rules::of_plain_groups, |outline, _| {
+        let front = Front::of(disk, None, options, Rules::of_plain_groups)?;
+        front.for_each_group::<Error>(|outline, _| {
             indexes.insert(outline.group, outline.found.clone());
             if outline.kept.is_none() {
                 dropped.insert(outline.group, outline.unreadable_runs());

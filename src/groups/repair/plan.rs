@@ -10,7 +10,7 @@
 //!
 //! | way | possible if | undo copies | new files |
 //! |---|---|---|---|
-//! | patch | copies determine all corrupt bytes | the corrupt segments, and the newest | none |
+//! | patch | copies determine all corrupt bytes | the corrupt segments, and the newest | their copies, if space is free |
 //! | rewrite | the space is free, or no purge is possible | all files | all live records |
 //! | purge | the log opens, and nothing is lost | all files | a few segments at a time |
 //!
@@ -378,6 +378,16 @@ impl RepairPlan {
     /// [`Diagnosis::locked`].
     pub fn apply(&mut self, consent: Consent, undo_dir: Option<&Arc<dyn Disk>>) -> Result<Repaired> {
         let log = self.diagnosis.lock()?;
+        self.apply_to(log, consent, undo_dir)
+    }
+
+    /// The log must not have changed between its diagnosis and the lock.
+    pub(super) fn apply_to(
+        &mut self,
+        log: OfflineLog,
+        consent: Consent,
+        undo_dir: Option<&Arc<dyn Disk>>,
+    ) -> Result<Repaired> {
         if !self.has_steps(consent) {
             return Ok(Repaired::nothing());
         }
@@ -388,13 +398,11 @@ impl RepairPlan {
         let needed = self.space_needed(consent)?;
         self.diagnosis.check_space(needed, undo_dir)?;
         let mut repairing =
-            self.diagnosis.save(log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;
+            self.diagnosis.save(&log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;
         // The given undo directory may be on the log's volume after all.
         self.diagnosis.check_space(SpaceNeeded { undo: 0, ..needed }, None)?;
 
-        let loses = scope.is_whole && self.has_loss();
-        let loss = if loses && self.loses_acknowledged() { Some(repairing.begin_loss()?) } else { None };
-        if loses {
+        if scope.is_whole && self.has_loss() {
             self.mark_loss(&repairing)?;
         }
         if self.diagnosis.is_superblock_lost() {
@@ -410,28 +418,20 @@ impl RepairPlan {
         if scope.rewrites() {
             self.rewrite(&mut repairing)?;
         } else {
-            repairing.restore_files()?;
+            repairing.restore_files(needed.log)?;
             if scope.is_whole {
                 repairing.salvage(self.salvage.as_ref())?;
             }
         }
 
-        let disk = Arc::clone(repairing.disk());
-        let (log, saved) = repairing.finish();
         if self.rules.is_some() {
-            saved.record_groups()?;
+            repairing.saved().record_groups()?;
         }
-        // The log stays locked until then, so that no write of the application passes for ours.
-        let finish = || {
-            if let Some(loss) = loss {
-                loss.finish()?;
-            }
-            saved.finish()
-        };
         if !scope.opens_log {
-            return Ok(finish()?);
+            return Ok(repairing.finish()?);
         }
-        let done = self.open_and_edit(log, &disk, scope, finish)?;
+        let disk = Arc::clone(repairing.disk());
+        let done = self.open_and_edit(log, scope, repairing)?;
         if scope.is_whole && !self.torn.is_empty() {
             OfflineLog::lock(&disk)?.erase_torn_tail()?;
         }
@@ -440,6 +440,9 @@ impl RepairPlan {
 
     /// Leaves the marks that must be durable before anything is discarded.
     fn mark_loss(&self, repairing: &Repairing<'_>) -> Result<()> {
+        if self.loses_acknowledged() {
+            repairing.saved().begin_loss()?;
+        }
         // A dropped group's id may be used again, but none of its offsets or votes.
         let kept: Vec<_> = self.changed_groups().filter(|group| group.kept.is_some()).collect();
         if self.affects_all_groups() || !kept.is_empty() {
@@ -449,7 +452,7 @@ impl RepairPlan {
             repairing.mark_host()?;
         }
         // A plan that decides about each group has marked the affected ones in their state.
-        if self.groups.is_none() && self.layer().is_some() {
+        if self.salvage.is_some() && self.layer().is_some() {
             repairing.mark_all_groups()?;
         }
         Ok(())
@@ -469,22 +472,17 @@ impl RepairPlan {
     }
 
     /// Opens the log, which truncates a torn tail and writes the missing footers. Then changes the
-    /// groups, unless a rewrite has, and calls `finish` once that is durable.
-    fn open_and_edit(
-        &self,
-        log: OfflineLog,
-        disk: &Arc<dyn Disk>,
-        scope: Scope,
-        finish: impl FnOnce() -> crate::Result<Repaired>,
-    ) -> Result<Repaired> {
+    /// groups, unless a rewrite has, and ends the repair once that is durable. The log stays locked
+    /// until then, so that no write of the application passes for one of the repair.
+    fn open_and_edit(&self, log: OfflineLog, scope: Scope, repairing: Repairing<'_>) -> Result<Repaired> {
         let options = &self.diagnosis.request().options;
         let view = match &self.groups {
             Some(steps) => steps.view(),
-            None => &LogView::open_damaged_on(disk)?.with_codecs_of(options),
+            None => &LogView::open_damaged_on(repairing.disk())?.with_codecs_of(options),
         };
         if self.rules.is_none() {
             let wal = log.open_plain(options, view)?;
-            let done = finish()?;
+            let done = repairing.finish()?;
             wal.close()?;
             return Ok(done);
         }
@@ -509,7 +507,7 @@ impl RepairPlan {
             }
         }
         log.wal().sync()?;
-        let done = finish()?;
+        let done = repairing.finish()?;
         log.close()?;
         Ok(done)
     }

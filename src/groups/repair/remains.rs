@@ -80,6 +80,17 @@ pub(super) struct RemainingGroup {
     pub(super) doubts: Doubts,
 }
 
+/// The part of a log that is replayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// All segments. The records before them were released.
+    Whole,
+    /// All segments. The records before them are lost.
+    AfterLostStart,
+    /// The records before the first gap, which then casts no doubt on them.
+    UpToFirstGap,
+}
+
 /// The groups and keys of a corrupt log.
 #[derive(Debug, Default)]
 pub(super) struct Remains {
@@ -96,57 +107,33 @@ pub(super) struct Remains {
 }
 
 impl Remains {
-    /// Replays `view`, which has the segments of `chain`. With `begins_in_gap`, the records before
-    /// the first segment count as lost, and not as released.
-    pub(super) fn of(view: &LogView, chain: &SalvagedChain, begins_in_gap: bool) -> Result<Remains> {
+    /// Replays `view`, which has the segments of `chain`.
+    pub(super) fn of(view: &LogView, chain: &SalvagedChain, extent: Extent) -> Result<Remains> {
         let mut remains = Remains::default();
         let mut end = Lsn::ZERO;
         for (n, (segment, one)) in view.segments().iter().zip(&chain.segments).enumerate() {
-            if one.follows_gap || (n == 0 && begins_in_gap) {
-                remains.add_gap(end..segment.first_lsn());
+            let mut pieces = pieces_of(segment)?;
+            if one.follows_gap || (n == 0 && extent == Extent::AfterLostStart) {
+                pieces.insert(0, Piece::Gap(end..segment.first_lsn()));
             }
-            for piece in pieces_of(segment)? {
-                remains.add(piece)?;
-            }
-            end = segment.end_lsn();
-        }
-        if chain.ends_in_gap {
-            remains.add_gap(end..Lsn::MAX);
-        }
-        Ok(remains)
-    }
-
-    /// The groups as they were at the first gap, which is the only one in the result.
-    pub(super) fn before_first_gap(view: &LogView, chain: &SalvagedChain) -> Result<Remains> {
-        let mut remains = Remains::default();
-        let mut end = Lsn::ZERO;
-        for (segment, one) in view.segments().iter().zip(&chain.segments) {
-            if one.follows_gap {
-                remains.gaps.push(end..segment.first_lsn());
-                return Ok(remains);
-            }
-            for piece in pieces_of(segment)? {
-                if let Piece::Gap(lsns) = piece {
-                    remains.gaps.push(lsns);
-                    return Ok(remains);
+            for piece in pieces {
+                match piece {
+                    Piece::Records(summary) => remains.add_summary(&summary)?,
+                    Piece::Payload(lsn, label) => remains.add_unreadable_payload(lsn, label),
+                    Piece::Gap(lsns) if extent == Extent::UpToFirstGap => {
+                        return Ok(Remains { gaps: vec![lsns], ..remains });
+                    }
+                    Piece::Gap(lsns) => remains.add_gap(lsns),
                 }
-                remains.add(piece)?;
             }
             end = segment.end_lsn();
         }
-        if chain.ends_in_gap {
-            remains.gaps.push(end..Lsn::MAX);
+        match extent {
+            _ if !chain.ends_in_gap => {}
+            Extent::UpToFirstGap => remains.gaps.push(end..Lsn::MAX),
+            Extent::Whole | Extent::AfterLostStart => remains.add_gap(end..Lsn::MAX),
         }
         Ok(remains)
-    }
-
-    fn add(&mut self, piece: Piece) -> Result<()> {
-        match piece {
-            Piece::Records(summary) => self.add_summary(&summary)?,
-            Piece::Gap(lsns) => self.add_gap(lsns),
-            Piece::Payload(lsn, label) => self.add_unreadable_payload(lsn, label),
-        }
-        Ok(())
     }
 
     fn add_gap(&mut self, lsns: Range<Lsn>) {

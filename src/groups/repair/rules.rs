@@ -37,7 +37,7 @@ impl GroupProblem {
 }
 
 /// The rules of a protocol.
-pub(crate) trait Protocol: fmt::Debug {
+pub(crate) trait Protocol: fmt::Debug + Send {
     /// Whether the groups are voting replicas, for which losing acknowledged data is unsafe.
     fn has_replicas(&self) -> bool;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::remains::Remains;
+use super::remains::{Extent, Remains};
 use crate::format::DATA_START;
 use crate::format::record::LABELLED_HEADER;
 use crate::groups::error::{Error, Result};
@@ -69,7 +69,7 @@ impl IntactPast {
         let diagnosis = Diagnosis::of(disk, Request { options: options.clone(), ..Request::default() })?;
         let chain = diagnosis.chain()?;
         let view = diagnosis.view_of(&chain);
-        let remains = Remains::before_first_gap(&view, &chain)?;
+        let remains = Remains::of(&view, &chain, Extent::UpToFirstGap)?;
         let mut groups = BTreeMap::new();
         for (id, group) in remains.groups {
             // Without its tag, a stream would pass for any other.

@@ -60,7 +60,7 @@ impl CopyPlan {
     /// # Errors
     /// As [`DropPlan::of`] if the log does not open, or if `source` has no log.
     pub fn of(disk: &Arc<dyn Disk>, source: &Arc<dyn Disk>, options: &RaftOptions) -> Result<CopyPlan> {
-        Ok(CopyPlan(Front::copying(disk, source, &options.below()?, rules_with_trusted_source)?))
+        Ok(CopyPlan(Front::of(disk, Some(source), &options.below()?, rules_with_trusted_source)?))
     }
 
     /// The unreadable entries, by ascending group and index.
@@ -142,7 +142,8 @@ impl DropPlan {
     pub fn of(disk: &Arc<dyn Disk>, options: &RaftOptions) -> Result<DropPlan> {
         let mut dropped = Vec::new();
         let mut survivors = BTreeMap::new();
-        let front = Front::dropping::<Error>(disk, &options.below()?, rules, |outline, contents| {
+        let front = Front::of(disk, None, &options.below()?, rules)?;
+        front.for_each_group::<Error>(|outline, contents| {
             let group = outline.group;
             validate_batch::verify_complete(group, contents)?;
             let state = Recovered::of(contents);

@@ -195,9 +195,9 @@ impl Protocol for RaftRules {
         };
         let is_truncated = remove_holes(draft, base);
         fit_state(draft, &mut fixed, base, is_truncated);
-        if let Some(conf) =
-            conf.filter(|_| base.index > found.conf_index || draft.state().get(CONF).is_none())
-        {
+        let knows_members =
+            base.index <= found.conf_index || (base.index <= found.applied.index && !draft.is_in_doubt(CONF));
+        if let Some(conf) = conf.filter(|_| !knows_members || draft.state().get(CONF).is_none()) {
             draft.set(CONF, Position { index: base.index, term: 0 }, &encode_conf(&conf));
         }
         fit_members(draft, &fixed, is_truncated, cx);
@@ -245,7 +245,7 @@ impl Protocol for RaftRules {
         )?;
         let files = Arc::new(files);
         for draft in drafts {
-            let Some(mut source) = self.copies.remove(&draft.id()) else { continue };
+            let Some(mut source) = self.copies.get(&draft.id()).cloned() else { continue };
             let meta = Meta { group: draft.id(), at: source.reference().at, conf: source.conf_state() };
             let mut writer = FileWriter::create(&files, &meta)?;
             source.for_each_chunk(|chunk| writer.take_all(chunk))?;

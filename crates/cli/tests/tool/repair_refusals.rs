@@ -228,3 +228,42 @@ fn a_plan_says_first_that_no_peer_can_restore_a_vote() {
     let said = run(1, "repair", &member_that_lost_its_vote(), &[]);
     assert!(said.find("must be replaced even after").unwrap() < said.find("--from").unwrap(), "{said}");
 }
+
+#[test]
+fn a_superblock_that_begins_after_released_segments_marks_no_group() {
+    let dir = member(1);
+    let log = open_as(1, dir.path());
+    (11..=100).for_each(|index| append(&log, SHARED, index, &"later".repeat(400)));
+    for group in [SHARED, ALONE].map(|id| log.group(id).unwrap()) {
+        let last = group.recovered().last_index;
+        group.save_snapshot(last, group.conf_state(), b"state").unwrap();
+        let mut batch = log.batch();
+        batch.compact(group.id(), last).unwrap();
+        log.commit(batch).unwrap();
+    }
+    log.purge().unwrap();
+    log.close().unwrap();
+    drop(log);
+    let view = LogView::open(dir.path()).unwrap();
+    assert!(view.segments()[0].first_lsn().get() > 0);
+    std::fs::remove_file(dir.path().join("superblock")).unwrap();
+    let oldest = view.oldest().get().to_string();
+    run(0, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--oldest", &oldest, "--yes"]);
+    assert_eq!(refused(&dir), [0; 0]);
+}
+
+#[test]
+fn a_group_that_has_lost_its_first_records_is_called_incomplete() {
+    let dir = member(1);
+    let log = open_as(1, dir.path());
+    let mut batch = log.batch();
+    batch.set_applied(SHARED, 10, 4).unwrap();
+    log.commit(batch).unwrap();
+    append(&log, SHARED, 11, "later");
+    log.close().unwrap();
+    drop(log);
+    std::fs::remove_file(&segments(dir.path())[0]).unwrap();
+    std::fs::remove_file(dir.path().join("superblock")).unwrap();
+    let said = run(1, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--yes"]);
+    assert!(said.contains("still incomplete") && !said.contains("not a group of tikv/raft"), "{said}");
+}

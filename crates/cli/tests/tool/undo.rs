@@ -56,3 +56,15 @@ fn the_copies_that_were_made_last_are_restored() {
     assert!(status == Some(0) && said.contains("repair-3"), "{said}");
     assert!(std::fs::read(file).unwrap() == damaged);
 }
+
+#[test]
+fn a_newer_manifest_is_refused_as_newer() {
+    let dir = tempfile::tempdir().unwrap();
+    write_and_damage(dir.path());
+    assert_eq!(repair(dir.path(), &["--cut", "--yes"]).0, Some(0));
+    let body = "seawall repair 2\nsomething new\n";
+    let manifest = format!("{body}end {:08x}\n", seawall::format::crc32(body.as_bytes()));
+    std::fs::write(dir.path().join("repair-1/manifest"), manifest).unwrap();
+    let (status, said) = repair(dir.path(), &["--undo", "--yes"]);
+    assert!(status == Some(2) && said.contains("newer release"), "{said}");
+}

@@ -194,7 +194,7 @@ impl Survey {
         for recovery in recoveries {
             write(&log, recovery)?;
         }
-        let done = saved.finish().map_err(Error::from)?;
+        let done = saved.finish(Repaired::nothing()).map_err(Error::from)?;
         log.close()?;
         Ok(done)
     }
