@@ -1,7 +1,7 @@
 //! A crash at any call of a repair leaves the old log, the repaired one, or an undo.
 
 use seawall::io::Disk;
-use seawall::io::sim::{CrashStyle, FaultPlan, Rng, SimDisk};
+use seawall::io::sim::{CrashStyle, Fate, FaultPlan, Rng, SECTOR, SimDisk};
 use seawall::repair::Consent;
 use seawall_test_support::search;
 
@@ -12,6 +12,17 @@ use super::world::World;
 
 fn repair(world: &World, disk: &SimDisk) -> seawall::groups::Result<()> {
     plan(world, disk)?.apply(Consent::Loss, None).map(drop)
+}
+
+/// With blocks smaller than a sector, the log relies on a write not destroying the rest of its
+/// sector, which holds acknowledged records.
+fn crash(world: &World, disk: &SimDisk, style: CrashStyle) -> SimDisk {
+    let shares_sectors = (world.setup.block_align as usize) < SECTOR;
+    let spare = |fate| match fate {
+        Fate::Zeroed | Fate::Garbage(_) if shares_sectors => Fate::Lost,
+        fate => fate,
+    };
+    disk.crash_as(&disk.fates(style).into_iter().map(spare).collect::<Vec<_>>())
 }
 
 fn check_crash(world: &World, crashed: &SimDisk, old: &Files, repaired: &Contents) {
@@ -73,7 +84,7 @@ fn a_crash_at_any_call_can_be_undone_or_continued() {
             let style =
                 [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)][rng.below(3) as usize];
             let checked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-                check_crash(&world, &disk.before(call).unwrap().crash(style), &old, &repaired);
+                check_crash(&world, &crash(&world, &disk.before(call).unwrap(), style), &old, &repaired);
             }));
             assert!(
                 checked.is_ok(),
@@ -84,4 +95,30 @@ fn a_crash_at_any_call_can_be_undone_or_continued() {
         }
     }
     assert!(crashes > 20, "{crashes}");
+}
+
+/// A patch shares its sectors with intact records.
+#[test]
+fn a_destroyed_sector_does_not_add_to_the_damage() {
+    let mut rng = Rng::new(1002);
+    let world = World::build(&mut rng);
+    damage(&world, &mut rng);
+    let disk = disk_of(&world);
+    let old = files(&disk);
+    disk.plan(FaultPlan::none());
+    disk.keep_history();
+    repair(&world, &disk).unwrap();
+    let repaired = contents(&world, &disk);
+    let trace = disk.trace();
+    let is_sync = |call: &u64| {
+        let line = &trace[*call as usize];
+        line.contains("sync") && line.contains(".seg") && !line.contains("repair-")
+    };
+    let syncs: Vec<u64> = disk.history().into_iter().filter(is_sync).collect();
+    assert!(!syncs.is_empty() && world.setup.block_align as usize == SECTOR);
+    for call in syncs {
+        let before = disk.before(call).unwrap();
+        let destroyed = vec![Fate::Garbage(call); before.unsynced_sectors()];
+        check_crash(&world, &before.crash_as(&destroyed), &old, &repaired);
+    }
 }

@@ -27,8 +27,8 @@ pub struct Setup {
     pub is_killed: bool,
     pub has_peer: bool,
     pub has_backup: bool,
+    pub block_align: u32,
     compression: Compression,
-    block_align: u32,
     steps: u64,
 }
 
