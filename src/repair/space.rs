@@ -20,7 +20,10 @@ impl SpaceNeeded {
     /// Without an `undo_dir`, the copies are in the log's directory too.
     pub(crate) fn check(self, log: &Arc<dyn Disk>, undo_dir: Option<&Arc<dyn Disk>>) -> Result<()> {
         let primary = Dirs::of(log).at(Side::Primary);
-        match undo_dir {
+        // Two volumes hardly ever have the same number of free bytes.
+        let is_elsewhere =
+            |undo_dir: &&Arc<dyn Disk>| undo_dir.free_space().ok() != primary.free_space().ok();
+        match undo_dir.filter(is_elsewhere) {
             None => require(&primary, self.undo.saturating_add(self.log)),
             Some(undo_dir) => {
                 require(undo_dir, self.undo)?;

@@ -215,6 +215,29 @@ fn a_copy_plan_repairs_any_segment_and_can_keep_the_corrupt_one() {
     }
 }
 
+#[test]
+fn a_plan_is_refused_once_the_corruption_has_spread() {
+    let (files, _) = sample();
+    let disk = disk_of(&files);
+    let name = &segments(&files)[1];
+    let zero_up_to = |end: usize| {
+        let mut bytes = files[name].clone();
+        bytes[8192..8192 + end].fill(0);
+        disk.put(name, bytes);
+    };
+    zero_up_to(512);
+    let copying = CopyPlan::of(&on(&disk), &on(&disk_of(&files)), &wal()).unwrap();
+    let dropping = DropPlan::of(&on(&disk), &wal()).unwrap();
+    zero_up_to(3072);
+    for applied in [copying.apply(None), dropping.apply(None)] {
+        let is_refused = matches!(
+            applied,
+            Err(Error::Log(seawall::Error::Repair { problem: RepairProblem::Changed, .. }))
+        );
+        assert!(is_refused, "{applied:?}");
+    }
+}
+
 /// The rewritten segment has a higher id than the files that the cut has not removed yet.
 #[test]
 fn a_repair_continues_an_interrupted_cut() {

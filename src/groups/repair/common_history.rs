@@ -47,13 +47,55 @@ impl<'a> SourceTerms<'a> {
     }
 }
 
+/// The remains of our log.
+pub(super) struct OurTerms<'a> {
+    pub(super) runs: &'a Runs,
+    /// The index at which the log begins.
+    pub(super) first: u64,
+    /// Whether the terms name leaders. Otherwise only the terms at the same index prove anything.
+    pub(super) has_leaders: bool,
+    /// If a gap may have moved the log's end: the epoch of the records after the last gap.
+    pub(super) epoch_after_gaps: Option<usize>,
+}
+
+/// The part of a source that belongs into our log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CommonHistory {
+    /// The source's entries belong into our log up to this index.
+    pub(super) end: u64,
+    /// Our entries from this index on are discarded, because the source's have replaced them.
+    pub(super) replaced_from: Option<u64>,
+}
+
+/// Our entries give way only if a gap follows all of them, and the source is more up to date by
+/// Raft's rule.
+pub(super) fn common_history(ours: &OurTerms<'_>, theirs: &SourceTerms<'_>) -> CommonHistory {
+    let Comparison { equal_end, conflict } = compare(ours.runs, ours.first, theirs, ours.has_leaders);
+    let last_run = ours.runs.iter().next_back();
+    let our_end = last_run.map_or(ours.first, |run| run.indexes.end);
+    let their_end = theirs.indexes.end;
+    let Some(conflict) = conflict else {
+        let end = if ours.epoch_after_gaps.is_some() { their_end } else { their_end.min(our_end) };
+        return CommonHistory { end, replaced_from: None };
+    };
+    debug_assert!((equal_end..our_end).contains(&conflict), "{conflict} is outside {equal_end}..{our_end}");
+    let mut conflicting = ours.runs.iter().filter(|run| run.indexes.end > conflict);
+    let precede_a_gap = conflicting.all(|run| Some(run.slot.epoch) < ours.epoch_after_gaps);
+    let our_progress = (last_run.map(|run| run.slot.term), our_end);
+    let their_progress = (theirs.at(their_end.saturating_sub(1)), their_end);
+    if precede_a_gap && their_progress > our_progress {
+        return CommonHistory { end: their_end, replaced_from: Some(conflict) };
+    }
+    CommonHistory { end: equal_end, replaced_from: None }
+}
+
 /// The result of comparing the terms of two logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Comparison {
+struct Comparison {
     /// Below this index, the source has the entries that our log had.
-    pub(super) equal_end: u64,
+    equal_end: u64,
     /// The first index from `equal_end` on at which the logs are known to differ.
-    pub(super) conflict: Option<u64>,
+    conflict: Option<u64>,
 }
 
 impl Comparison {
@@ -100,9 +142,7 @@ impl Comparison {
     }
 }
 
-/// Compares our entries, which begin at `first`, with a source's. Unless the terms are those of
-/// leaders, only the terms at the same index prove anything.
-pub(super) fn compare(ours: &Runs, first: u64, theirs: &SourceTerms<'_>, has_leaders: bool) -> Comparison {
+fn compare(ours: &Runs, first: u64, theirs: &SourceTerms<'_>, has_leaders: bool) -> Comparison {
     let mut comparison = Comparison { equal_end: first, conflict: None };
     for run in ours.iter() {
         if has_leaders {
@@ -144,6 +184,33 @@ mod tests {
     fn a_match_after_a_hole_overrides_a_conflict_before_it() {
         let found = compare_terms(&[1, 1, HOLE, 2], &[1, 2, 2, 2], true);
         assert_eq!(found, Comparison { equal_end: 4, conflict: None });
+    }
+
+    /// Our first three entries precede the only gap.
+    fn history(ours: &[u64], theirs: &[u64], is_end_unknown: bool) -> (u64, Option<u64>) {
+        let mut runs = Runs::default();
+        for (index, &term) in (0..).zip(ours) {
+            runs.set(index, Slot { term, origin: Origin::Own, epoch: usize::from(index >= 3) });
+        }
+        let epoch_after_gaps = is_end_unknown.then_some(1);
+        let ours = OurTerms { runs: &runs, first: 0, has_leaders: true, epoch_after_gaps };
+        let term = |index| theirs.get(usize::try_from(index).unwrap()).copied();
+        let found = common_history(&ours, &SourceTerms::new(0..theirs.len() as u64, &term));
+        (found.end, found.replaced_from)
+    }
+
+    #[test]
+    fn our_entries_give_way_only_before_a_gap_and_to_a_more_recent_log() {
+        assert_eq!(history(&[1, 1, 1], &[1, 2], true), (2, Some(1)));
+        assert_eq!(history(&[1, 1, 1], &[1, 2], false), (1, None), "the end is known");
+        assert_eq!(history(&[1, 1, 1, 1], &[1, 2], true), (1, None), "an entry follows the gap");
+        assert_eq!(history(&[1, 3, 3], &[1, 2, 2, 2], true), (1, None), "the source is outdated");
+    }
+
+    #[test]
+    fn a_source_extends_our_log_only_if_its_end_is_unknown() {
+        assert_eq!(history(&[1, 1], &[1, 1, 2], true), (3, None));
+        assert_eq!(history(&[1, 1], &[1, 1, 2], false), (2, None));
     }
 
     /// All logs of up to five entries whose terms do not decrease.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::common_history::{Comparison, SourceTerms, compare};
+use super::common_history::{CommonHistory, OurTerms, SourceTerms, common_history};
 use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, Wanted, extend_ranges};
 use super::remains::{Doubts, RemainingGroup, Remains};
 use super::runs::{Origin, Run, Runs, Slot};
@@ -351,39 +351,16 @@ impl Draft {
         let theirs = SourceTerms::new(their.first_index()..their.end_index(), &term);
         // A stream's terms are offsets, and terms that decrease do not name leaders either.
         let has_leaders = self.root.state.tag().is_none() && theirs.are_sorted();
-        let Comparison { equal_end, conflict } =
-            compare(&self.runs, self.root.start.first, &theirs, has_leaders);
-        let Some(conflict) = conflict else {
-            if self.doubts.is_end_unknown {
-                return their.end_index();
+        let epoch_after_gaps = self.doubts.is_end_unknown.then_some(last_epoch);
+        let ours = OurTerms { runs: &self.runs, first: self.root.start.first, has_leaders, epoch_after_gaps };
+        let CommonHistory { end, replaced_from } = common_history(&ours, &theirs);
+        if let Some(index) = replaced_from {
+            if end < self.end() {
+                self.outline.lost.push(end..self.end());
             }
-            return their.end_index().min(self.end());
-        };
-        if !self.may_have_replaced(conflict, their.last(), last_epoch) {
-            return equal_end;
+            self.runs.remove(index..u64::MAX);
         }
-        if their.end_index() < self.end() {
-            self.outline.lost.push(their.end_index()..self.end());
-        }
-        self.runs.remove(conflict..u64::MAX);
-        their.end_index()
-    }
-
-    /// Whether a gap may have replaced the entries from `conflict` on with those of a source that
-    /// ends at `their_last`.
-    fn may_have_replaced(&self, conflict: u64, their_last: Option<Position>, last_epoch: usize) -> bool {
-        if !self.doubts.is_end_unknown {
-            return false;
-        }
-        for run in self.runs.iter() {
-            if run.indexes.end > conflict && run.slot.epoch >= last_epoch {
-                // No gap follows this run's records.
-                return false;
-            }
-        }
-        // Raft's rule for the more up-to-date log.
-        let progress = |last: Position| (last.term, last.index);
-        their_last.map(progress) > self.last().map(progress)
+        end
     }
 
     /// Makes the group begin after `at` again, with a source's copies of the entries that it has

@@ -12,6 +12,7 @@ use super::rules::Rules;
 use super::write;
 use crate::error::{Corruption, Error as LogError, LogUuid, RepairProblem};
 use crate::groups::error::{Error, Result};
+use crate::groups::position::Position;
 use crate::groups::table::shared_group::GroupContents;
 use crate::io::Disk;
 use crate::repair::{Consent, Diagnosis, OfflineLog, Only, Repaired, Request};
@@ -25,13 +26,18 @@ struct Findings {
     end: Lsn,
     /// The file and the offset of each corruption.
     places: Vec<(PathBuf, u64)>,
+    /// The group and the position of each unreadable entry.
+    entries: Vec<(u64, Position)>,
 }
 
 impl Findings {
     fn of(plan: &RepairPlan) -> Result<Findings> {
-        let view = plan.groups().ok_or_else(|| Error::internal("a plan for groups has none"))?.view();
+        let steps = plan.groups().ok_or_else(|| Error::internal("a plan for groups has none"))?;
+        let view = steps.view();
+        let entries =
+            steps.groups().flat_map(|group| &group.unreadable).map(|it| (it.group, it.at)).collect();
         let places = plan.corruption().map(|problem| (problem.file.clone(), problem.offset)).collect();
-        Ok(Findings { uuid: view.uuid(), oldest: view.oldest(), end: view.end_lsn(), places })
+        Ok(Findings { uuid: view.uuid(), oldest: view.oldest(), end: view.end_lsn(), places, entries })
     }
 }
 

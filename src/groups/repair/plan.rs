@@ -399,7 +399,7 @@ impl RepairPlan {
         self.diagnosis.check_space(needed, undo_dir)?;
         let mut repairing =
             self.diagnosis.save(&log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;
-        // The given undo directory may be on the log's volume after all.
+        // If another program writes to the volume, the first check takes it for two.
         self.diagnosis.check_space(SpaceNeeded { undo: 0, ..needed }, None)?;
 
         if scope.is_whole && self.has_loss() {

@@ -206,8 +206,17 @@ impl Protocol for RaftRules {
     }
 
     fn mark_lost_data(&self, draft: &mut Draft, cx: Context<'_>) -> Result<()> {
-        let members = state_fields::conf_of(draft.state()).unwrap_or_default();
-        if may_be_only_voter(&members, cx.view.owner()) {
+        let is_alone = |state: &State| {
+            may_be_only_voter(&state_fields::conf_of(state).unwrap_or_default(), cx.view.owner())
+        };
+        // The lost records may have added the voters that a source knows of.
+        let known_since = |state: &State| state.get(CONF).map(|(at, _)| at.index);
+        let mut of_sources = cx.sources.iter().filter_map(|source| source.group(draft.id()).ok());
+        let has_grown = of_sources.any(|theirs| {
+            let state = theirs.contents.state();
+            !is_alone(state) && known_since(state) > known_since(draft.state())
+        });
+        if is_alone(draft.state()) && !has_grown {
             return Ok(());
         }
         let Fixed { hard, forgotten, .. } = decode(draft, cx)?;

@@ -109,14 +109,15 @@ impl Unchained {
     }
 
     /// The segments that no later one has replaced. Recovery and repair rewrite a segment into a
-    /// file with a higher id and the same predecessor, and then remove the files in between.
+    /// file with a higher id and the same predecessor, and then remove the files in between. Only
+    /// an interrupted truncation leaves later segments there, and its new file is the newest.
     pub(super) fn chain(&self) -> Vec<&UnchainedSegment> {
         let mut chain: Vec<&UnchainedSegment> = Vec::new();
-        for one in &self.segments {
-            if one.header.is_some() {
-                let named = one.predecessor().map(|predecessor| predecessor.id);
-                while chain.pop_if(|earlier| Some(earlier.segment.id()) > named).is_some() {}
-            }
+        for (number, one) in (1..).zip(&self.segments) {
+            let is_newest = number == self.segments.len() && one.header.is_some();
+            let named = one.predecessor().map(|predecessor| predecessor.id);
+            let is_truncated = |earlier: &UnchainedSegment| is_newest && Some(earlier.segment.id()) > named;
+            while chain.pop_if(|earlier| one.is_rewrite_of(earlier) || is_truncated(earlier)).is_some() {}
             chain.push(one);
         }
         chain
@@ -195,6 +196,10 @@ impl UnchainedSegment {
 
     pub(crate) fn predecessor(&self) -> Option<Predecessor> {
         self.header?.predecessor
+    }
+
+    pub(super) fn is_rewrite_of(&self, earlier: &UnchainedSegment) -> bool {
+        self.header.is_some() && earlier.header.is_some() && self.predecessor() == earlier.predecessor()
     }
 
     /// Whether records are missing directly before this segment. `earlier` is the one before it in

@@ -67,7 +67,7 @@ impl SalvagedChain {
     pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<SalvagedChain> {
         let files = Unchained::read(disk, sb)?;
         let mut found: Vec<UnchainedSegment> = files.chain().into_iter().cloned().collect();
-        let mut ends_in_gap = lacks_newest_files(&files, sb)?;
+        let mut ends_in_gap = lacks_newest_files(&files, &found, sb)?;
         match found.last_mut() {
             Some(newest) => ends_in_gap |= settle_end(newest, sb)?,
             None => ends_in_gap |= sb.durable > Lsn::ZERO,
@@ -94,15 +94,24 @@ impl SalvagedChain {
     }
 }
 
-/// Whether a file after the newest readable segment may have held records.
-fn lacks_newest_files(files: &Unchained, sb: &Superblock) -> Result<bool> {
-    let newest = files.segments.last().map(|newest| newest.segment.id());
+/// Whether a file that is no part of the chain may have held the log's last records.
+fn lacks_newest_files(files: &Unchained, chain: &[UnchainedSegment], sb: &Superblock) -> Result<bool> {
+    let newest = chain.last().map(|newest| newest.segment.id());
     for file in files.loose.iter().filter(|file| file.id() > newest) {
         if file.was_written()? {
             return Ok(true);
         }
     }
-    Ok(files.lacks_ready_file || sb.newest > newest)
+    // Recovery rewrites only a segment without a durable block, so the superblock never names it.
+    let is_lost = |one: &UnchainedSegment| {
+        let id = one.segment.id();
+        match chain.get(chain.partition_point(|kept| kept.segment.id() < id)) {
+            Some(kept) if kept.segment.id() == id => false,
+            Some(later) => !later.is_rewrite_of(one) || sb.newest == Some(id),
+            None => true,
+        }
+    };
+    Ok(files.lacks_ready_file || sb.newest > newest || files.segments.iter().any(is_lost))
 }
 
 /// Ends the newest segment before its torn tail, as an open would. Returns whether any evidence

@@ -267,3 +267,59 @@ fn a_group_that_has_lost_its_first_records_is_called_incomplete() {
     let said = run(1, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--yes"]);
     assert!(said.contains("still incomplete") && !said.contains("not a group of tikv/raft"), "{said}");
 }
+
+fn session(node: u64, dir: &TempDir, work: impl FnOnce(&RaftLog)) {
+    let log = open_as(node, dir.path());
+    work(&log);
+    log.close().unwrap();
+}
+
+#[test]
+fn a_former_only_voter_is_marked_if_a_source_shows_the_other_voters() {
+    let [ours, peer] = [1, 2].map(|node| {
+        let dir = TempDir::new().unwrap();
+        session(node, &dir, |log| {
+            log.create_group(SHARED, ConfState::from((vec![1], vec![]))).unwrap();
+            (1..=10).for_each(|index| append(log, SHARED, index, "alone"));
+        });
+        session(node, &dir, |log| {
+            append(log, SHARED, 11, "three voters");
+            let mut batch = log.batch();
+            batch.set_conf_state(SHARED, 11, &ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+            log.commit(batch).unwrap();
+        });
+        dir
+    });
+    std::fs::remove_file(segments(ours.path()).pop().unwrap()).unwrap();
+    run(0, "repair", &ours, &["--yes", "--accept-loss", "--from", peer.path().to_str().unwrap()]);
+    assert_eq!(refused(&ours), [SHARED]);
+}
+
+/// A copy is truncated and used, and its new files are put beside those of the intact log.
+#[test]
+fn the_files_of_a_diverged_copy_replace_nothing_without_consent() {
+    for written in [0, 10, 30] {
+        let dir = member(1);
+        (11..=13).for_each(|index| session(1, &dir, |log| append(log, SHARED, index, "ours")));
+        let copy = TempDir::new().unwrap();
+        for (name, bytes) in contents(dir.path()) {
+            std::fs::write(copy.path().join(name), bytes).unwrap();
+        }
+        std::fs::remove_file(&segments(copy.path())[2]).unwrap();
+        run(0, "repair", &copy, &["--cut", "--yes"]);
+        let data = "copy".repeat(1000);
+        session(1, &copy, |log| {
+            let last = log.group(SHARED).unwrap().recovered().last_index;
+            (1..=written).for_each(|number| append(log, SHARED, last + number, &data));
+        });
+        for file in segments(copy.path()) {
+            let target = dir.path().join(file.file_name().unwrap());
+            if !target.exists() {
+                std::fs::copy(file, target).unwrap();
+            }
+        }
+        let before = contents(dir.path());
+        run(1, "repair", &dir, &["--yes"]);
+        assert!(contents(dir.path()) == before, "{written}");
+    }
+}

@@ -114,3 +114,24 @@ fn a_nearly_full_log_is_repaired_by_purges_if_the_undo_copies_are_elsewhere() {
         assert!(entries(&disk) == entries(&peer), "{segment}");
     }
 }
+
+#[test]
+fn an_undo_directory_on_the_logs_volume_is_refused_before_the_first_copy() {
+    let options = Options::new().segment_size(32 << 10).threads(false);
+    let disk = SimDisk::new();
+    let log = GroupOptions::new().wal(options.clone()).open_on(on(&disk)).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    (0..20).for_each(|number| _ = group.append(&[[number; 4000]]).unwrap().1.wait().unwrap());
+    log.close().unwrap();
+    let disk = disk.kill();
+    disk.remove(LogView::open_on(&on(&disk)).unwrap().segments()[1].file_name()).unwrap();
+    let undo_dir = disk.subdir("elsewhere").unwrap();
+    let diagnosis = Diagnosis::locked(&on(&disk), Request { options, ..Request::default() }).unwrap();
+    let mut plan = RepairPlan::of(diagnosis, Some(Rules::of_plain_groups())).unwrap();
+    let needed = plan.space_needed(Consent::Loss).unwrap();
+    leave_free(&disk, needed.undo.max(needed.log));
+    let before = disk.files();
+    let refusal = plan.apply(Consent::Loss, Some(&undo_dir)).unwrap_err();
+    assert!(matches!(refusal, Error::Log(seawall::Error::Repair { problem: RepairProblem::NoSpace, .. })));
+    assert_eq!(disk.files(), before);
+}
