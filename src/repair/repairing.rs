@@ -172,8 +172,10 @@ impl Repairing<'_> {
         for (name, patches) in overlay.patches() {
             // A power failure can destroy the sector that is being written, with its intact records.
             // So a patched copy replaces the file, unless there is no space for one.
-            let side = self.dirs.standby().filter(|standby| standby.open(name, Access::Read).is_ok());
-            let side = side.unwrap_or_else(|| self.dirs.at(Side::Primary));
+            let side = match self.dirs.standby() {
+                Some(standby) if names(&*standby)?.contains(name) => standby,
+                _ => self.dirs.at(Side::Primary),
+            };
             let needed = reserved.saturating_add(size_of_copy(disk, name)?);
             if side.free_space().is_ok_and(|free| free >= needed) {
                 replace(&overlay.as_disk(), &side, name, name)?;
@@ -267,12 +269,15 @@ impl Repairing<'_> {
     }
 }
 
-/// A crash halfway leaves the superblock as corrupt as before, so the log is still refused.
+/// A crash halfway leaves the new superblock, or a log that is still refused.
 pub(super) fn create_superblock(dirs: &Dirs, superblock: Superblock) -> Result<()> {
-    let pair = dirs.pair();
-    let version = if pair.is_some() { superblock.version.max(VERSION) } else { superblock.version };
-    let mut made = SuperblockFile::create(dirs, Superblock { version, ..superblock })?;
-    pair.map_or(Ok(()), |pair| made.join(&pair.at(Side::Primary), &pair.at(Side::Standby)))
+    match dirs.pair() {
+        Some(pair) => {
+            let version = superblock.version.max(VERSION);
+            SuperblockFile::create_in_both(pair, Superblock { version, ..superblock })
+        }
+        None => SuperblockFile::create(dirs, superblock).map(drop),
+    }
 }
 
 pub(super) fn update_superblock(dirs: &Dirs, change: impl FnOnce(&mut Superblock)) -> Result<()> {

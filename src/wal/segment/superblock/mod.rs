@@ -197,6 +197,13 @@ pub(crate) fn segments_from(oldest: SegmentId, disk: &Arc<dyn Disk>) -> Result<V
     Ok(names)
 }
 
+/// The record of the directory on this `side`, for the superblock on the other side.
+fn other_directory(disk: &Arc<dyn Disk>, side: Side) -> Result<OtherDirectory> {
+    let path =
+        PathText::of(disk.path()).ok_or_else(|| Error::InvalidOptions { what: too_long(disk.path()) })?;
+    Ok(OtherDirectory { is_standby: side == Side::Standby, is_unused: false, sequence: 0, path })
+}
+
 fn damaged(path: PathBuf) -> Corruption {
     Corruption::new(path, 0, Lsn::ZERO..Lsn::MAX, CorruptionReason::Superblock)
 }
@@ -398,6 +405,23 @@ impl SuperblockFile {
         Self::create_as(FILE_NAME, &dirs.at(Side::Primary), content)
     }
 
+    /// Replaces both superblocks of a log that has lost one of them. Each records the other directory
+    /// from the start, so that a crash cannot leave a log that has forgotten its standby.
+    pub(crate) fn create_in_both(pair: &Pair, mut content: Superblock) -> Result<()> {
+        for side in Side::BOTH {
+            // After a crash, the standby's new superblock must not look outdated.
+            if let FoundSuperblock::Some(old) = Self::find_in(&*pair.at(side), side, Access::Read)? {
+                let known = old.content.other.map_or(0, |other| other.sequence);
+                content.sequence = content.sequence.max(old.content.sequence.max(known).saturating_add(1));
+            }
+        }
+        for (side, other) in [(Side::Standby, Side::Primary), (Side::Primary, Side::Standby)] {
+            let other = Some(other_directory(&pair.at(other), other)?);
+            Self::create_as(FILE_NAME, &pair.at(side), Superblock { other, ..content })?;
+        }
+        Ok(())
+    }
+
     /// Like `create`, under another file name, so that the directory is not a log yet.
     pub(crate) fn create_as(name: &str, disk: &Arc<dyn Disk>, content: Superblock) -> Result<Self> {
         let (file, _) = Self::write_first(name, disk, content)?;
@@ -432,26 +456,16 @@ impl SuperblockFile {
     /// Attaches `second` as the standby: first its own superblock is written, then the primary's.
     /// From then on, opening the log requires both.
     pub(crate) fn join(&mut self, first: &Arc<dyn Disk>, second: &Arc<dyn Disk>) -> Result<()> {
-        let of = |disk: &Arc<dyn Disk>, side: Side| {
-            let path = PathText::of(disk.path())
-                .ok_or_else(|| Error::InvalidOptions { what: too_long(disk.path()) })?;
-            Ok::<_, Error>(OtherDirectory {
-                is_standby: side == Side::Standby,
-                is_unused: false,
-                sequence: 0,
-                path,
-            })
-        };
         // Recreate the file: a process killed during an earlier attempt may have left it unsynced.
         if self.peer.is_none() || self.content.other.is_none() {
             // From now on segments may be prepared on the standby alone, so the primary's pending
             // directory entries (see `Disk::subdir_unsynced`) can no longer wait for the next one.
             sync_names(&**first)?;
-            let content = Superblock { other: Some(of(first, Side::Primary)?), ..self.content };
+            let content = Superblock { other: Some(other_directory(first, Side::Primary)?), ..self.content };
             let joined = Self::create_as(FILE_NAME, second, content)?;
             self.peer = Some(SlotFile { side: Side::Standby, ..joined.active });
         }
-        let other = of(second, Side::Standby)?;
+        let other = other_directory(second, Side::Standby)?;
         self.update(|sb| {
             sb.other = Some(sb.other.map_or(other, |sb| OtherDirectory { is_unused: false, ..sb }))
         })?;

@@ -1,8 +1,12 @@
 //! A crash at any call of a repair leaves the old log, the repaired one, or an undo.
 
-use seawall::io::Disk;
+use std::sync::Arc;
+
+use seawall::groups::repair::RepairPlan;
 use seawall::io::sim::{CrashStyle, Fate, FaultPlan, Rng, SECTOR, SimDisk};
-use seawall::repair::Consent;
+use seawall::io::{Disk, Failover, Pair};
+use seawall::repair::{Consent, Diagnosis, Request};
+use seawall::{LogView, Options};
 use seawall_test_support::search;
 
 use super::contents::Contents;
@@ -120,5 +124,39 @@ fn a_destroyed_sector_does_not_add_to_the_damage() {
         let before = disk.before(call).unwrap();
         let destroyed = vec![Fate::Garbage(call); before.unsynced_sectors()];
         check_crash(&world, &before.crash_as(&destroyed), &old, &repaired);
+    }
+}
+
+#[test]
+fn an_interrupted_rebuild_of_the_superblock_keeps_the_standby() {
+    let options = Options::new().segment_size(32 << 10).threads(false);
+    let pair = |disk: &SimDisk| -> Arc<dyn Disk> {
+        Arc::new(Pair::new(on(disk), disk.subdir("standby").unwrap(), Failover::NEVER))
+    };
+    let rebuild = |disk: &SimDisk| {
+        let diagnosis = Diagnosis::locked(&pair(disk), Request::default()).unwrap();
+        RepairPlan::of(diagnosis, None).unwrap().apply(Consent::Lossless, None).unwrap();
+    };
+    let intact = SimDisk::new();
+    let wal = options.clone().open_on(pair(&intact)).unwrap();
+    (0..20).for_each(|number| _ = wal.append([number; 4000]).unwrap());
+    wal.close().unwrap();
+    let view = LogView::open_on(&pair(&intact)).unwrap();
+    let newest = view.segments().last().unwrap().file_name();
+    intact.put(&format!("standby/{newest}"), intact.contents(newest).unwrap());
+    intact.remove(newest).unwrap();
+    for lost in ["superblock", "standby/superblock"] {
+        let disk = intact.kill();
+        disk.put(lost, [7; 8192]);
+        disk.keep_history();
+        rebuild(&disk);
+        for call in disk.history() {
+            for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
+                let crashed = disk.before(call).unwrap().crash(style);
+                rebuild(&crashed);
+                let wal = options.clone().open_on(pair(&crashed)).unwrap();
+                assert_eq!(wal.iter().map(Result::unwrap).count(), 20, "{lost}, call {call}, {style:?}");
+            }
+        }
     }
 }
