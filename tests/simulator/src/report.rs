@@ -90,7 +90,7 @@ pub enum Property {
     StaysDeleted,
     /// A host with `Partitions` ends without replicas of groups that it is no member of.
     StraysDeleted,
-    /// No host deletes a replica that a forced recovery has left behind.
+    /// No host deletes a replica that a forced recovery or a restore has left behind.
     LeftBehindIsKept,
     /// Every member saves snapshots and compacts its log.
     Compacts,

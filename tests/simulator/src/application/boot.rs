@@ -48,6 +48,11 @@ pub struct Boot {
 }
 
 impl Boot {
+    /// Whether `init` founds the groups of this host's cluster, even if this host lacks the option.
+    pub(super) fn has_groups_from_init(&self) -> bool {
+        self.scenario.requires_init && !matches!(self.site, Site::Foreign(_))
+    }
+
     /// The addresses in the host's configuration file.
     pub(super) fn listed_addresses(&self) -> Vec<(u64, String)> {
         let neglected = self.volume.lock().neglected_addresses.clone();

@@ -100,7 +100,7 @@ impl Process {
         let (Some(partitions), Some(service)) = (self.partitions().await, self.service()) else {
             return false;
         };
-        if !self.boot.requires_init && incarnation.placement().unstarted.contains(&self.id()) {
+        if !self.boot.has_groups_from_init() && incarnation.placement().unstarted.contains(&self.id()) {
             report::called("Partitions::create");
             drop(partitions.create(group, incarnation.founders.clone()).await);
         }

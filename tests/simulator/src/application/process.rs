@@ -1,6 +1,6 @@
 //! One lifetime of the service on one machine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -182,6 +182,11 @@ impl Process {
             () = network::died(self.pid) => None,
             result = calling => result,
         }
+    }
+
+    pub async fn init(&self, group: u64, voters: BTreeSet<u64>) -> Option<Result<bool, Error>> {
+        report::called("Host::init");
+        Some(self.service()?.host.init(group, voters).await)
     }
 
     /// Calls `Host::drain` or `Host::resume`, and records what the next start must show.

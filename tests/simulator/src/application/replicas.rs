@@ -202,7 +202,8 @@ impl Process {
     ) -> Result<Replica<Journal>, Error> {
         let group = incarnation.group;
         let has_data = service.log.group(group).is_some();
-        let is_first = incarnation.placement().unstarted.contains(&self.id());
+        let lacks_option = self.boot.has_groups_from_init() && !self.boot.requires_init;
+        let is_first = incarnation.placement().unstarted.contains(&self.id()) && !lacks_option;
         let volume = self.boot.volume.lock().id;
         let is_stray = incarnation.history().is_stray_volume(volume);
         let can_create =
@@ -260,9 +261,11 @@ impl Process {
         }
         match self.boot.site {
             Site::Clone(_) => {}
-            _ if self.boot.requires_init => {
+            _ if self.boot.has_groups_from_init() => {
                 let is_first = incarnation.placement().unstarted.remove(&self.id());
-                match is_first && !incarnation.placement().is_founded {
+                // A founding by a majority may leave this replica out of its registry.
+                let is_needed = !incarnation.placement().is_founded_by_majority;
+                match is_first && is_needed && !incarnation.placement().is_founded {
                     true => incarnation.membership().start_first(self.id(), volume.id),
                     false => incarnation.membership().start(self.id(), volume.id, has_data),
                 }
@@ -344,7 +347,7 @@ impl Process {
         self.replicas.set(group, Err(Ending::stopped(group)));
         // A reserved replica has only its id to lose, which even an interrupted deletion takes.
         let is_empty = service.log.group(group).is_some_and(|storage| storage.recovered().last_index == 0);
-        if self.boot.requires_init && is_empty && matches!(self.boot.site, Site::Host(_)) {
+        if self.boot.has_groups_from_init() && is_empty && matches!(self.boot.site, Site::Host(_)) {
             stored.membership().start(self.id(), self.boot.volume.lock().id, false);
         }
         let Err(e) = self.delete_group(service, group).await else {

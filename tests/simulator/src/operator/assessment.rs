@@ -67,7 +67,7 @@ fn is_last_source_of_snapshots(status: &Status, running_voters: &[u64]) -> bool 
 /// of its removal. The question of a restored replica does not show that it does.
 fn gets_no_answer(world: &World, group: &Incarnation, asker: u64) -> bool {
     let is_restored = world.server(asker).volume().impersonates.contains(&group.group);
-    !world.scenario.requires_init
+    !world.do_all_require_init()
         && is_restored
         && group.membership().newest().voters.len() == 1
         && group.history().forks() > 0
@@ -137,7 +137,9 @@ pub async fn assess(
     let is_unaware = |it: &&Observation| {
         let knows_a_member = it.status.members.iter().any(|member| members.contains(&member.id));
         let is_outsider = !newest.has(it.status.id) && !group.history().is_stranded(it.status.id);
-        let can_learn = knows_a_member && !gets_no_answer(world, group, it.status.id);
+        // `Partitions` would delete the replica, on the word of what may be another group.
+        let lacks_proof = world.scenario.uses_partitions && it.status.cluster_id.is_none();
+        let can_learn = knows_a_member && !lacks_proof && !gets_no_answer(world, group, it.status.id);
         is_outsider && it.status.node.membership != Role::None && can_learn
     };
     // Before protocol 3 a member cannot ask its peers whether it was removed.

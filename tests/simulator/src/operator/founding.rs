@@ -76,23 +76,54 @@ pub(super) fn is_only_in_backups(world: &World, group: &Incarnation, hosts: &BTr
     is_unfinished(world, group, &intact) && !is_unfinished(world, group, hosts)
 }
 
-/// Calls `init` on one host. Returns `None` if the call has no result.
-async fn call_init(world: &'static World, group: &'static Incarnation, caller: &Server) -> Option<bool> {
-    let process = caller.process()?;
-    let voters = group.founders.clone();
-    let calling = async move { Some(process.service()?.host.init(group.group, voters).await) };
-    report::called("Host::init");
+/// The hosts that may coordinate the founding.
+fn coordinators(world: &'static World, group: &Incarnation) -> Vec<&'static Server> {
+    let count = if group.placement().is_founded_by_majority { usize::MAX } else { 1 };
+    group.founders.iter().take(count).map(|id| world.server(*id)).collect()
+}
+
+fn is_written(world: &'static World, group: &Incarnation) -> bool {
+    coordinators(world, group).iter().any(|server| has_entries(world, server, group))
+}
+
+#[derive(Clone, Copy)]
+enum FoundingCall {
+    Init,
+    InitNew,
+}
+
+/// Makes the call on one host. Returns `None` if it has no result.
+async fn call_init(
+    world: &'static World,
+    group: &'static Incarnation,
+    caller: &Server,
+    call: FoundingCall,
+) -> Option<bool> {
+    let process = caller.process().filter(|process| process.boot.requires_init)?;
+    let calling = async move {
+        match call {
+            FoundingCall::Init => process.init(group.group, group.founders.clone()).await,
+            FoundingCall::InitNew => process.init_new_partition(group).await,
+        }
+    };
     group.placement().init_calls += 1;
     let result = process.call(calling).await??;
     note(format_args!("{} founds {group}: {result:?}", caller.site));
+    if matches!(result, Ok(false)) || result.as_ref().is_err_and(Error::had_no_effect) {
+        group.placement().init_calls -= 1;
+    }
     // A host may still have an earlier group with this id.
-    let is_only_call =
-        group.placement().init_calls == 1 && Incarnation::first_of(group.group).number == group.number;
-    if is_only_call && matches!(result, Ok(false)) && !group.is_retired() {
-        fail(Property::FoundedOnce, format!("the only call of `init` says that another has founded {group}"));
+    let has_no_founder =
+        group.placement().init_calls == 0 && Incarnation::first_of(group.group).number == group.number;
+    if has_no_founder && matches!(result, Ok(false)) && !group.is_retired() {
+        fail(Property::FoundedOnce, format!("each call of `init` says that another has founded {group}"));
     }
     group.placement().has_init_finished |= matches!(result, Ok(true));
-    if let Err(Error::Refused { why, .. }) = &result
+    if let Err(e) = &result
+        && let Some(server) = host_named_in(world, &e.to_string(), "runs without")
+    {
+        runbooks::adopt_require_init(world, server);
+    } else if let Err(Error::Refused { why, .. }) = &result
         && awaits_init(world, group)
     {
         reset_replica_named_in(world, group, why).await;
@@ -106,9 +137,13 @@ async fn call_init(world: &'static World, group: &'static Incarnation, caller: &
     result.ok()
 }
 
+fn host_named_in(world: &'static World, error: &str, fault: &str) -> Option<&'static Server> {
+    world.servers.iter().find(|server| error.contains(&format!("host {} {fault}", server.id)))
+}
+
 /// Follows the advice for a host that has met the deleted predecessor, or a founding that was lost.
 async fn reset_replica_named_in(world: &'static World, group: &'static Incarnation, why: &str) -> Option<()> {
-    let server = world.servers.iter().find(|it| why.starts_with(&format!("host {} has met", it.id)))?;
+    let server = host_named_in(world, why, "has met")?;
     report::reached("a host remembers a group that no host has");
     if world.scenario.uses_partitions {
         note(format_args!("{group} is abandoned, because it needs another id"));
@@ -122,27 +157,38 @@ async fn reset_replica_named_in(world: &'static World, group: &'static Incarnati
 }
 
 /// Makes one attempt to found a group that awaits it.
-pub(super) async fn try_to_found(world: &'static World, group: &'static Incarnation, caller: &Server) {
-    let coordinator = world.server(*group.founders.first().expect("a group has a founder"));
-    let is_stored = has_entries(world, coordinator, group);
+pub(super) async fn try_to_found(
+    world: &'static World,
+    group: &'static Incarnation,
+    caller: &'static Server,
+) {
+    let is_stored = is_written(world, group);
     if !is_stored && awaits_init(world, group) {
         group.membership().forget_leaders();
+        // Its call would fail, and ask for the option.
+        runbooks::adopt_require_init(world, caller);
     }
-    if is_stored || call_init(world, group, caller).await.is_some() {
+    let is_by_majority = group.placement().is_founded_by_majority;
+    let call = if is_by_majority { FoundingCall::InitNew } else { FoundingCall::Init };
+    if is_stored || call_init(world, group, caller, call).await.is_some() {
         group.placement().is_founded = true;
     }
 }
 
 /// Repeats `init` until the group exists.
 pub(super) async fn found(world: &'static World, group: &'static Incarnation, mut random: Random) {
-    let coordinator = world.server(*group.founders.first().expect("a group has a founder"));
+    let coordinators = coordinators(world, group);
+    let witnesses = || Vec::from_iter(coordinators.iter().map(|server| Witness::new(group, server.id)));
+    // `init_new` may found a group twice if one voter loses its reservation while another is down.
+    let is_by_majority = group.placement().is_founded_by_majority;
+    let _voters = if is_by_majority { witnesses() } else { Vec::new() };
     while awaits_init(world, group) {
         // Its volume may return, with the first entries of an earlier attempt.
-        if coordinator.state().unmounted.is_some() {
+        if coordinators.iter().any(|server| server.state().unmounted.is_some()) {
             sleep(Duration::from_secs(1)).await;
             continue;
         }
-        let witness = Witness::new(group, coordinator.id);
+        let witness = witnesses();
         let callers = [(); 2].map(|()| world.server(random.between(1..=world.scenario.hosts)));
         let has_second_caller = random.one_in(4);
         tokio::join!(try_to_found(world, group, callers[0]), async {
@@ -152,7 +198,7 @@ pub(super) async fn found(world: &'static World, group: &'static Incarnation, mu
         });
         if has_second_caller || awaits_init(world, group) {
             sleep(if awaits_init(world, group) { AFTERMATH } else { Duration::from_secs(1) }).await;
-            if has_entries(world, coordinator, group) {
+            if is_written(world, group) {
                 group.placement().is_founded = true;
             }
         }
@@ -173,7 +219,7 @@ pub(super) async fn repeat_init(
     }
     let _witness = Witness::new(group, holder.id);
     let changes = group.membership().changes_begun();
-    let is_founded_again = call_init(world, group, caller).await == Some(true);
+    let is_founded_again = call_init(world, group, caller, FoundingCall::Init).await == Some(true);
     if is_founded_again && changes == group.membership().changes_begun() {
         fail(Property::FoundedOnce, format!("{group} is founded again, although {} has it", holder.site));
     }

@@ -10,10 +10,11 @@ use super::world::World;
 use crate::environment::network::Death;
 use crate::kernel;
 use crate::oracle::Incarnation;
+use crate::random::mix;
 use crate::report::{self, Property, fail, note};
 
 /// Long enough for the hosts to meet, and for several questions of the replica and of `Partitions`.
-const VISIT: Duration = Duration::from_secs(8);
+pub(super) const VISIT: Duration = Duration::from_secs(8);
 
 /// Whether a stopped host has a replica of the group that it cannot lead alone, and that nobody had
 /// a reason to delete before the recovery.
@@ -28,6 +29,14 @@ pub(super) fn may_return(world: &World, server: &Server, group: &Incarnation) ->
     }
     let Some((_, replica)) = survey(world, server.id, &volume, group) else { return false };
     replica.state.last_index > 0 && replica.state.conf_state.voters.len() > 1 && replica.changes.is_empty()
+}
+
+/// Requires that a host which a recovery or a restore has left behind still has its entries.
+pub(super) fn check_is_kept(world: &World, group: &Incarnation, old: &Server) {
+    let image = old.volume().image();
+    if survey(world, old.id, &image, group).is_none_or(|(_, replica)| replica.state.last_index == 0) {
+        fail(Property::LeftBehindIsKept, format!("{} has deleted its replica of {group}", old.site));
+    }
 }
 
 /// Runs an old member twice beside the recovered one, while all other hosts are stopped: a majority
@@ -46,15 +55,19 @@ pub(super) async fn check_return(
     }
     group.history().set_stranded(old.id, true);
     group.placement().hosts.insert(old.id);
-    world.start_server(recovered);
+    let have_lacked_option = [recovered, old].map(|server| server.state().lacks_option);
     for _ in 0..2 {
-        world.restart(old);
-        sleep(VISIT).await;
-        if survey(world, old.id, &old.volume().image(), group).is_none_or(|(_, it)| it.state.last_index == 0)
-        {
-            fail(Property::LeftBehindIsKept, format!("{} has deleted its replica of {group}", old.site));
+        for server in [recovered, old] {
+            let may_switch = world.scenario.requires_init && server.has_own_volume();
+            if may_switch {
+                server.state().lacks_option = mix(kernel::schedule_hash(), server.id).is_multiple_of(3);
+            }
+            world.restart(server);
         }
+        sleep(VISIT).await;
+        check_is_kept(world, group, old);
     }
+    [recovered.state().lacks_option, old.state().lacks_option] = have_lacked_option;
     group.unplace(old.id);
     if let Some(process) = old.process() {
         process.call(process.delete_replica(group.group)).await;

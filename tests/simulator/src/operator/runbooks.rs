@@ -90,6 +90,15 @@ pub async fn retire_member(
     }
 }
 
+/// Restarts a host with `require_init`, if it lacks the option.
+pub fn adopt_require_init(world: &'static World, server: &'static Server) {
+    let has_lacked_option = std::mem::take(&mut server.state().lacks_option);
+    if has_lacked_option {
+        note(format_args!("{} gets `require_init` again", server.site));
+        world.restart(server);
+    }
+}
+
 /// Deletes a group on all hosts. Returns whether no mounted volume has it any more.
 pub async fn delete_everywhere(world: &'static World, group: &'static Incarnation) -> bool {
     note(format_args!("{group} is deleted everywhere"));

@@ -32,6 +32,8 @@ pub struct ServerState {
     /// Whether the groups of this machine have been told its present address.
     pub is_address_stored: bool,
     pub release: Release,
+    /// The next process starts without `require_init`, although the scenario has that option.
+    pub lacks_option: bool,
     /// The stage of the certificates that the next process starts with.
     pub rotation_stage: RotationStage,
     pub volume: SharedVolume,
@@ -59,6 +61,7 @@ impl Server {
             former_address: None,
             is_address_stored: true,
             release,
+            lacks_option: false,
             rotation_stage: RotationStage::default(),
             volume: share(Volume::empty()),
             unmounted: None,
@@ -77,6 +80,12 @@ impl Server {
     pub fn volume(&self) -> MutexGuard<'static, Volume> {
         let volume = self.state().volume;
         volume.lock()
+    }
+
+    /// Whether the machine's volume is mounted, and has no restored replica that waits for a leader.
+    pub fn has_own_volume(&self) -> bool {
+        let is_mounted = self.state().unmounted.is_none();
+        is_mounted && self.volume().impersonates.is_empty()
     }
 
     /// The process, if it is alive.

@@ -163,8 +163,12 @@ fn needs_operator(world: &World, server: &Server, group: &Incarnation) -> bool {
     if server.process().is_some_and(|process| is_left_behind(process, group)) {
         return true;
     }
-    if world.scenario.requires_init {
+    if world.do_all_require_init() {
         return false;
+    }
+    // Without a cluster id, a replica cannot tell its own group from another with that id.
+    if !world.scenario.requires_init && group.membership().was_removed_early(server.id) {
+        return true;
     }
     // A restored only voter disowns nobody of its earlier history.
     let has_one_voter = group.membership().newest().voters.len() == 1;

@@ -66,12 +66,29 @@ async fn ask(server: &'static Server) -> Result<AnsweringHost, SilentEndpoint> {
     }
 }
 
-async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
+/// The result of `seawall cluster status`, which must name each host that lacks `require_init`.
+pub(super) async fn ask_cluster(world: &'static World) -> Cluster {
     let asking: JoinSet<_> = world.servers.iter().map(ask).collect();
     let (hosts, silent): (Vec<_>, Vec<_>) = asking.join_all().await.into_iter().partition(Result::is_ok);
     let silent = silent.into_iter().filter_map(Result::err).collect();
     let cluster =
         Cluster::merge(hosts.into_iter().flatten().collect(), silent).expect("the hosts are one cluster");
+    let answering = world.processes().filter(|process| cluster.hosts.contains_key(&process.id()));
+    let (with_option, lacking): (Vec<_>, Vec<_>) = answering.partition(|process| process.boot.requires_init);
+    if !with_option.is_empty() {
+        let troubles = summarize(&cluster, None).troubles;
+        for process in lacking {
+            let expected = format!("host {} runs without", process.id());
+            if !troubles.iter().any(|trouble| trouble.text.starts_with(&expected)) {
+                fail(Property::HealthyVerdict, format!("{expected} `require_init`, but: {troubles:?}"));
+            }
+        }
+    }
+    cluster
+}
+
+async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
+    let cluster = ask_cluster(world).await;
     (summarize(&cluster, None).verdict == Verdict::Healthy).then_some(cluster)
 }
 

@@ -86,7 +86,14 @@ impl World {
     /// Decides where a new incarnation of a group is to run.
     pub(super) fn plan_group(&self, group: u64, random: &mut Random) -> &'static Incarnation {
         let founders = random.sample(1..=self.scenario.hosts, self.scenario.voters);
-        let incarnation = Incarnation::new(group, founders.into_iter().collect());
+        let incarnation = self.plan_group_on(group, founders.into_iter().collect());
+        let has_partitions = self.scenario.requires_init && self.scenario.uses_partitions;
+        incarnation.placement().is_founded_by_majority = has_partitions && random.one_in(2);
+        incarnation
+    }
+
+    pub(super) fn plan_group_on(&self, group: u64, founders: BTreeSet<u64>) -> &'static Incarnation {
+        let incarnation = Incarnation::new(group, founders);
         note(format_args!("{incarnation} is to be created on {:?}", incarnation.founders));
         self.groups.lock().insert(group, incarnation);
         incarnation
@@ -132,7 +139,7 @@ impl World {
             id: server.id,
             addresses,
             release: state.release,
-            requires_init: self.scenario.requires_init && !is_foreign,
+            requires_init: self.scenario.requires_init && !is_foreign && !state.lacks_option,
             has_snapshots_on_demand: self.scenario.has_on_demand()
                 && (self.scenario.on_demand == OnDemand::Always || kernel::schedule_hash().is_multiple_of(2)),
             tls: self.scenario.has_tls.then(|| state.rotation_stage.tls_of(server.id)),
@@ -232,6 +239,11 @@ impl World {
         self.servers.iter().all(|server| server.state().release.old_protocol.is_none())
     }
 
+    /// Whether every host has had `require_init` so far.
+    pub(super) fn do_all_require_init(&self) -> bool {
+        self.scenario.requires_init && !self.has_begun(|action| action == Action::DropRequireInit)
+    }
+
     /// Whether the guide's promises about lost directories apply to all groups of a host.
     pub(super) fn may_lose_data(&self, server: &Server) -> bool {
         let is_mounted = server.state().unmounted.is_none();
@@ -251,7 +263,8 @@ impl World {
     /// Whether a host may start on a backup or a copy, or call `create` on an empty volume.
     pub(super) fn may_impersonate(&self, server: &Server) -> bool {
         if self.scenario.requires_init {
-            self.may_lose_data(server)
+            let lacks_option = server.state().lacks_option;
+            !lacks_option && self.may_lose_data(server)
         } else {
             self.may_pass_for_original(server)
         }

@@ -33,7 +33,9 @@ pub struct Placement {
     pub is_founded: bool,
     /// Whether a call of `init` has promised that every founder has the group.
     pub has_init_finished: bool,
-    /// The number of calls of `init` that have begun.
+    /// Whether `Partitions::init_new` founds the group.
+    pub is_founded_by_majority: bool,
+    /// The number of calls of `init` that have begun, and have not said that they founded nothing.
     pub init_calls: u64,
     /// The hosts that keep their data while a call of `init` may be at work. If every host that it
     /// asks had lost the group, no system could tell that the group exists.

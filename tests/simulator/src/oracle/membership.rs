@@ -103,6 +103,8 @@ pub struct Membership {
     succeeded: BTreeMap<u64, Change>,
     /// By member, when its last removal was confirmed.
     removed_at: BTreeMap<u64, Duration>,
+    /// The members whose removal was requested before the group was established.
+    removed_early: BTreeSet<u64>,
     /// By member, since when its own status names it, and no other, as diverged.
     named_at: BTreeMap<u64, Duration>,
     /// By term.
@@ -213,6 +215,16 @@ impl Membership {
         self.changes_begun += 1;
         self.confirmed = None;
         self.undecided.push(change);
+        if let Change::Remove(member) = change
+            && !self.is_established
+        {
+            self.removed_early.insert(member);
+        }
+    }
+
+    /// Whether a member may have left before it had its group's cluster id.
+    pub fn was_removed_early(&self, member: u64) -> bool {
+        self.removed_early.contains(&member)
     }
 
     /// Records the success of a change, which was number `count` among those begun.

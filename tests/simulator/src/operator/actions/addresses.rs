@@ -115,8 +115,10 @@ impl Step {
         // Without a name, neither an empty directory nor an only voter can tell which cluster is
         // its own.
         let is_alone = |group: &&Incarnation| group.membership().newest().voters.len() == 1;
+        let may_lack_option =
+            !world.scenario.requires_init || world.plans(|action| action == Action::DropRequireInit);
         let is_exposed = world.plans(Action::starts_empty_replicas)
-            || (!world.scenario.requires_init && world.groups_on(victim).iter().any(is_alone));
+            || (may_lack_option && world.groups_on(victim).iter().any(is_alone));
         let is_safe = world.scenario.has_cluster_name || !is_exposed;
         let is_first = world.foreign.iter().all(|server| server.process().is_none());
         (is_safe

@@ -1,113 +1,213 @@
 //! Restores a majority of every group from backups, on purpose.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use seawall::raft::lost_quorum::Replica;
 use tokio::time::sleep;
 
 use super::Step;
+use crate::application::{CommandKind, clients};
 use crate::environment::Volume;
 use crate::environment::network::Death;
 use crate::operator::founding::awaits_init;
-use crate::operator::runbooks::{recover_restored, survey};
+use crate::operator::runbooks::{recover_restored, survey, uncommitted_commands};
 use crate::operator::server::{Server, share};
-use crate::operator::world::World;
+use crate::operator::world::{World, with_replica};
 use crate::oracle::Incarnation;
 use crate::report;
 
-/// The hosts that keep their directories return after at most this time.
-const ELECTION: Duration = Duration::from_secs(10);
+/// A backup of each host.
+pub(super) struct Backups {
+    volumes: BTreeMap<u64, Volume>,
+    /// The oracle can follow a restore only while `Step::changes` stays as it is here.
+    changes: BTreeMap<usize, u64>,
+}
 
-/// The last index of a group in the backups, which are ordered by host. `None` unless all members
-/// have the same committed log, because the oracle could not tell where the group continues.
-fn common_index(world: &World, group: &Incarnation, backups: &[Volume]) -> Option<u64> {
-    let members = group.membership().newest().clone();
-    let mut indexes = BTreeSet::new();
-    for id in members.members() {
-        let (_, replica) = survey(world, id, &backups[id as usize - 1], group)?;
-        let has_same_voters =
-            replica.members.voters.iter().copied().collect::<BTreeSet<_>>() == members.voters;
-        has_same_voters.then_some(())?;
-        indexes.extend([replica.state.commit, replica.state.last_index]);
+/// The backup from which a group continues.
+pub(super) struct Continuation {
+    pub(super) group: &'static Incarnation,
+    host: u64,
+    /// The index up to which that backup has the group's history.
+    index: u64,
+}
+
+/// The hosts whose volumes are replaced, and the history that each group then has.
+pub(super) struct Restore {
+    pub(super) restored: Vec<&'static Server>,
+    /// The host that keeps its directory.
+    pub(super) original: Option<&'static Server>,
+    pub(super) continuations: Vec<Continuation>,
+}
+
+impl Backups {
+    /// Picks the most advanced voter, as `seawall recover` does. Returns `None` if the oracle could
+    /// not tell where the group continues.
+    fn continuation(
+        &self,
+        world: &World,
+        group: &'static Incarnation,
+        restored: &[&Server],
+    ) -> Option<Continuation> {
+        let members = group.membership().newest().clone();
+        let mut replicas = BTreeMap::<u64, Replica>::new();
+        for server in restored.iter().filter(|server| members.has(server.id)) {
+            let (_, replica) = survey(world, server.id, &self.volumes[&server.id], group)?;
+            let as_set = |ids: &[u64]| BTreeSet::from_iter(ids.iter().copied());
+            let has_same_members = as_set(&replica.members.voters) == members.voters
+                && as_set(&replica.members.learners) == members.learners;
+            if !has_same_members || replica.state.last_index < replica.state.conf_state_index {
+                return None;
+            }
+            replicas.insert(server.id, replica);
+        }
+        let voters = replicas.iter().filter(|(id, _)| members.voters.contains(id));
+        let (&host, best) = voters.max_by_key(|(_, replica)| (replica.progress(), replica.state.commit))?;
+        let is_contained = |other: &Replica| match world.scenario.requires_init {
+            true => other.progress() <= best.progress(),
+            // These hosts elect any of them.
+            false => other.progress() == best.progress() && other.state.commit == best.state.last_index,
+        };
+        if !replicas.values().all(is_contained) {
+            return None;
+        }
+        if replicas.values().any(|other| other.progress() != best.progress()) {
+            report::reached("unequal backups are restored");
+        }
+        let uncommitted = uncommitted_commands(world, host, &self.volumes[&host], best);
+        let index = group.history().common_index(best.state.commit, &uncommitted);
+        Some(Continuation { group, host, index })
     }
-    indexes.first().copied().filter(|_| indexes.len() == 1)
+}
+
+impl Restore {
+    /// Runs `seawall recover --restored` with all voters, on stopped hosts.
+    pub(super) fn recover(&self, world: &World) {
+        for Continuation { group, host, .. } in &self.continuations {
+            let voters = group.membership().newest().voters.clone();
+            recover_restored(world, world.server(*host), group, &voters);
+        }
+    }
 }
 
 impl Step {
     fn may_restore_cluster(&self) -> bool {
         let world = self.world;
         let is_ordinary = |server: &Server| {
-            let is_honest = server.volume().impersonates.is_empty();
             let has_bit_rot = server.volume().has_bit_rot;
-            is_honest && !has_bit_rot && world.may_lose_data(server)
+            !has_bit_rot && world.may_lose_data(server)
         };
         let is_settled = |group: &Incarnation| {
             let is_poisoned = group.placement().is_poisoned;
             let is_changing = group.membership().has_undecided_change();
-            !is_poisoned
-                && !is_changing
-                && !awaits_init(world, group)
-                && !group.is_retired()
-                && group.history().forks() == 0
+            !is_poisoned && !is_changing && !awaits_init(world, group) && !group.is_retired()
         };
         world.servers.iter().all(is_ordinary)
             && world.groups().into_iter().all(is_settled)
             && world.clones.lock().is_empty()
     }
 
-    pub(super) async fn restore_majority(&mut self) -> Option<()> {
+    /// Whether each host has only replicas of the present histories, and none that is restored.
+    fn have_all_own_volumes(&self) -> bool {
+        let groups = self.world.groups();
+        let is_stranded = |id| groups.iter().any(|group| group.history().is_stranded(id));
+        self.world.servers.iter().all(|server| server.has_own_volume() && !is_stranded(server.id))
+    }
+
+    pub(super) async fn back_up_cluster(&mut self) -> Option<Backups> {
         let world = self.world;
-        self.may_restore_cluster().then_some(())?;
+        if !self.may_restore_cluster() || !self.have_all_own_volumes() {
+            return None;
+        }
         let changes = self.changes();
-        let mut backups = Vec::new();
-        for server in &world.servers {
-            backups.push(self.back_up(server).await?);
+        let is_in_use = world.scenario.requires_init && self.random.one_in(2);
+        let mut volumes = BTreeMap::new();
+        for server in self.random.sample(&world.servers, usize::MAX) {
+            volumes.insert(server.id, self.back_up(server).await?);
+            if is_in_use {
+                self.write_to_any_group().await;
+            }
+        }
+        if !self.have_all_own_volumes() {
+            return None;
+        }
+        Some(Backups { volumes, changes })
+    }
+
+    pub(super) async fn write_to_any_group(&mut self) -> Option<()> {
+        let group = self.world.pick_group(&mut self.random)?;
+        let process = self.world.pick_member(group, &mut self.random)?;
+        let proposing = |handle| async move { drop(clients::propose(&handle, CommandKind::Plain, 0).await) };
+        with_replica(process, group, proposing).await
+    }
+
+    /// Stops all hosts, and gives all of them, or all but one, a copy of their backups.
+    pub(super) fn restore_cluster(&mut self, backups: &mut Backups) -> Option<Restore> {
+        let world = self.world;
+        if !self.may_restore_cluster() || backups.changes != self.changes() {
+            return None;
         }
         let groups = world.groups();
-        let indexes: Vec<u64> =
-            groups.iter().map(|group| common_index(world, group, &backups)).collect::<Option<_>>()?;
-        sleep(self.random.millis(100..=10_000)).await;
-        (self.may_restore_cluster() && changes == self.changes()).then_some(())?;
+        let candidate = self.pick_server();
+        let is_spare =
+            |group: &&Incarnation| group.membership().newest().has_majority(|id| id != candidate.id);
+        // A host that an earlier restore has recovered would be a second one that may lead.
+        let may_stay = candidate.has_own_volume() && groups.iter().all(is_spare);
+        let original = if may_stay && !self.random.one_in(4) { Some(candidate) } else { None };
+        let is_restored = |server: &&Server| original.is_none_or(|other| other.id != server.id);
+        let restored: Vec<_> = world.servers.iter().filter(is_restored).collect();
+        let continuations: Vec<_> = groups
+            .iter()
+            .map(|group| backups.continuation(world, group, &restored))
+            .collect::<Option<_>>()?;
 
-        let left_out = Some(self.pick_server()).filter(|server| {
-            groups.iter().all(|group| group.membership().newest().has_majority(|id| id != server.id))
-        });
-        self.begin(format_args!("all hosts but {:?}", left_out.map(|server| server.id)));
+        self.begin(format_args!("all hosts but {:?}", original.map(|server| server.id)));
         report::reached("a majority is restored");
+        if world.forks() > 0 {
+            report::reached("a majority is restored after an earlier fork");
+        }
         world.servers.iter().for_each(|server| server.stop(Death::PowerFailure));
         world.discard_copies();
-        for (group, index) in groups.iter().zip(indexes) {
-            group.history().fork(index, 0, left_out.iter().map(|server| server.id).collect());
-            left_out.inspect(|server| group.history().set_may_precede_fork(server.id));
+        for Continuation { group, index, .. } in &continuations {
+            group.history().fork(*index, 0, original.iter().map(|server| server.id).collect());
+            original.inspect(|server| group.history().set_may_precede_fork(server.id));
             let configuration = group.membership().newest().clone();
             group.membership().rewind(configuration);
         }
-        let is_restored = |server: &Server| left_out.is_none_or(|other| other.id != server.id);
-        for (server, mut volume) in world.servers.iter().zip(backups).filter(|(it, _)| is_restored(it)) {
+        backups.changes = self.changes();
+        for server in &restored {
+            let mut volume = backups.volumes[&server.id].image();
+            volume.renumber_files();
             volume.impersonates = volume.incarnations.keys().copied().collect();
             server.swap_volume(share(volume));
+            server.state().lacks_option = false;
         }
-        for group in groups.iter().filter(|_| world.scenario.requires_init) {
-            let voters = group.membership().newest().voters.clone();
-            let restored = voters.iter().map(|id| world.server(*id)).filter(|server| is_restored(server));
-            recover_restored(
-                world,
-                self.random.choose(restored).expect("a majority is restored"),
-                group,
-                &voters,
-            );
-        }
-        // Such a host tells the first restored one of the others' former directories.
-        if let Some(survivor) = left_out.filter(|server| server.volume().incarnations.is_empty()) {
+        if original.is_some_and(|server| server.volume().incarnations.is_empty()) {
+            // Such a host tells the first restored one of the others' former directories.
             report::reached("a host without replicas survives a restore");
-            world.start_server(survivor);
         }
-        let longest_pause = self.random.one_of([1, 3000]);
-        for server in self.random.sample(world.servers.iter().filter(|it| is_restored(it)), usize::MAX) {
-            world.start_server(server);
-            sleep(self.random.millis(1..=longest_pause)).await;
+        Some(Restore { restored, original, continuations })
+    }
+
+    /// Starts all hosts in a random order, at once or one by one.
+    pub(super) async fn start_in_any_order(&mut self) {
+        let longest_pause = self.random.one_of([1, 3000, 10_000]);
+        for server in self.random.sample(&self.world.servers, usize::MAX) {
+            self.world.start_server(server);
+            sleep(self.random.millis(longest_pause / 10..=longest_pause).max(Duration::from_millis(1))).await;
         }
-        sleep(ELECTION.mul_f64(self.random.between(0..=100) as f64 / 100.0)).await;
-        left_out.map(|server| world.start_server(server))
+    }
+
+    pub(super) async fn restore_majority(&mut self) -> Option<()> {
+        let mut backups = self.back_up_cluster().await?;
+        for _ in 0..self.random.one_of([1, 1, 2]) {
+            sleep(self.random.millis(100..=10_000)).await;
+            let restore = self.restore_cluster(&mut backups)?;
+            if self.world.scenario.requires_init {
+                restore.recover(self.world);
+            }
+            self.start_in_any_order().await;
+        }
+        Some(())
     }
 }

@@ -101,6 +101,8 @@ pub enum Action {
     Upgrade,
     RollBackLibrary,
     RollBackApplication,
+    /// Restarts a host without `require_init`, and later with it.
+    DropRequireInit,
     /// Rotates a running host's key, as `seawall cluster rotate-key` does.
     Reencrypt,
 
@@ -109,7 +111,7 @@ pub enum Action {
     Backup,
     RestoreBackup,
     RollBackImage,
-    /// Restores all hosts, or all but one, from backups.
+    /// Restores all hosts, or all but one, from backups, and perhaps does so again.
     RestoreMajority,
     CloneHost,
 
@@ -170,12 +172,18 @@ pub enum Action {
     DrillCorruptLeader,
     /// Recovers a group on a member that lags, and lets the old members return.
     DrillLostQuorum,
+    /// Recovers one member, although the others continue without it.
+    DrillMistakenRecovery,
+    /// Like `RestoreMajority`, and the hosts may run before the recovery, one without the option.
+    DrillRestore,
     /// Offers five times the commands that the state machines can apply.
     DrillOverload,
     /// Replaces a voter, perhaps by two hosts at once.
     DrillReplacement,
     /// Starts a host whose log does not open.
     DrillRebuild,
+    /// Founds a group on empty hosts by two calls that name different voters.
+    DrillRivalInits,
 }
 
 impl fmt::Display for Action {
@@ -291,6 +299,7 @@ impl Action {
             Action::Upgrade => step.upgrade().await,
             Action::RollBackLibrary => step.roll_back_library().await,
             Action::RollBackApplication => step.roll_back_application().await,
+            Action::DropRequireInit => step.drop_require_init().await,
             Action::ReplaceDisk => step.replace_disk().await,
             Action::MissingVolume => step.missing_volume().await,
             Action::Backup => step.backup().await.map(drop),
@@ -318,6 +327,9 @@ impl Action {
             Action::DrillReplacement => step.drill_replacement().await,
             Action::DrillNewPartition => step.drill_new_partition().await,
             Action::DrillLostQuorum => step.drill_lost_quorum().await,
+            Action::DrillMistakenRecovery => step.drill_mistaken_recovery().await,
+            Action::DrillRestore => step.drill_restore().await,
+            Action::DrillRivalInits => step.drill_rival_inits().await,
             Action::DrillOverload => step.drill_overload().await,
             Action::DrillFullFollower => step.drill_full_follower().await,
             Action::DrillStalledReceiver => step.drill_stalled_receiver().await,

@@ -8,6 +8,7 @@ use super::{Step, remount};
 use crate::application::clients::expect_apply_time;
 use crate::environment::network::{self, Death};
 use crate::kernel;
+use crate::operator::runbooks;
 use crate::operator::server::Server;
 use crate::report::note;
 use crate::scenario::Release;
@@ -144,6 +145,20 @@ impl Step {
         server.stop(Death::Kill);
         server.state().release.old_protocol = Some(old_protocol);
         self.return_later(server).await
+    }
+
+    pub(super) async fn drop_require_init(&mut self) -> Option<()> {
+        let world = self.world;
+        let server = self.pick_server();
+        if !world.scenario.requires_init || !server.has_own_volume() {
+            return None;
+        }
+        self.begin(server.site);
+        server.state().lacks_option = true;
+        world.restart(server);
+        self.fault_lasts().await;
+        runbooks::adopt_require_init(world, server);
+        Some(())
     }
 
     pub(super) async fn roll_back_application(&mut self) -> Option<()> {

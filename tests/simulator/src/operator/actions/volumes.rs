@@ -151,7 +151,7 @@ impl Step {
     }
 
     /// Gives an image what shows its host that it is not the original.
-    fn turn_into_copy(&mut self, image: &mut Volume) {
+    pub(super) fn turn_into_copy(&mut self, image: &mut Volume) {
         let has_fingerprint = image.disk.contents("replica/fingerprint").is_some();
         if has_fingerprint && !self.random.one_in(4) {
             report::reached("a host starts on a copy of its files");
@@ -246,7 +246,7 @@ impl Step {
         };
         let may_be_image =
             world.may_pass_for_original(server) && world.groups_on(server).iter().all(has_peers);
-        let may_be_copy = world.scenario.requires_init && world.may_lose_data(server);
+        let may_be_copy = world.scenario.requires_init && world.may_impersonate(server);
         (may_be_image || may_be_copy).then(|| self.begin(server.site))?;
         let mut volume = server.volume().image();
         if !may_be_image || self.random.one_in(2) {

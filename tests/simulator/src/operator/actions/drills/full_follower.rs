@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::super::Step;
-use crate::application::clients::{expect_full_disks, flood};
+use crate::application::clients::{expect_free_disks, expect_full_disks, flood};
 use crate::application::stream_clients;
 use crate::kernel;
 use crate::operator::assessment::observe;
@@ -50,7 +50,7 @@ impl Step {
         sleep(self.random.millis(1..=10_000)).await;
         // Only protocol 5 tells a follower of a trim that leaves its next entry.
         let kept =
-            if scenario.requires_init { self.random.between(0..=scenario.segment_size / 8) } else { 0 };
+            if world.do_all_require_init() { self.random.between(0..=scenario.segment_size / 8) } else { 0 };
         let request = TrimRequest::KeepBytes(kept);
         let trimming = with_replica(leader, stream, move |handle| async move {
             stream_clients::trim(&handle.within(Duration::from_secs(60)), request).await
@@ -76,6 +76,7 @@ impl Step {
             sleep(POLL).await;
         }
         server.volume().disk.set_space(None);
+        expect_free_disks();
         Some(())
     }
 }

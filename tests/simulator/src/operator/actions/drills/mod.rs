@@ -8,9 +8,12 @@ mod corruption;
 mod former_only_voter;
 mod full_follower;
 mod lost_quorum;
+mod mistaken_recovery;
 mod new_partition;
 mod overload;
 mod replacement;
+mod restore;
+mod rival_inits;
 mod stalled_receiver;
 
 use std::collections::BTreeSet;

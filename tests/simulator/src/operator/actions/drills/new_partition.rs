@@ -37,10 +37,12 @@ impl Step {
         let can_spare_host =
             scenario.hosts > scenario.voters as u64 || (scenario.hosts >= 3 && scenario.voters >= 3);
         // A host with an earlier history may be refused by the others until an operator resets it.
-        if !scenario.requires_init || !scenario.uses_partitions || !can_spare_host || world.forks() > 0 {
+        if !world.do_all_require_init() || !scenario.uses_partitions || !can_spare_host || world.forks() > 0 {
             return None;
         }
         let group = world.plan_group(world.groups().len() as u64 + 1, &mut self.random);
+        // The faults spare the hosts that are up, so all their replicas are registered.
+        group.placement().is_founded_by_majority = false;
         let is_spare = |id: &u64| group.founders.len() >= 3 || !group.founders.contains(id);
         let down = world.server(self.random.choose((1..=scenario.hosts).filter(is_spare))?);
         self.begin(format_args!("{group}, without {}", down.site));
