@@ -16,6 +16,7 @@ use crate::network::InitQuestion;
 use crate::util::deadline::after;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::init::{InitAnswer, InitRequest};
+use crate::wire::protocol::Protocol;
 use crate::wire::stamp::ReplicaId;
 
 /// The ticks that the other hosts get for each step.
@@ -27,8 +28,11 @@ pub(super) async fn coordinate(host: &InitResponder, founding: &InitCall, call: 
         let ready = inspect(host, founding).await?;
         let replicas = reserve(host, founding, &ready).await?;
         let voters = founding.voters.iter().copied().collect();
-        write(host, founding.group, FirstEntries { cluster_id: ClusterId::for_call(call), voters, replicas })
-            .await
+        let cluster_id = match host.network().context().settings.max_protocol.includes(Protocol::V6) {
+            true => ClusterId::for_call(call),
+            false => ClusterId::random(),
+        };
+        write(host, founding.group, FirstEntries { cluster_id, voters, replicas }).await
     };
     steps.await.break_value().unwrap_or(InitAnswer::Founded)
 }

@@ -25,9 +25,11 @@
 //!    reach each other, at least one therefore sees the other.
 //! 5. A voter gives a reserved replica to another coordinator only if the first is neither busy nor
 //!    has the group, or has been retired. So of two foundings that share a voter, one is written.
-//! 6. The cluster id shows which call has founded the group, even if no answer reaches that call.
+//! 6. A call returns false only if the cluster id shows another call, or if the coordinator has
+//!    answered each of its requests without founding the group.
 
 mod coordinator;
+mod error;
 mod first_entries;
 mod group_poll;
 mod reservation;
@@ -39,6 +41,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use self::error::Unfinished;
 pub(crate) use self::first_entries::FIRST_ENTRIES;
 use self::group_poll::{GroupPoll, Holders};
 pub(crate) use self::responder::serve;
@@ -48,6 +51,7 @@ use crate::network::{InitQuestion, Network};
 use crate::util::deadline::after;
 use crate::util::random::random_id;
 use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
+use crate::wire::protocol::Protocol;
 
 /// The ticks after which a request that changes something is sent again.
 const INIT_RESEND_TICKS: u64 = 10;
@@ -73,7 +77,7 @@ impl InitCall {
 pub(crate) async fn init(network: &Network, founding: &InitCall, timeout: Duration) -> Result<bool, Error> {
     let group = founding.group;
     let deadline = after(timeout);
-    let undecided = |why| Error::Undecided { group, why };
+    let undecided = |why: Unfinished| Error::Undecided { group, why: why.to_string() };
     check_arguments(network, founding)?;
     let is_founded = match Survey::of_caller(network, founding).run(deadline).await {
         SurveyResult::Unknown { ready } => {
@@ -118,66 +122,68 @@ async fn ask_coordinator(
     founding: &InitCall,
     coordinator: u64,
     deadline: Instant,
-) -> Result<bool, String> {
+) -> Result<bool, Unfinished> {
     let settings = &network.context().settings;
     let request =
         InitRequest::Found { voters: founding.voters.iter().copied().collect(), scope: founding.scope };
     let mut question = InitQuestion::new(network, founding.group, request);
     let mut poll = poll_all_hosts(network, founding.group);
     let any_cluster_id = |holders: &Holders| holders.values().find_map(|known| known.cluster_id);
-    let mut why = format!("host {coordinator}, which founds the group, has not answered");
+    let mut why = Unfinished::NoAnswer { coordinator };
+    // The requests that may have founded the group.
+    let mut unanswered: u64 = 0;
+    let mut does_id_show_call = true;
     while Instant::now() < deadline {
+        let protocol = network.versions(coordinator).map(|its| its.protocol);
+        does_id_show_call &= protocol.is_some_and(|protocol| protocol.includes(Protocol::V6));
         question.send_to(coordinator);
-        let resend_at = deadline.min(after(settings.ticks(INIT_RESEND_TICKS)));
-        let mut answer = question.next_answer(resend_at).await;
-        if let Some((_, InitAnswer::Busy)) = answer {
-            why = "another `init` of this group is under way".to_owned();
-            // That may be this call's earlier request. Two coordinators must not retry in step.
-            let pause = settings.ticks(1 + random_id() % 3);
-            answer = question.next_answer(deadline.min(after(pause))).await;
-        }
-        let cluster_id = match answer {
-            Some((_, InitAnswer::Founded)) => return Ok(true),
-            Some((_, InitAnswer::Failed(why))) => return Err(why),
-            Some((_, InitAnswer::Exists(KnownGroup { cluster_id: Some(id), .. }))) => Some(id),
-            // The coordinator may have founded the group, for any caller, and then stopped.
-            Some((_, InitAnswer::Exists(_))) | None => {
-                let next_round = deadline.min(after(settings.tick));
-                poll.wait_for(next_round, |holders| any_cluster_id(holders).is_some()).await;
-                if !poll.holders().is_empty() {
-                    why =
-                        "the group exists, but no host has shown whether this call has founded it".to_owned();
+        unanswered += 1;
+        let mut resend_at = deadline.min(after(settings.ticks(INIT_RESEND_TICKS)));
+        while let Some((_, answer)) = question.next_answer(resend_at).await {
+            unanswered = unanswered.saturating_sub(1);
+            match answer {
+                InitAnswer::Founded => return Ok(true),
+                InitAnswer::Failed(why) => return Err(Unfinished::Failed(why)),
+                InitAnswer::Exists(KnownGroup { cluster_id: Some(id), .. }) if does_id_show_call => {
+                    return Ok(id.is_of_call(question.number()));
                 }
-                any_cluster_id(poll.holders())
+                InitAnswer::Exists(_) if unanswered == 0 => return Ok(false),
+                InitAnswer::Busy => {
+                    why = Unfinished::Busy;
+                    // That may be this call's earlier request. Two coordinators must not retry in step.
+                    resend_at = deadline.min(after(settings.ticks(1 + random_id() % 3)));
+                }
+                _ => {}
             }
-            Some(_) => None,
-        };
-        if let Some(cluster_id) = cluster_id {
-            return Ok(cluster_id.is_of_call(question.number()));
+        }
+        // The coordinator may have founded the group, for any caller, and then stopped.
+        let next_round = deadline.min(after(settings.tick));
+        poll.wait_for(next_round, |holders| any_cluster_id(holders).is_some()).await;
+        match any_cluster_id(poll.holders()) {
+            Some(id) if does_id_show_call => return Ok(id.is_of_call(question.number())),
+            _ if poll.holders().is_empty() => {}
+            _ if unanswered == 0 => return Ok(false),
+            _ => why = Unfinished::UnknownFounder,
         }
     }
     Err(why)
 }
 
 /// Waits until the voters have the group, so that any one of them may fail afterwards.
-async fn await_replicas(network: &Network, founding: &InitCall, deadline: Instant) -> Result<(), String> {
+async fn await_replicas(network: &Network, founding: &InitCall, deadline: Instant) -> Result<(), Unfinished> {
     let mut poll = GroupPoll::new(network, founding.group, founding.voters.iter().copied());
     if poll.wait_for(deadline, |holders| holders.len() >= founding.needed_voters()).await {
         return Ok(());
     }
-    let lacking: BTreeSet<_> = founding.voters.iter().filter(|id| !poll.holders().contains_key(id)).collect();
-    Err(format!("the group is founded, but the hosts {lacking:?} have not received it yet"))
+    let lacking = founding.voters.iter().copied().filter(|id| !poll.holders().contains_key(id)).collect();
+    Err(Unfinished::NotReceived { lacking })
 }
 
 /// Waits for the end of another call's founding, which never comes if its voters are lost.
-async fn await_first_leader(network: &Network, group: u64, deadline: Instant) -> Result<(), String> {
+async fn await_first_leader(network: &Network, group: u64, deadline: Instant) -> Result<(), Unfinished> {
     let mut poll = poll_all_hosts(network, group);
     if poll.wait_for(deadline, |holders| holders.values().any(|known| !known.awaits_first_leader)).await {
         return Ok(());
     }
-    Err(format!(
-        "the group is founded on the hosts {:?}, but has not elected its first leader: start its other voters. \
-         If they have lost their directories, `seawall cluster status` says what to do",
-        Vec::from_iter(poll.holders().keys())
-    ))
+    Err(Unfinished::NoFirstLeader { holders: poll.holders().keys().copied().collect() })
 }

@@ -155,7 +155,24 @@ async fn calls_that_share_only_one_voter_found_one_group() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_knows_its_own_group_although_the_answer_is_lost() {
-    let cluster = waiting(3).await;
+    assert!(init_with_lost_answer(waiting(3).await).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_coordinator_speaks_protocol_5_never_disowns_its_own_group() {
+    let mut cluster = planned(3);
+    cluster.options =
+        Box::new(|id| HostOptions::new().require_init(true).max_protocol(if id == 1 { 5 } else { 6 }));
+    for id in 1..=3 {
+        cluster.start(id, SimDisk::new(), How::Open).await;
+    }
+    let error = init_with_lost_answer(cluster).await.unwrap_err();
+    assert!(matches!(error, Error::Undecided { .. }), "{error}");
+    assert!(error.to_string().contains("whether this call has founded it"), "{error}");
+}
+
+/// Calls `init` on host 3, which is cut off while host 1 founds the group and answers.
+async fn init_with_lost_answer(cluster: Cluster) -> Result<bool, Error> {
     let caller = crate::cluster::address(3);
     cluster.mesh.set_latency(&crate::cluster::address(2), Duration::from_millis(20));
     let log = cluster.servers[&1].host.log().unwrap();
@@ -171,7 +188,7 @@ async fn a_call_knows_its_own_group_although_the_answer_is_lost() {
         cluster.mesh.heal();
     };
     let (result, ()) = tokio::join!(cluster.servers[&3].host.init(GROUP, 1..=3), losing);
-    assert!(result.unwrap());
+    result
 }
 
 #[tokio::test(start_paused = true)]
@@ -372,6 +389,8 @@ async fn hosts_of_protocol_5_take_part_in_a_founding() {
             hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
         }
         assert!(hosts[1].0.init(GROUP, 1..=3).await.unwrap());
+        let results = tokio::join!(hosts[1].0.init(GROUP + 2, 1..=3), hosts[2].0.init(GROUP + 2, 1..=3));
+        assert!(results.0.unwrap() != results.1.unwrap());
         assert!(hosts[1].1.init_new(GROUP + 1, 1..=3).await.unwrap());
         assert!(!hosts[2].1.init_new(GROUP + 1, 1..=3).await.unwrap());
     }
