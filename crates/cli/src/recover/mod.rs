@@ -4,7 +4,7 @@ mod apply;
 mod args;
 mod choose_replica;
 mod print;
-#[cfg(feature = "cluster")]
+mod replica_origins;
 mod restored_voters;
 
 use std::collections::BTreeSet;
@@ -32,7 +32,6 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for group in chosen(args, &surveys) {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
-    #[cfg(feature = "cluster")]
     restored_voters::check(args, &decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {

@@ -1,38 +1,42 @@
 //! Refuses a `--restored` recovery after which the voters could not elect the recovered replica.
-//!
-//! On hosts of `seawall-replica`, an original replica votes only for originals, and a restored one
-//! only for restored ones.
 
-use seawall_replica::admin::original_groups;
+use std::collections::BTreeMap;
 
 use super::args::Args;
 use super::choose_replica::{Decision, Outcome};
+use super::replica_origins::{Origin, Origins};
 use crate::failure::Failure;
 use crate::repair::log_and_undo_dirs::open;
 
 pub(super) fn check(args: &Args, decisions: &[Decision<'_>]) -> Result<(), Failure> {
-    if !args.restored {
+    // A sole voter needs no vote, and is what the refusal advises.
+    if !args.restored || args.voters.len() == 1 {
         return Ok(());
     }
-    let mut originals_by_dir = Vec::new();
+    let mut origins_by_dir = Vec::new();
     for dir in &args.dirs {
-        originals_by_dir.push(original_groups(&*open(dir)?).map_err(|e| Failure::Undone(e.to_string()))?);
+        let unreadable = |e| Failure::Undone(format!("cannot read {}: {e}", dir.join("replica").display()));
+        origins_by_dir.push(Origins::read(&*open(dir)?).map_err(unreadable)?);
     }
     for Decision { group, replicas, outcome, .. } in decisions {
         let Outcome::Recover { recovery, .. } = outcome else { continue };
-        let voters = &recovery.after().voters;
-        let is_original = |dir: usize| originals_by_dir.get(dir).is_some_and(|groups| groups.contains(group));
-        let nodes =
-            replicas.iter().filter(|found| is_original(found.dir)).filter_map(|found| found.replica.node);
-        let originals: Vec<u64> = nodes.filter(|node| voters.contains(node)).collect();
-        let node = recovery.node();
+        let mut origins = BTreeMap::new();
+        for found in replicas {
+            if let (Some(node), Some(of_dir)) = (found.replica.node, origins_by_dir.get(found.dir)) {
+                origins.insert(node, of_dir.of(*group));
+            }
+        }
         // The directories that were not given count as restored, as the flag says.
-        let electors =
-            if originals.contains(&node) { originals.len() } else { voters.len() - originals.len() };
-        if 2 * electors <= voters.len() {
+        let origin_of = |node: u64| origins.get(&node).copied().unwrap_or(Origin::Restored);
+        let node = recovery.node();
+        let electors = if origin_of(node) == Origin::Original { Origin::Original } else { Origin::Restored };
+        let mut refusing = recovery.after().voters.clone();
+        refusing.retain(|voter| *voter != node && origin_of(*voter) != electors);
+        refusing.sort_unstable();
+        if 2 * refusing.len() >= recovery.after().voters.len() {
             return Err(Failure::Undone(format!(
-                "group {group}: nodes {originals:?} have their original directories, and original and restored \
-                 replicas do not vote for each other, so node {node} would not be elected. If a majority of the \
+                "group {group}: nodes {refusing:?} would not elect node {node}. Original and restored replicas do \
+                 not vote for each other, and one that has lost data votes for neither. If a majority of the \
                  voters has its original directories, start them without a recovery. Otherwise recover with \
                  `--voters {node}`, start the other hosts on empty directories, and run `seawall cluster replicate`"
             )));

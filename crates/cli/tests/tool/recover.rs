@@ -348,3 +348,44 @@ fn a_directory_that_names_no_node_is_given_one() {
     assert_eq!(status, Some(0), "{said}");
     assert_eq!(state(dir.path(), 7).conf_state.voters, [2]);
 }
+
+/// Gives a directory the files of a `seawall-replica` host whose replica of group 7 has this origin.
+fn set_origin(dir: &TempDir, origin: u8) {
+    let write = |name: &str, head: &[u8], numbers: &[u64], tail: &[u8]| {
+        let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
+        let mut bytes = [head, &numbers, tail].concat();
+        bytes.extend(seawall::format::crc32(&bytes).to_le_bytes());
+        std::fs::write(dir.path().join("replica").join(name), bytes).unwrap();
+    };
+    std::fs::create_dir_all(dir.path().join("replica")).unwrap();
+    write("identity", b"seawallR\x01", &[1, 1, 10, 11, 0, 0], &[]);
+    write("incarnations", b"seawallI\x01", &[11, 5, 1, 100, 0, 0, 1, 7, 3, 9, 4], &[origin, 0]);
+}
+
+#[test]
+fn a_restore_is_refused_unless_a_majority_can_elect_the_recovered_replica() {
+    const ORIGINAL: u8 = 1;
+    const RESTORED: u8 = 2;
+    const ROLLED_BACK: u8 = 3;
+    // Node 1 is the most advanced.
+    let dirs = [1, 2, 3].map(|id| node(id, &[(7, &[1, 2, 3])], 20 - id, 2));
+    let paths = dirs.each_ref().map(at);
+    let recover = |voters| {
+        let flags = ["--group", "7", "--restored", "--voters", voters];
+        seawall(&[&["recover", &paths[0], &paths[1], &paths[2]], &flags[..]].concat())
+    };
+    for (origins, is_elected) in [
+        ([ORIGINAL, RESTORED, RESTORED], false),
+        ([RESTORED, ORIGINAL, ROLLED_BACK], false),
+        ([ORIGINAL, ORIGINAL, RESTORED], true),
+        ([ROLLED_BACK, RESTORED, ORIGINAL], true),
+    ] {
+        dirs.iter().zip(origins).for_each(|(dir, origin)| set_origin(dir, origin));
+        let output = recover("1,2,3");
+        assert_eq!(output.status.code(), Some(if is_elected { 0 } else { 2 }), "{origins:?}");
+        assert_eq!(text(&output).contains("recover with `--voters 1`"), !is_elected, "{}", text(&output));
+        assert!(recover("1").status.success());
+    }
+    std::fs::write(dirs[1].path().join("replica/truncated"), "").unwrap();
+    assert!(text(&recover("1,2,3")).contains("nodes [2, 3] would not elect node 1"));
+}

@@ -1,17 +1,14 @@
 //! The admin calls that work on a host's whole log: backups and key rotation.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::io::Disk;
 use seawall::raft::{GroupStorage, RaftLog};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::api::running_host::RunningHost;
 use crate::error::Error;
-use crate::identity::registered_groups;
 
 const MAX_BACKUP_NAME: usize = 64;
 
@@ -92,15 +89,6 @@ pub fn check_restorable(log: &RaftLog) -> Result<(), Error> {
          If you have just turned that option off, retry when the host has saved its snapshots",
         storage.id()
     )))
-}
-
-/// The groups of which a stopped host's directory has the original replica, and not a restored or
-/// copied one. There are none in the log of another kind of program.
-///
-/// # Errors
-/// [`Error::Invalid`] if a file in `replica/` cannot be read.
-pub fn original_groups(disk: &dyn Disk) -> Result<BTreeSet<u64>, Error> {
-    registered_groups(disk).map_err(Error::invalid)
 }
 
 pub(super) async fn back_up(

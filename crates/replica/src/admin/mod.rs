@@ -31,7 +31,7 @@ pub(crate) mod server;
 pub use self::calls::call_directly;
 pub use self::client::{AdminClient, AdminError};
 pub use self::describe::{EntryDescription, describe_conf_change, describe_entry};
-pub use self::maintenance::{HostBackup, KeyRotation, check_restorable, original_groups};
+pub use self::maintenance::{HostBackup, KeyRotation, check_restorable};
 pub use self::message::{AdminCall, GroupDetail};
 #[cfg(feature = "test-hooks")]
 pub(crate) use self::message::{CallRequest, Greeting};

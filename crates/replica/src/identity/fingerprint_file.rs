@@ -36,31 +36,18 @@ pub(crate) struct CopyCheck {
     pub(crate) is_copy: bool,
 }
 
-fn present_fingerprint(disk: &dyn Disk) -> Result<Option<DirectoryFingerprint>, IdentityError> {
-    DirectoryFingerprint::of(disk)
-        .map_err(|source| IdentityError::Read { path: disk.path().display().to_string(), source })
-}
-
-/// A directory without the file is taken for the original, and one with a corrupt file for a copy.
-fn differs(disk: &dyn Disk, stored: Option<FingerprintFile>, present: DirectoryFingerprint) -> bool {
-    match stored {
+/// Removes the identity file of a copy, and then records the directory's fingerprint. A directory
+/// without that file is taken for the original, and one with a corrupt file for a copy. Blocks.
+pub(crate) fn check_for_copy(disk: &dyn Disk) -> Result<CopyCheck, IdentityError> {
+    let unreadable = |source| IdentityError::Read { path: disk.path().display().to_string(), source };
+    let Some(present) = DirectoryFingerprint::of(disk).map_err(unreadable)? else {
+        return Ok(CopyCheck::default());
+    };
+    let stored: Option<FingerprintFile> = stored_file::read_unless_corrupt(disk)?;
+    let is_copy = match stored {
         Some(FingerprintFile(original)) => !original.matches(present),
         None => stored_file::is_corrupt::<FingerprintFile>(disk),
-    }
-}
-
-/// Like [`check_for_copy`], but changes nothing.
-#[cfg(feature = "admin")]
-pub(super) fn is_copy(disk: &dyn Disk) -> Result<bool, IdentityError> {
-    let Some(present) = present_fingerprint(disk)? else { return Ok(false) };
-    Ok(differs(disk, stored_file::read_unless_corrupt(disk)?, present))
-}
-
-/// Removes the identity file of a copy, and then records the directory's fingerprint. Blocks.
-pub(crate) fn check_for_copy(disk: &dyn Disk) -> Result<CopyCheck, IdentityError> {
-    let Some(present) = present_fingerprint(disk)? else { return Ok(CopyCheck::default()) };
-    let stored: Option<FingerprintFile> = stored_file::read_unless_corrupt(disk)?;
-    let is_copy = differs(disk, stored, present);
+    };
     if is_copy {
         stored_file::remove::<IdentityFile>(disk)?;
         stored_file::store(disk, &FingerprintFile(present))?;

@@ -58,8 +58,6 @@ mod incarnations_file;
 mod machine;
 #[cfg(test)]
 mod model;
-#[cfg(feature = "admin")]
-mod originals;
 mod record;
 mod stored_file;
 mod truncation_mark;
@@ -76,7 +74,5 @@ pub(crate) use self::machine::{
     Action, Awaited, Boot, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer, PeerFacts,
     RaftFacts, SenderLog, Stamps,
 };
-#[cfg(feature = "admin")]
-pub(crate) use self::originals::registered_groups;
 pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing, mix};
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

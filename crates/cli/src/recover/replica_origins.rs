@@ -1,0 +1,149 @@
+//! Reads from a stopped host's directory `replica/` whose election each replica would take part in.
+//!
+//! `docs/internals/format-replica.md` specifies the files. A CLI without the feature `cluster` has
+//! no other reader of them.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use seawall::format::crc32;
+use seawall::io::{Access, Disk, read_exact_at};
+use seawall::raft::lost_quorum::DirectoryFingerprint;
+
+/// A longer file is corrupt.
+const MAX_FILE_BYTES: u64 = 256 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// Its group has registered it. It votes only for other originals.
+    Original,
+    /// It votes for a restored replica that was recovered. So does any replica of another program.
+    Restored,
+    /// It has lost data, or has met a leader since its restore, and votes for nobody.
+    Unregistered,
+}
+
+/// The origins of one directory's replicas.
+pub(super) struct Origins {
+    by_group: BTreeMap<u64, Origin>,
+    /// A repair has dropped records since the last start.
+    is_truncated: bool,
+}
+
+struct FileKind {
+    name: &'static str,
+    magic: &'static [u8; 8],
+    newest_version: u8,
+}
+
+const IDENTITY: FileKind = FileKind { name: "identity", magic: b"seawallR", newest_version: 1 };
+const INCARNATIONS: FileKind = FileKind { name: "incarnations", magic: b"seawallI", newest_version: 2 };
+const FINGERPRINT: FileKind = FileKind { name: "fingerprint", magic: b"seawallF", newest_version: 1 };
+
+impl Origins {
+    pub(super) fn read(disk: &dyn Disk) -> io::Result<Origins> {
+        let identity = read_body(disk, &IDENTITY)?.unwrap_or_default();
+        let incarnations = read_body(disk, &INCARNATIONS)?.unwrap_or_default();
+        // A host that cannot trust these files counts all its replicas as restored.
+        let mut by_group = BTreeMap::new();
+        if !is_copy(disk)? {
+            by_group = decode_origins(&mut Fields(&identity), &mut Fields(&incarnations)).unwrap_or_default();
+        }
+        Ok(Origins { by_group, is_truncated: read_file(disk, "truncated")?.is_some() })
+    }
+
+    pub(super) fn of(&self, group: u64) -> Origin {
+        if self.is_truncated {
+            return Origin::Unregistered;
+        }
+        self.by_group.get(&group).copied().unwrap_or(Origin::Restored)
+    }
+}
+
+fn read_file(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
+    let file = match disk.open_dir("replica").and_then(|dir| dir.open(name, Access::Read)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(MAX_FILE_BYTES)).map_err(io::Error::other)?];
+    read_exact_at(&*file, &mut bytes, 0)?;
+    Ok(Some(bytes))
+}
+
+/// The bytes between a file's version and its checksum, of which a corrupt file has none.
+fn read_body(disk: &dyn Disk, kind: &FileKind) -> io::Result<Option<Vec<u8>>> {
+    let Some(bytes) = read_file(disk, kind.name)? else { return Ok(None) };
+    let checked = match bytes.split_last_chunk() {
+        Some((checked, checksum)) if crc32(checked) == u32::from_le_bytes(*checksum) => checked,
+        _ => &[],
+    };
+    match checked.strip_prefix(kind.magic) {
+        Some([version, ..]) if *version > kind.newest_version => Err(io::Error::other(format!(
+            "replica/{} has version {version}, which needs a newer version of this command",
+            kind.name
+        ))),
+        Some([_, body @ ..]) => Ok(Some(body.to_vec())),
+        _ => Ok(Some(Vec::new())),
+    }
+}
+
+fn is_copy(disk: &dyn Disk) -> io::Result<bool> {
+    let Some(body) = read_body(disk, &FINGERPRINT)? else { return Ok(false) };
+    let Some(present) = DirectoryFingerprint::of(disk)? else { return Ok(false) };
+    match Fields(&body).numbers() {
+        Some([inode, created]) => Ok(!present.matches(DirectoryFingerprint { inode, created })),
+        None => Ok(true),
+    }
+}
+
+/// Returns `None` if a file is corrupt, or if the two are of different directories.
+fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> Option<BTreeMap<u64, Origin>> {
+    let [directory, _incarnation, _starts, _run] = incarnations.numbers()?;
+    let roster = identity.list()?;
+    if !roster.iter().any(|[_member, _log, nonce]| *nonce == directory) {
+        return None;
+    }
+    let _earlier_runs = incarnations.list::<1>()?;
+    let _starts_of_peers = incarnations.list::<4>()?;
+    let [count] = incarnations.numbers()?;
+    let mut by_group = BTreeMap::new();
+    for _ in 0..count {
+        let [group, _nonce, _cluster_id, _history] = incarnations.numbers()?;
+        let [code] = incarnations.bytes()?;
+        if matches!(code, 6 | 7) {
+            incarnations.numbers::<1>()?;
+        }
+        let [_is_removed] = incarnations.bytes()?;
+        let origin = match code {
+            1 => Origin::Original,
+            3 | 4 | 5 | 7 => Origin::Unregistered,
+            _ => Origin::Restored,
+        };
+        by_group.insert(group, origin);
+    }
+    Some(by_group)
+}
+
+/// The unread part of a file's body.
+struct Fields<'a>(&'a [u8]);
+
+impl Fields<'_> {
+    fn bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (bytes, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(*bytes)
+    }
+
+    fn numbers<const N: usize>(&mut self) -> Option<[u64; N]> {
+        let mut numbers = [0; N];
+        for number in &mut numbers {
+            *number = u64::from_le_bytes(self.bytes()?);
+        }
+        Some(numbers)
+    }
+
+    fn list<const N: usize>(&mut self) -> Option<Vec<[u64; N]>> {
+        let [count] = self.numbers()?;
+        (0..count).map(|_| self.numbers()).collect()
+    }
+}
