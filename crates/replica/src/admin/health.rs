@@ -252,8 +252,9 @@ fn advice_on_stray(group: Option<&Group>, host: u64, replica: &ReplicaOverview) 
             )
         }
         Some(_) => format!(
-            "host {host} still has a replica, but is no member. `Partitions` deletes it once the host reaches a \
-             member; otherwise call `Host::delete_group` there"
+            "host {host} still has a replica, but is no member. `Partitions` deletes it once a member proves that \
+             the group has its entries. If the replica stays, keep a backup of that host, and call \
+             `Host::delete_group` there"
         ),
     }
 }

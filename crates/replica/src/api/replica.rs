@@ -324,7 +324,7 @@ impl<M: StateMachine> Replica<M> {
     /// Changes the members to exactly these. New members are added as learners, each becomes a
     /// voter once it has caught up, and only then does an old one leave: unreachable ones first,
     /// and this member last. Their hosts must run [`Partitions`](crate::Partitions), or call
-    /// [`Host::join`](crate::Host::join).
+    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`).
     ///
     /// The timeout applies to each step. After an error some steps may have been done; repeat the
     /// call, on any member, to do the rest. Concurrent calls with different members may mix.
@@ -348,7 +348,8 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Adds a learner, which receives the log but does not vote. Start its host first, with
-    /// [`Host::join`](crate::Host::join). Succeeds if `id` is already a member.
+    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`). Succeeds if `id` is
+    /// already a member.
     ///
     /// # Errors
     /// [`Error::Refused`] if neither this host nor the leader knows its address;
@@ -425,7 +426,7 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// When it returns, the state machine has been dropped and the host can start the group again;
     /// after a removal, with [`Host::delete_group`](crate::Host::delete_group) and
-    /// [`Host::join`](crate::Host::join).
+    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`).
     pub async fn ended(&self) -> Error {
         self.shared.mailbox.finished().await;
         self.shared.applier.close().await;

@@ -24,8 +24,6 @@ pub(crate) struct DisownedReplica {
     pub(crate) fork_term: Option<u64>,
     /// Without a cluster id in the question, the answer may be of another group with this id.
     pub(crate) has_cluster_id: bool,
-    /// On other hosts, a group gets its cluster id late or never.
-    pub(crate) requires_init: bool,
 }
 
 impl DisownedReplica {
@@ -34,11 +32,10 @@ impl DisownedReplica {
             return Containment::Proven;
         }
         let Some(own) = self.fork_term else { return Containment::Unknown };
-        let is_same_group = self.has_cluster_id || !self.requires_init;
         match evidence {
             ForkEvidence::Term(term) if !are_of_one_fork(term, own) => Containment::Refuted,
             ForkEvidence::Count(forks) if forks != fork_of(own) => Containment::Refuted,
-            ForkEvidence::Term(_) if is_same_group => Containment::Proven,
+            ForkEvidence::Term(_) if self.has_cluster_id => Containment::Proven,
             _ => Containment::Unknown,
         }
     }
@@ -53,12 +50,7 @@ mod tests {
 
     #[test]
     fn only_a_term_of_the_same_fork_is_proof() {
-        let replica = |fork_term| DisownedReplica {
-            is_empty: false,
-            fork_term,
-            has_cluster_id: true,
-            requires_init: true,
-        };
+        let replica = |fork_term| DisownedReplica { is_empty: false, fork_term, has_cluster_id: true };
         for (own, evidence, expected) in [
             (Some(0), ForkEvidence::Term(0), Containment::Proven),
             (Some(RECOVERED), ForkEvidence::Term(RECOVERED + 9), Containment::Proven),

@@ -31,7 +31,8 @@ use crate::wire::init::InitScope;
 ///   has no leader for 300 ticks.
 /// * A replica that a forced recovery or a restore has left behind is kept, and fails with
 ///   [`OtherHistory`](crate::FailureReason::OtherHistory). It may be the only copy of some
-///   commands.
+///   commands. So may a replica that has entries and no cluster id, which is kept unless it applies
+///   its own removal.
 /// * A replica that the application starts in the range, as with [`Host::join`], joins the set.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its

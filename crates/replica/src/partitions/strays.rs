@@ -1,10 +1,11 @@
 //! Finds *strays*: stored replicas whose member has left the group, and that cannot learn this by
 //! themselves. A running member notices its own removal, but a replica may have failed, or have
-//! restarted with stored members that lack it.
+//! restarted after it had stored that removal.
 //!
-//! The stored members prove nothing, because the member may have been added again since. A replica
-//! is a stray only if its group says so after a read barrier, and it has received nothing since the
-//! question. It is deleted only if the answer proves that the group has its entries.
+//! What it has stored proves nothing: the member may have been added again since, and a replica
+//! outside `Partitions` believes any answer. A replica is a stray only if its group says so after a
+//! read barrier, and it has received nothing since the question. It is deleted only if the answer
+//! proves that the group has its entries.
 
 use std::collections::BTreeSet;
 
@@ -58,8 +59,13 @@ impl Suspect {
     fn of(host: &RunningHost, group: u64) -> Option<Suspect> {
         let context = host.context();
         let storage = host.log(group).ok()?.group(group)?;
+        let record = context.incarnations.record(group);
+        // A sole voter gets that record even if it has acknowledged commands of its own, in terms
+        // that may not show it.
+        let is_disowned =
+            record.is_some_and(|record| record.is_removed) && storage.conf_state().voters != [context.id];
         let has_failed = match host.running(group).and_then(|handle| handle.view()) {
-            Ok(view) if view.members().any(|member| member == context.id) => return None,
+            Ok(view) if !is_disowned && view.members().any(|member| member == context.id) => return None,
             Ok(_) => false,
             Err(Error::Stopped { .. } | Error::Removed { .. }) => return None,
             Err(_) => true,
@@ -73,7 +79,7 @@ impl Suspect {
             return None;
         }
         let last_index = storage.last_index().ok()?;
-        Some(Suspect { group, last_index, record: context.incarnations.record(group), has_failed })
+        Some(Suspect { group, last_index, record, has_failed })
     }
 
     pub(super) fn group(self) -> u64 {
@@ -99,7 +105,6 @@ impl Suspect {
             is_empty: self.last_index == 0,
             fork_term: storage.as_ref().and_then(last_term),
             has_cluster_id: cluster_id.is_some(),
-            requires_init: host.context().settings.requires_init,
         };
         let conf = storage.map(|storage| storage.conf_state()).unwrap_or_default();
         let is_member = |id: &u64| conf.voters.contains(id) || conf.learners.contains(id);

@@ -97,18 +97,6 @@ impl<M> Supervisor<M> {
         self.host.log().is_some_and(|log| log.group(group).is_some())
     }
 
-    /// Whether the replica's record says that it was removed, and no forced recovery overrides
-    /// that.
-    fn is_removed(&self, group: u64) -> bool {
-        let Some(storage) = self.host.log().and_then(|log| log.group(group)) else { return false };
-        // A sole voter gets that record even if it has led its own history, unless the host had
-        // `require_init` then. The present setting says nothing about that.
-        let may_have_led = storage.conf_state().voters == [self.host.id()];
-        self.context().incarnations.record(group).is_some_and(|record| record.is_removed)
-            && storage.recovered().forced_conf.is_none()
-            && !may_have_led
-    }
-
     /// A rebuilt group is empty too, but its state machine may have data. A reserved founder does
     /// not count either, because its group may need its vote.
     fn is_empty(&self, group: u64) -> bool {
@@ -255,9 +243,6 @@ impl<M: StateMachine> Supervisor<M> {
     }
 
     async fn reopen(self: Arc<Self>, group: u64) -> Result<(), Error> {
-        if self.is_removed(group) {
-            return self.delete_replica(group, DeletionCause::Removal).await;
-        }
         self.start_replica(group, Beginning::Open).await.map(drop)
     }
 

@@ -108,7 +108,6 @@ impl Identity {
             is_empty: step.is_log_empty(),
             fork_term: step.raft.fork_term,
             has_cluster_id: self.stamp().cluster_id.is_some(),
-            requires_init: self.credentials.requires_init,
         };
         let containment = mutant!(replica.containment(evidence), AnyRemoval => Containment::Proven);
         let needs_proof = self.removal.is_partition && containment != Containment::Proven;
