@@ -59,6 +59,7 @@ mod machine;
 #[cfg(test)]
 mod model;
 mod record;
+mod recovery_entries;
 mod stored_file;
 mod truncation_mark;
 
@@ -75,4 +76,5 @@ pub(crate) use self::machine::{
     RaftFacts, SenderLog, Stamps,
 };
 pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing, mix};
+pub(crate) use self::recovery_entries::last_of_majority;
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

@@ -6,7 +6,7 @@ use seawall::raft::{Membership, Node};
 use super::Member;
 use crate::context::Context;
 use crate::error::Error;
-use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts};
+use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts, last_of_majority};
 use crate::mailbox::route::EventKind;
 use crate::util::fork::{fork_of, fork_term};
 use crate::util::random::random_id;
@@ -20,6 +20,7 @@ pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<A
         voters: forced.after.voters.len(),
         is_of_this_directory: context.fingerprint.is_none_or(|own| own.has_recovered(node.storage())),
         is_latest_fork: fork_of(forced.term) == fork_of(node.term()),
+        last_of_majority: last_of_majority(node.storage(), &forced),
     });
     let boot = Boot {
         member: node.id(),
@@ -192,6 +193,16 @@ impl Member {
         if is_first && (self.node.last_index() == 0 || voters.len() == 1) {
             // If the node cannot campaign now, it waits for its election timeout like the others.
             self.node.campaign().ok();
+        }
+    }
+
+    /// See [`Identity::last_entry_for_votes`].
+    pub(super) fn leave_out_recovery(&self, message: &mut Message) {
+        if matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
+            && let Some(last) = self.identity.last_entry_for_votes(message.index)
+        {
+            message.log_term = last.term;
+            message.index = last.index;
         }
     }
 

@@ -249,7 +249,8 @@ impl Member {
                 .own()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests())
             && !self.identity.has_announcements();
-        for message in messages {
+        for mut message in messages {
+            self.leave_out_recovery(&mut message);
             let to = message.to;
             let term = message.term;
             let is_heartbeat = HeartbeatKind::of(&message) == Some(HeartbeatKind::Request);

@@ -30,3 +30,9 @@ pub(crate) fn fork_term(node: &Node) -> Option<u64> {
 pub(crate) fn are_of_one_fork(first: u64, second: u64) -> bool {
     fork_of(first) == fork_of(second) && (fork_of(first) == 0 || first.abs_diff(second) < MAX_ELECTIONS)
 }
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct EntryId {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+}

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::lost_quorum::NewMembers;
-use seawall_replica::{FailureReason, HostOptions, TroubleReason};
-use tokio::time::sleep;
+use seawall_replica::{Error, FailureReason, HostOptions, TroubleReason};
+use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GROUP, How, address, once, status_with};
-use crate::init::{LONG, assert_waits, founded, planned};
+use crate::cluster::{Cluster, GROUP, How, Note, address, once, status_with};
+use crate::init::{LONG, assert_waits, founded, grow, planned};
 use crate::restores::{backup_of, partitioned, recover, summary_of};
 
 /// Starts `Partitions` on a directory twice, and asserts that it keeps the failed replica.
@@ -120,18 +120,160 @@ async fn a_member_that_is_recovered_by_mistake_does_not_harm_the_others() {
     }
 }
 
+/// Member 3 has acknowledged the second command, and has not heard that it is committed.
+#[tokio::test(start_paused = true)]
+async fn a_lagging_voter_does_not_elect_a_member_that_is_recovered_by_mistake() {
+    for recoveries in 1..=2 {
+        let mut cluster = founded(3).await;
+        cluster.replica(2).within(LONG).transfer_leader(2).await.unwrap();
+        cluster.settle().await;
+        let original = cluster.kill(1, CrashStyle::KeepAll);
+        once(cluster.replica(2).clone(), 2).await.unwrap();
+        let [second, third] = [2, 3].map(|id| cluster.kill(id, CrashStyle::LoseAll));
+        for _ in 0..recoveries {
+            recover(Arc::new(original.clone()), 1, &NewMembers::voters(1..=3).restored());
+        }
+        cluster.start(1, original, How::Open).await;
+        cluster.start(3, third, How::Open).await;
+        assert_waits(&cluster, 1).await;
+
+        cluster.start(2, second, How::Open).await;
+        once(cluster.replica(3).clone(), 3).await.unwrap();
+        assert_eq!(cluster.replica(2).read(|journal| journal.0.clone()).await.unwrap(), [1, 2, 3]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_original_that_is_recovered_needlessly_is_elected_if_it_lacks_nothing() {
+    let mut cluster = founded(3).await;
+    cluster.settle().await;
+    let [first, second, _] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    for _ in 0..2 {
+        recover(Arc::new(first.clone()), 1, &NewMembers::voters(1..=3).restored());
+    }
+    cluster.start(1, first, How::Open).await;
+    cluster.start(2, second, How::Open).await;
+    once(cluster.replica(2).clone(), 2).await.unwrap();
+    assert_eq!(cluster.journal().await, [1, 2]);
+}
+
+/// Restores members 1 and 2 from new backups, of which the first is recovered.
+async fn restore_two(cluster: &mut Cluster) -> [SimDisk; 2] {
+    cluster.settle().await;
+    let backups = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
+    recover(Arc::new(backups[0].clone()), 1, &NewMembers::voters(1..=3).restored());
+    cluster.servers.retain(|id, _| *id == 3);
+    backups
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_original_that_starts_first_does_not_keep_a_restored_majority_from_electing() {
+    let mut cluster = founded(3).await;
+    let [first, second] = restore_two(&mut cluster).await;
+    cluster.restart(3).await;
+    cluster.start(2, second, How::Open).await;
+    sleep(LONG).await;
+    cluster.start(1, first, How::Open).await;
+    cluster.replica(2).within(LONG).propose(Note(2, 0)).await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_restored_host_without_the_option_is_named_and_not_elected() {
-    let mut cluster = founded(3).await;
-    cluster.journal().await;
-    let backups = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
-    cluster.servers.clear();
-    cluster.options = Box::new(|id| HostOptions::new().require_init(id != 2));
-    for (id, backup) in (1..).zip(backups) {
-        cluster.start(id, backup, How::Open).await;
+    for was_restored_before in [false, true] {
+        let mut cluster = founded(3).await;
+        if was_restored_before {
+            let backups = restore_two(&mut cluster).await;
+            cluster.servers.clear();
+            for (id, backup) in (1..).zip(backups) {
+                cluster.start(id, backup, How::Open).await;
+            }
+            once(cluster.replica(1).clone(), 2).await.unwrap();
+        }
+        cluster.settle().await;
+        let backups = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
+        cluster.servers.clear();
+        cluster.options = Box::new(|id| HostOptions::new().require_init(id != 2));
+        for (id, backup) in (1..).zip(backups) {
+            cluster.start(id, backup, How::Open).await;
+        }
+        assert_waits(&cluster, 2).await;
+        let text = serde_json::to_string(&summary_of(&cluster).await).unwrap();
+        assert!(text.contains("host 2 runs without `HostOptions::require_init`"), "{text}");
+        assert!(!text.contains("host 1 runs without"), "{text}");
+
+        let disk = cluster.kill(2, CrashStyle::KeepAll);
+        recover(Arc::new(disk.clone()), 2, &NewMembers::voters(1..=3).restored());
+        cluster.start(2, disk, How::Open).await;
+        cluster.replica(1).within(LONG).propose(Note(3, 0)).await.unwrap();
     }
-    assert_waits(&cluster, 2).await;
-    let text = serde_json::to_string(&summary_of(&cluster).await).unwrap();
-    assert!(text.contains("host 2 runs without `HostOptions::require_init`"), "{text}");
-    assert!(!text.contains("host 1 runs without"), "{text}");
+}
+
+/// Starts `Partitions` on a directory, and returns whether they delete its replica.
+async fn is_deleted(cluster: &Cluster, id: u64, disk: &SimDisk) -> bool {
+    let (host, _partitions, _syncing) = partitioned(cluster, id, disk).await;
+    sleep(2 * LONG).await;
+    host.log().unwrap().group(GROUP).is_none()
+}
+
+/// The first group has no cluster id, because its third founder has never started.
+#[tokio::test(start_paused = true)]
+async fn an_only_copy_is_kept_beside_a_group_that_was_created_again() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new());
+    for id in 1..=2 {
+        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+    }
+    once(cluster.replica(2).clone(), 1).await.unwrap();
+    assert_eq!(cluster.replica(2).status().await.unwrap().cluster_id, None);
+    let [_, only_copy] = [1, 2].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    once(cluster.replica(1).clone(), 2).await.unwrap();
+    assert!(!is_deleted(&cluster, 2, &only_copy).await);
+}
+
+/// A replica outside `Partitions`, on a host without the option, records any removal.
+#[tokio::test(start_paused = true)]
+async fn a_recorded_removal_deletes_a_replica_only_with_proof() {
+    for is_left_behind in [false, true] {
+        let mut cluster = Cluster::of_three(1).await;
+        once(cluster.replica(2).clone(), 1).await.unwrap();
+        cluster.settle().await;
+        let second = cluster.kill(2, CrashStyle::KeepAll);
+        if is_left_behind {
+            let [first, _] = [1, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+            recover_alone(&mut cluster, 1, first).await;
+        } else {
+            once(cluster.replica(1).clone(), 2).await.unwrap();
+            cluster.replica(1).within(LONG).remove(2).await.unwrap();
+        }
+        cluster.start(2, second, How::Open).await;
+        let ended = timeout(LONG, cluster.replica(2).ended()).await.unwrap();
+        assert!(matches!(ended, Error::Removed { .. }), "{ended}");
+        sleep(LONG).await;
+        let second = cluster.kill(2, CrashStyle::KeepAll);
+        assert_eq!(is_deleted(&cluster, 2, &second).await, !is_left_behind);
+    }
+}
+
+/// The backup is older than the group's registry, so the restored voter skips no terms.
+#[tokio::test(start_paused = true)]
+async fn a_sole_voter_that_has_led_after_its_removal_is_kept_when_its_host_gets_the_option() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(2));
+    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.settle().await;
+    let backup = backup_of(&cluster.servers[&1].host);
+    cluster.options = Box::new(|_| HostOptions::new());
+    cluster.restart(1).await;
+    grow(&mut cluster, 3).await;
+    cluster.replica(2).within(LONG).set_members([2, 3], []).await.unwrap();
+    cluster.kill(1, CrashStyle::KeepAll);
+
+    cluster.mesh.cut(&address(1));
+    cluster.start(1, backup, How::Open).await;
+    once(cluster.replica(1).clone(), 1).await.unwrap();
+    cluster.mesh.heal();
+    timeout(2 * LONG, cluster.replica(1).ended()).await.unwrap();
+    assert_eq!(cluster.replica(1).failure(), Some(FailureReason::LedAfterRemoval));
+    let only_copy = cluster.kill(1, CrashStyle::KeepAll);
+    cluster.options = planned(3).options;
+    assert!(!is_deleted(&cluster, 1, &only_copy).await);
 }

@@ -3,6 +3,7 @@
 use super::timer::IdentityTimer;
 use crate::identity::credentials::MessageClass;
 use crate::identity::record::ReplicaRecord;
+use crate::util::fork::EntryId;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registration::Registration;
 use crate::wire::registry::Registry;
@@ -37,6 +38,8 @@ pub(crate) struct ForcedMembers {
     pub(crate) is_of_this_directory: bool,
     /// Whether no restore has skipped the terms that follow it.
     pub(crate) is_latest_fork: bool,
+    /// If it has kept a majority of the voters, the last entry that a leader had written before it.
+    pub(crate) last_of_majority: Option<EntryId>,
 }
 
 /// The state of the replica's Raft node at the time of an event.

@@ -7,7 +7,7 @@
 use super::action::IdentityTrouble;
 use super::{Action, FrameKind, Identity, SenderLog, StepContext};
 use crate::identity::credentials::Electorate;
-use crate::util::fork::{are_of_one_fork, fork_of};
+use crate::util::fork::{EntryId, are_of_one_fork, fork_of};
 use crate::wire::registry::Registry;
 use crate::wire::stamp::{Addressee, FrameSender};
 
@@ -30,9 +30,24 @@ impl Identity {
         if kind != FrameKind::VoteRequest {
             return false;
         }
-        // A restored host without `require_init` campaigns although no operator has chosen it.
-        let is_unrecovered = sender.stamp.to == Addressee::Restored && fork_of(log.last_term) == 0;
+        // A restored host without `require_init` campaigns although no operator has chosen it. It
+        // must then skip to another fork than that of its last entry, which a recovered one has.
+        let is_recovered = fork_of(log.last_term) > 0 && fork_of(log.last_term) == fork_of(log.term);
+        let is_unrecovered = sender.stamp.to == Addressee::Restored && !is_recovered;
         (is_unrecovered && self.credentials.needs_recovery()) || self.has_outgrown(log, step)
+    }
+
+    /// The last entry that this replica shows in its vote requests, if that is not `last_index`.
+    ///
+    /// An original that was recovered with a majority of its voters may lack what they have
+    /// committed without it. It leaves the recovery's entries out, so that Raft's own comparison of
+    /// the logs decides the election.
+    pub(crate) fn last_entry_for_votes(&self, last_index: u64) -> Option<EntryId> {
+        let forced = self.forced?;
+        if last_index != forced.index || self.credentials.electorate() != Electorate::Registered {
+            return None;
+        }
+        forced.last_of_majority
     }
 
     /// Whether this replica has a recovery that no leader has completed, and `term` is of a history
@@ -45,7 +60,7 @@ impl Identity {
     }
 
     /// Whether a recovered candidate's log ends at or before an entry that this original replica
-    /// has applied.
+    /// has applied. That covers a recovery which has removed a majority of the voters.
     fn has_outgrown(&self, candidate: SenderLog, step: &StepContext<'_>) -> bool {
         let Some(own) = step.raft.fork_term else { return false };
         self.credentials.electorate() == Electorate::Registered

@@ -62,7 +62,7 @@ impl Identity {
         }
         self.start_timer(IdentityTimer::Announcement, step);
         let was_displaced = self.is_displaced;
-        let announcement = self.meet_registry(sender.stamp, step);
+        let announcement = self.meet_registry(sender.stamp, kind, step);
         self.publish(step);
         if let Some(announcement) = announcement {
             step.push(Action::Answer { to: sender, message: Registration::Announce(announcement) });
@@ -74,7 +74,12 @@ impl Identity {
 
     /// Follows the evidence that the group has a registry without this replica. Returns the
     /// announcement to answer with, if the replica is ready for that.
-    fn meet_registry(&mut self, stamp: Stamp, step: &mut StepContext<'_>) -> Option<Announcement> {
+    fn meet_registry(
+        &mut self,
+        stamp: Stamp,
+        kind: FrameKind,
+        step: &mut StepContext<'_>,
+    ) -> Option<Announcement> {
         self.misaddressed_ticks = (self.misaddressed_ticks + 1).min(PROOF_OF_LIFE_TICKS);
         let may_be_late = self.misaddressed_ticks < PROOF_OF_LIFE_TICKS;
         if !step.is_log_empty() && self.stamp().cluster_id.is_none() {
@@ -96,6 +101,9 @@ impl Identity {
             Standing::Waiting if self.may_turn_to(stamp) => self.wait_for(cluster_id, step),
             Standing::Waiting if is_known_group => self.start_timer(IdentityTimer::GroupSilence, step),
             Standing::Waiting => return None,
+            // A candidate does not show that its group works, and this replica may yet have to elect
+            // a recovered one. It cannot lead by itself.
+            Standing::Restored if self.credentials.requires_init && kind != FrameKind::LeaderRequest => {}
             Standing::Restored if !may_have_led => {
                 self.store(ReplicaRecord { standing: Standing::Rejoining, cluster_id, ..self.record }, step);
             }
