@@ -185,25 +185,25 @@ fn an_action_makes_each_public_call() {
 fn the_search_notices_each_missing_guard() {
     for (mutant, known_seed, faults, harms) in [
         ("AnyCluster", 7, "cross-address", &["EqualStates", "ExplainedFailure"][..]),
-        ("AnyReplica", 24, "replace-disk,missing-volume,swap-outage,kill --mix dense", &["OneLeaderPerTerm"]),
+        ("AnyReplica", 27, "replace-disk,missing-volume,swap-outage,kill --mix dense", &["OneLeaderPerTerm"]),
         ("AnyRemoval", 18, "drill-lost-quorum --mix dense", &["LeftBehindIsKept"]),
-        ("AnyTail", 66, "rot-last-block", &["NoLostWrite", "FreshReads", "EqualStates"]),
+        ("AnyTail", 102, "rot-last-block", &["NoLostWrite", "FreshReads", "EqualStates"]),
         ("MessagesEarly", 0, "kill", &["DurableMessages"]),
         ("VoteUnsaved", 0, "kill", &["DurableMessages"]),
         ("AnyLag", 182, "kill", &["HealthyVerdict"]),
         ("AnyVersion", 6, "upgrade,roll-back-application", &["EqualStates"]),
-        ("AnyMajority", 57, "kill,remove", &["SafeMembershipChange"]),
+        ("AnyMajority", 59, "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", 0, "rotate-certificates", &["CertificatesRenew"]),
         ("OldCertificates", 0, "rotate-certificates", &["ElectsLeader", "CatchesUp", "Serves"]),
         ("EarlySequencer", 23, "kill,isolate,transfer-leader", &["ExplainedFailure"]),
         (
             "UnstrippedCopy",
-            120,
+            140,
             "isolate,interrupt-proposer,transfer-leader",
             &["ExplainedFailure", "StreamOffsets"],
         ),
         ("NoPreemption", 71, "drill-stalled-receiver --mix dense", &["CatchesUp"]),
-        ("NoAdmission", 23, "slow-link", &["BoundedMemory"]),
+        ("NoAdmission", 66, "slow-link", &["BoundedMemory"]),
         ("NoFailureDetection", 6, "power-failure,isolate", &["ElectsLeader", "Serves"]),
     ] {
         let harms = harms.join(",");
