@@ -349,7 +349,7 @@ fn a_directory_that_names_no_node_is_given_one() {
     assert_eq!(state(dir.path(), 7).conf_state.voters, [2]);
 }
 
-/// Gives a directory the files of a `seawall-replica` host whose replica of group 7 has this origin.
+/// Gives a directory the files of a host whose replica of group 7 has this origin.
 fn set_origin(dir: &TempDir, origin: u8) {
     let write = |name: &str, head: &[u8], numbers: &[u64], tail: &[u8]| {
         let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();

@@ -12,7 +12,7 @@ use crate::wire::protobuf::decode_conf_change;
 const RECOVERY_CONTEXT: &[u8] = b"recovery from";
 
 /// The last entry that a leader has written, if the log ends with a recovery that has kept a
-/// majority of the voters. If the log no longer shows that entry, the result is the start of the log.
+/// majority of the voters. If the log no longer shows that entry, the result has the index 0.
 pub(crate) fn last_of_majority(storage: &GroupStorage, forced: &ForcedConf) -> Option<EntryId> {
     let voters = &forced.before.voters;
     let kept = voters.iter().filter(|voter| forced.after.voters.contains(voter)).count();

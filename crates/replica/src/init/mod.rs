@@ -150,7 +150,8 @@ async fn ask_coordinator(
                 InitAnswer::Exists(_) if unanswered == 0 => return Ok(false),
                 InitAnswer::Busy => {
                     why = Unfinished::Busy;
-                    // That may be this call's earlier request. Two coordinators must not retry in step.
+                    // That may be this call's earlier request. Two coordinators must not retry in
+                    // step.
                     resend_at = deadline.min(after(settings.ticks(1 + random_id() % 3)));
                 }
                 _ => {}

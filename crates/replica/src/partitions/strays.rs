@@ -2,7 +2,7 @@
 //! themselves. A running member notices its own removal, but a replica may have failed, or have
 //! restarted after it had stored that removal.
 //!
-//! What it has stored proves nothing: the member may have been added again since, and a replica
+//! A stored removal proves nothing: the member may have been added again since, and a replica
 //! outside `Partitions` believes any answer. A replica is a stray only if its group says so after a
 //! read barrier, and it has received nothing since the question. It is deleted only if the answer
 //! proves that the group has its entries.

@@ -82,7 +82,7 @@ impl Server {
         volume.lock()
     }
 
-    /// Whether the machine's volume is mounted, and has no restored replica that waits for a leader.
+    /// Whether the volume is mounted, and has no restored replica that waits for a leader.
     pub fn has_own_volume(&self) -> bool {
         let is_mounted = self.state().unmounted.is_none();
         is_mounted && self.volume().impersonates.is_empty()

@@ -101,8 +101,8 @@ impl Identity {
             Standing::Waiting if self.may_turn_to(stamp) => self.wait_for(cluster_id, step),
             Standing::Waiting if is_known_group => self.start_timer(IdentityTimer::GroupSilence, step),
             Standing::Waiting => return None,
-            // A candidate does not show that its group works, and this replica may yet have to elect
-            // a recovered one. It cannot lead by itself.
+            // A candidate does not show that its group works, and this replica may yet have to
+            // elect a recovered one. It cannot lead by itself.
             Standing::Restored if self.credentials.requires_init && kind != FrameKind::LeaderRequest => {}
             Standing::Restored if !may_have_led => {
                 self.store(ReplicaRecord { standing: Standing::Rejoining, cluster_id, ..self.record }, step);
