@@ -677,6 +677,7 @@ impl WriteBatch {
                 group.waiters.count_rewind(contents.offsets().end);
             }
             let key_bytes = contents.keys.size();
+            contents.keys.enter_segment(at.segment_start());
             self.staged.apply(in_batch, &mut contents, at, lost);
             self.store.groups.resize_keys(key_bytes, contents.keys.size());
             let gone = contents.gone;
@@ -707,6 +708,7 @@ impl WriteBatch {
     fn place_log_keys(&self, at: &Placement) {
         let mut contents = self.store.groups.log_keys().contents.write();
         let key_bytes = contents.keys.size();
+        contents.keys.enter_segment(at.segment_start());
         self.staged.log_key_changes(at.lsn()).for_each(|change| contents.apply(change));
         self.store.groups.resize_keys(key_bytes, contents.keys.size());
     }

@@ -129,6 +129,7 @@ impl Store {
                 accept(&groups, found)
             }),
         )?;
+        groups.split_key_totals(&wal.segment_layout().starts);
         let written = BytesWritten {
             opened_at: wal.next_lsn(),
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),

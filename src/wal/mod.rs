@@ -86,6 +86,13 @@ impl fmt::Debug for Wal {
     }
 }
 
+/// The segments of a log at one instant.
+pub(crate) struct SegmentLayout {
+    pub(crate) segments: Vec<SegmentInfo>,
+    /// The first LSN of each segment, including those that have no durable block yet.
+    pub(crate) starts: Vec<Lsn>,
+}
+
 /// A description of one segment of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -503,11 +510,15 @@ impl Wal {
         self.log.segments.unfreed().into_iter().map(info).collect()
     }
 
-    /// The first LSNs of the preallocated or active segments that have no durable block yet, in
-    /// ascending order.
-    #[must_use]
-    pub(crate) fn segments_to_come(&self) -> Vec<Lsn> {
-        if self.log.opener.is_here() { self.log.segments.segments_to_come() } else { Vec::new() }
+    pub(crate) fn segment_layout(&self) -> SegmentLayout {
+        // In this order, because a segment that gets its first block moves to the second list.
+        let to_come =
+            if self.log.opener.is_here() { self.log.segments.segments_to_come() } else { Vec::new() };
+        let segments = self.segments();
+        let mut starts: Vec<Lsn> = segments.iter().map(|segment| segment.first_lsn).collect();
+        let newest = starts.last().copied();
+        starts.extend(to_come.into_iter().filter(|first| Some(*first) > newest));
+        SegmentLayout { segments, starts }
     }
 
     /// The summary in a segment's footer; `None` while it has no footer.

@@ -40,6 +40,9 @@ impl LiveKey {
     /// The keys of `scope`, which `holder` has, whose records are in this part of the log.
     pub(super) fn within(scope: KeyScope, holder: &Arc<SharedGroup>, lsns: &Range<Lsn>) -> Vec<LiveKey> {
         let mut live = Vec::new();
+        if holder.contents.read().keys.totals().all(|(lowest, _)| lowest >= lsns.end) {
+            return live;
+        }
         holder.for_each_key(|key, from| {
             if lsns.contains(&from.lsn) {
                 live.push(LiveKey { scope, holder: Arc::clone(holder), key: key.into(), from });
@@ -85,6 +88,8 @@ impl FramedKey<'_> {
 
     /// Updates the key's location after the batch has been assigned its LSN.
     pub(super) fn note(&self, at: &Placement) {
-        self.live.holder.contents.write().keys.relocate(&self.live.key, self.record.placed(at.lsn()));
+        let mut contents = self.live.holder.contents.write();
+        contents.keys.enter_segment(at.segment_start());
+        contents.keys.relocate(&self.live.key, self.record.placed(at.lsn()));
     }
 }

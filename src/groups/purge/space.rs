@@ -14,8 +14,8 @@
 //! These figures are derived from the groups' positions rather than stored. A run (the positions of
 //! consecutive entries of one group) knows the size of its records from the batch that wrote them
 //! or from the segment's summary. After a run is trimmed, a few purges estimate its size; after
-//! that, and for [`Space`], its record headers are read once. A test compares the result with a
-//! full recount.
+//! that, and for [`Space`], its record headers are read once. Keys have running totals. A test
+//! compares the result with a full recount.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
+use crate::wal::SegmentLayout;
 use crate::wal::manager::ShrinkEpoch;
 use crate::{Batch, Label, Lsn, SegmentId, SegmentInfo, SegmentReader, Wal};
 
@@ -136,11 +137,7 @@ pub(crate) struct Sizes<'a> {
 
 impl<'a> Sizes<'a> {
     pub(crate) fn of(wal: &'a Wal) -> Self {
-        let to_come = wal.segments_to_come();
-        let segments = wal.segments();
-        let mut bounds: Vec<Lsn> = segments.iter().map(|s| s.first_lsn).collect();
-        let newest = bounds.last().copied();
-        bounds.extend(to_come.into_iter().filter(|first| Some(*first) > newest));
+        let SegmentLayout { segments, starts: bounds } = wal.segment_layout();
         Sizes { wal, segments, bounds, reader: None, epoch: wal.shrink_epoch() }
     }
 
@@ -161,11 +158,8 @@ impl<'a> Sizes<'a> {
             let uncounted = match contents.positions.measure(&self.bounds, &counted, accuracy) {
                 Ok(mut pieces) => {
                     pieces.extend(contents.record.map(|record| (record.lsn, u64::from(record.bytes))));
-                    let has_keys = contents.keys.size() > 0;
-                    drop(contents);
-                    if mutant!(has_keys, KeyUncounted => false) {
-                        group.for_each_key(|_, record| pieces.push((record.lsn, u64::from(record.bytes))));
-                    }
+                    contents.keys.split_totals(&self.bounds);
+                    mutant!(pieces.extend(contents.keys.totals()), KeyUncounted => ());
                     return Ok(Some(pieces));
                 }
                 Err(uncounted) => uncounted,
@@ -314,11 +308,11 @@ fn sort_most_first(holders: &mut [(&Arc<SharedGroup>, u64)]) {
 }
 
 /// The bytes of segments that a pass over the log should put between two releases. A release visits
-/// every group and key, so one for each small segment would make the pass quadratic. The interval
-/// is less than a fifth of the live bytes, because each group and key has a record.
+/// every group, so one for each small segment would make the pass quadratic. The interval is less
+/// than a fifth of the live bytes, because each group has a record.
 pub(super) fn release_interval(table: &GroupTable) -> u64 {
     const BYTES_PER_VISIT: u64 = 8;
-    table.most_groups_and_keys() * BYTES_PER_VISIT
+    table.count() * BYTES_PER_VISIT
 }
 
 /// Bytes of log in a segment.

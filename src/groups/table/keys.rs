@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range, RangeBounds};
 
+use super::key_totals::KeyTotals;
 use super::packed_keys::PackedKeys;
 use super::stored_value::StoredValue;
+use crate::Lsn;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::key_types::{KeyValue, ScanOrder, counted_size};
 use crate::groups::summary::keys::KeyChange;
@@ -28,11 +30,27 @@ pub(in crate::groups) struct KeyTable {
 #[derive(Clone)]
 enum Keys {
     Few(PackedKeys),
-    #[allow(clippy::box_collection)] // every group would pay for the larger variant
+    /// Boxed, because every group would pay for the larger variant.
     Many(Box<Tree>),
 }
 
-type Tree = BTreeMap<Box<[u8]>, OwnedValue>;
+#[derive(Clone)]
+struct Tree {
+    values: BTreeMap<Box<[u8]>, OwnedValue>,
+    totals: KeyTotals,
+}
+
+impl Tree {
+    fn of(packed: &PackedKeys, key: &[u8], stored: StoredValue<'_>) -> Tree {
+        let keys = packed.iter().chain([(key, stored)]);
+        let values: BTreeMap<_, _> = keys.map(|(key, stored)| (key.into(), OwnedValue::of(stored))).collect();
+        // The segments are unknown here, so each record gets a total of its own.
+        let mut starts: Vec<Lsn> = values.values().map(|stored| stored.record.lsn).collect();
+        starts.sort_unstable();
+        let totals = KeyTotals::of(values.values().map(|stored| stored.record), &starts);
+        Tree { values, totals }
+    }
+}
 
 #[derive(Clone)]
 struct OwnedValue {
@@ -83,7 +101,7 @@ impl KeyTable {
     pub(in crate::groups) fn get(&self, key: &[u8]) -> Option<StoredValue<'_>> {
         match &self.keys {
             Keys::Few(packed) => packed.get(key),
-            Keys::Many(tree) => tree.get(key).map(OwnedValue::borrowed),
+            Keys::Many(tree) => tree.values.get(key).map(OwnedValue::borrowed),
         }
     }
 
@@ -100,17 +118,16 @@ impl KeyTable {
             Keys::Few(packed) => {
                 self.size -= packed.get(key).map_or(0, |old| counted_size(key, old.value));
                 if self.size > MAX_PACKED_SIZE || packed.put(key, stored).is_none() {
-                    let mut tree: Tree =
-                        packed.iter().map(|(key, stored)| (key.into(), OwnedValue::of(stored))).collect();
-                    tree.insert(key.into(), OwnedValue::of(stored));
-                    self.keys = Keys::Many(Box::new(tree));
+                    self.keys = Keys::Many(Box::new(Tree::of(packed, key, stored)));
                 }
             }
             Keys::Many(tree) => {
-                let Some(old) = tree.get_mut(key) else {
-                    tree.insert(key.into(), OwnedValue::of(stored));
+                tree.totals.add(stored.record);
+                let Some(old) = tree.values.get_mut(key) else {
+                    tree.values.insert(key.into(), OwnedValue::of(stored));
                     return;
                 };
+                tree.totals.remove(old.record);
                 self.size -= counted_size(key, &old.value);
                 old.record = stored.record;
                 // This runs under the commit lock, and a key that each batch rewrites rarely
@@ -128,7 +145,12 @@ impl KeyTable {
     pub(in crate::groups) fn relocate(&mut self, key: &[u8], record: RecordLocation) {
         match &mut self.keys {
             Keys::Few(packed) => packed.set_record(key, record),
-            Keys::Many(tree) => tree.get_mut(key).into_iter().for_each(|stored| stored.record = record),
+            Keys::Many(tree) => {
+                let Some(stored) = tree.values.get_mut(key) else { return };
+                tree.totals.add(record);
+                tree.totals.remove(stored.record);
+                stored.record = record;
+            }
         }
     }
 
@@ -137,8 +159,40 @@ impl KeyTable {
         match &mut self.keys {
             keys if self.size == 0 => *keys = Keys::default(),
             Keys::Few(packed) => packed.remove(key),
-            Keys::Many(tree) => drop(tree.remove(key)),
+            Keys::Many(tree) => {
+                if let Some(old) = tree.values.remove(key) {
+                    tree.totals.remove(old.record);
+                }
+            }
         }
+    }
+
+    /// Announces that the next records are in the segment that begins at `start`.
+    #[inline]
+    pub(in crate::groups) fn enter_segment(&mut self, start: Lsn) {
+        if let Keys::Many(tree) = &mut self.keys {
+            tree.totals.enter_segment(start);
+        }
+    }
+
+    /// Makes each of the [totals](KeyTable::totals) lie within one of the segments that begin at
+    /// `starts`. That visits the keys only after replay or a failover.
+    pub(in crate::groups) fn split_totals(&mut self, starts: &[Lsn]) {
+        if let Keys::Many(tree) = &mut self.keys
+            && tree.totals.crosses(starts)
+        {
+            tree.totals = KeyTotals::of(tree.values.values().map(|stored| stored.record), starts);
+        }
+    }
+
+    /// The bytes of the keys' records, in a few totals, each with a lower bound on its LSNs.
+    pub(in crate::groups) fn totals(&self) -> impl Iterator<Item = (Lsn, u64)> {
+        let (few, many) = match &self.keys {
+            Keys::Few(packed) => (packed.iter(), None),
+            Keys::Many(tree) => (Default::default(), Some(tree.totals.iter())),
+        };
+        let few = few.map(|(_, stored)| (stored.record.lsn, stored.record.bytes.into()));
+        few.chain(many.into_iter().flatten())
     }
 
     /// The keys between two bounds, ascending. There are none if the start is above the end.
@@ -150,7 +204,7 @@ impl KeyTable {
         let (few, many) = match &self.keys {
             Keys::Few(packed) => (packed.iter(), Default::default()),
             Keys::Many(tree) if is_ordered(start, end) => {
-                (Default::default(), tree.range::<[u8], _>((start, end)))
+                (Default::default(), tree.values.range::<[u8], _>((start, end)))
             }
             // `BTreeMap::range` would panic.
             Keys::Many(_) => Default::default(),
@@ -199,7 +253,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Lsn;
 
     /// Key 0 is empty, and some keys are prefixes of others.
     fn key(number: u8) -> Vec<u8> {
@@ -218,6 +271,12 @@ mod tests {
             for (step, (number, action)) in (1..).zip(changes) {
                 let key = key(number);
                 let record = RecordLocation { lsn: Lsn::new(u64::from(step) << 33), bytes: step.into() };
+                // A segment has eight steps. The table does not learn of every third one.
+                let segment_of = |lsn: Lsn| usize::try_from(lsn.get() >> 36).unwrap();
+                let starts: Vec<Lsn> = (0..11).map(|segment| Lsn::new(segment << 36)).collect();
+                if segment_of(record.lsn) % 3 != 2 {
+                    table.enter_segment(starts[segment_of(record.lsn)]);
+                }
                 match action {
                     0 | 1 => {
                         table.apply(KeyChange::Delete { key: &key });
@@ -237,6 +296,16 @@ mod tests {
                 prop_assert_eq!(found.as_ref(), model.get(&key));
                 let size = model.iter().map(|(key, (value, _))| counted_size(key, value)).sum::<u64>();
                 prop_assert_eq!(table.size(), size);
+                if step % 5 == 0 {
+                    table.split_totals(&starts);
+                    let mut counted = [0; 11];
+                    table.totals().for_each(|(lsn, bytes)| counted[segment_of(lsn)] += bytes);
+                    let mut expected = [0; 11];
+                    for (_, record) in model.values() {
+                        expected[segment_of(record.lsn)] += u64::from(record.bytes);
+                    }
+                    prop_assert_eq!(counted, expected);
+                }
             }
             let [start, end] = [start, end].map(|bound| bound.map(|number| key(number % 30)));
             let expected = model

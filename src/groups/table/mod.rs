@@ -5,6 +5,7 @@
 //! and a segment is sealed only after all its batches were assigned. So the groups already reflect
 //! everything in a summary when it arrives.
 
+mod key_totals;
 pub(super) mod keys;
 pub(super) mod known_corruption;
 mod names;
@@ -24,7 +25,6 @@ use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
-use crate::groups::key_types::counted_size;
 use crate::groups::raft_signature::is_of_raft;
 use crate::groups::reserve_rule::Contents;
 use crate::groups::stream_tag::{self, Role};
@@ -33,7 +33,7 @@ use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::{SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::{Lsn, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 use keys::KeyTable;
 use known_corruption::KnownCorruption;
 use names::Names;
@@ -114,9 +114,18 @@ impl GroupTable {
         self.key_bytes.load(Ordering::Relaxed)
     }
 
-    /// An upper bound on the number of groups and keys.
-    pub(in crate::groups) fn most_groups_and_keys(&self) -> u64 {
-        self.by_id.read().len() as u64 + self.key_bytes() / counted_size(&[], &[])
+    pub(in crate::groups) fn count(&self) -> u64 {
+        self.by_id.read().len() as u64
+    }
+
+    /// Divides the totals of the replayed keys among the segments that begin at `starts`.
+    pub(in crate::groups) fn split_key_totals(&self, starts: &[Lsn]) {
+        if self.key_bytes() == 0 {
+            return;
+        }
+        for group in self.by_id.read().values().chain([&self.log_keys]) {
+            group.contents.write().keys.split_totals(starts);
+        }
     }
 
     /// Records that the size of one scope's keys has changed.
@@ -197,7 +206,7 @@ impl GroupTable {
     /// The totals that decide how much of the reserve a full disk must keep.
     pub(in crate::groups) fn contents(&self) -> Contents {
         Contents {
-            groups: self.by_id.read().len() as u64,
+            groups: self.count(),
             state_bytes: self.state_bytes.load(Ordering::Relaxed),
             key_bytes: mutant!(self.key_bytes(), KeyHeadroom => 0),
             are_of_raft: self.has_raft_groups.load(Ordering::Relaxed),

@@ -87,13 +87,8 @@ impl SharedGroup {
     pub(in crate::groups) fn lowest_lsn(&self) -> Option<Lsn> {
         let contents = self.contents.read();
         let state = contents.record.map(|record| record.lsn);
-        let mut lowest = state.into_iter().chain(contents.positions.lowest()).min();
-        let has_keys = contents.keys.size() > 0;
-        drop(contents);
-        if mutant!(has_keys, KeyReleased => false) {
-            self.for_each_key(|_, record| lowest = lowest.into_iter().chain([record.lsn]).min());
-        }
-        lowest
+        let keys = mutant!(contents.keys.totals().map(|(lsn, _)| lsn).min(), KeyReleased => None);
+        state.into_iter().chain(contents.positions.lowest()).chain(keys).min()
     }
 }
 

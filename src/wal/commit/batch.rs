@@ -13,7 +13,7 @@ use crate::util::size_conversions::in_memory;
 use crate::wal::codec::cipher::ENCRYPT;
 use crate::wal::codec::{BatchEncryptor, Encoder};
 use crate::wal::options::MAX_DECODED;
-use crate::wal::segment::StoredRecord;
+use crate::wal::segment::{Segment, StoredRecord};
 
 /// The most memory that a thread keeps between two appends.
 const MAX_SCRATCH: usize = 16 << 10;
@@ -93,13 +93,24 @@ impl RecordOffset {
 #[doc(hidden)]
 pub struct Placement {
     segment: Option<SegmentId>,
+    segment_start: Lsn,
     first: Lsn,
     end: Lsn,
 }
 
 impl Placement {
-    pub(super) fn new(segment: Option<SegmentId>, first: Lsn, end: Lsn) -> Self {
-        Placement { segment, first, end }
+    pub(super) fn new(segment: &Segment, first: Lsn, end: Lsn) -> Self {
+        Placement { segment: Some(segment.id()), segment_start: segment.first_lsn(), first, end }
+    }
+
+    /// The placement of a batch without records.
+    pub(super) fn empty(first: Lsn, end: Lsn) -> Self {
+        Placement { segment: None, segment_start: first, first, end }
+    }
+
+    /// The first LSN of the batch's segment.
+    pub(crate) fn segment_start(&self) -> Lsn {
+        self.segment_start
     }
 
     /// The segment that holds the batch, or `None` if the batch has no records.

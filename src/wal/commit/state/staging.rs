@@ -172,13 +172,13 @@ impl Staging {
         if batch.len() > 1 {
             self.recent_batches.push(first..self.submitted);
         }
-        Some((open.seq(), Placement::new(Some(open.segment().id()), first, self.submitted)))
+        Some((open.seq(), Placement::new(open.segment(), first, self.submitted)))
     }
 
     /// The position of a batch without records. It counts as durable once everything submitted
     /// before it is, so it belongs to the newest block.
     pub(crate) fn empty_batch(&self) -> (BlockSeq, Placement) {
-        (self.newest, Placement::new(None, self.end(), self.submitted))
+        (self.newest, Placement::empty(self.end(), self.submitted))
     }
 
     /// Moves the open block to the queue. The next block begins after it.
