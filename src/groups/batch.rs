@@ -14,6 +14,7 @@ use super::error::{Error, Result, StreamProblem};
 use super::field::Field;
 use super::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use super::position::Position;
+use super::reserve_rule::Purpose;
 use super::reserve_use::{self, Decision, ReserveUse, SMALL};
 use super::staged::draft::{Draft, Ends, check_start};
 use super::staged::stream_rewind::StreamRewind;
@@ -515,10 +516,24 @@ impl WriteBatch {
         &self.store
     }
 
-    /// Lets the batch use the reserve (disk space set aside for writes that free space) on a full
-    /// disk, as a [`ReserveUse::Precondition`].
+    /// Lets a small batch use all of the reserve (disk space set aside for writes that free space)
+    /// that is above its floor. For rare batches that must precede a purge.
     pub(crate) fn allow_reserve(&mut self) {
-        self.reserve = ReserveUse::Precondition;
+        self.reserve = ReserveUse::Bookkeeping(Purpose::Final);
+    }
+
+    /// On a full disk, lets a small batch use the reserve, because it raises a Raft group's
+    /// compaction, or a position that must precede it, to `index`. `commit` is the group's commit
+    /// index.
+    #[doc(hidden)]
+    pub fn allow_reserve_up_to(&mut self, index: u64, commit: u64) {
+        self.reserve = ReserveUse::Bookkeeping(Purpose::of_step(index, commit));
+    }
+
+    /// Like [`WriteBatch::allow_reserve_up_to`], for a batch whose entries are a whole snapshot.
+    #[doc(hidden)]
+    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64) {
+        self.reserve = ReserveUse::Snapshot(Purpose::of_step(index, commit));
     }
 
     pub(crate) fn set_reserve_use(&mut self, reserve: ReserveUse) {
@@ -555,7 +570,11 @@ impl WriteBatch {
         lost: &mut dyn FnMut(u64, &State),
     ) -> Result<Option<Ticket>> {
         match self.reserve.decide(&self.store, &self.staged) {
-            Decision::Ordinary => return self.submit_as(how, wait, lost),
+            Decision::Ordinary => {
+                return self
+                    .submit_as(how, wait, lost)
+                    .inspect_err(|_| reserve_use::prepare_bound(&self.store));
+            }
             Decision::Admitted(_claim) => return self.submit_as(how.from_reserve(true), wait, lost),
             Decision::Refused => {}
         }
@@ -702,6 +721,7 @@ impl WriteBatch {
         if self.staged.has_log_keys() {
             self.place_log_keys(at);
         }
+        self.store.reserve.note_applied(&self.staged.changes);
         self.store.groups.count_applied();
     }
 

@@ -1,12 +1,14 @@
 //! `LiveBound`: an upper bound on the live bytes of each segment, from memory alone, so that a call
 //! that must not block can compute it.
 //!
-//! Computing it visits every group and key. Applying a batch to it visits only what the batch
-//! changes. No record becomes live in a sealed segment, so an old bound remains a bound.
+//! Computing it visits every group. Updating it, or applying a batch to it, visits only the groups
+//! that have changed.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::codec::StateKind;
 use super::id_map::ById;
-use super::index::Positions;
 use super::index::location::RecordLocation;
 use super::reserve_rule::Segment;
 use super::staged::Staged;
@@ -15,88 +17,137 @@ use super::summary::keys::KeyChange;
 use super::table::GroupTable;
 use super::table::shared_group::{GroupContents, SharedGroup};
 use crate::format::DATA_START;
+use crate::wal::SegmentLayout;
 use crate::{Lsn, SegmentInfo, Wal};
 
-/// Live bytes in the segment that has this LSN.
-#[derive(Clone, Copy, Debug)]
-struct Part {
-    lsn: Lsn,
-    bytes: u64,
-}
+/// Bytes by the first LSN of their segment.
+#[derive(Clone, Debug, Default)]
+struct BySegment(BTreeMap<Lsn, u64>);
 
-impl From<RecordLocation> for Part {
-    fn from(record: RecordLocation) -> Part {
-        Part { lsn: record.lsn, bytes: record.bytes.into() }
+impl BySegment {
+    fn get(&self, segment: Lsn) -> u64 {
+        self.0.get(&segment).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, live: &GroupBound) {
+        for part in &live.parts {
+            *self.0.entry(part.segment).or_default() += part.bytes;
+        }
+    }
+
+    fn subtract(&mut self, parts: &[Part]) {
+        for part in parts {
+            self.0.entry(part.segment).and_modify(|bytes| *bytes = bytes.saturating_sub(part.bytes));
+        }
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
+struct Part {
+    /// The first LSN of the segment.
+    segment: Lsn,
+    bytes: u64,
+}
+
+/// The live records of one group, or the keys of no group.
+#[derive(Debug, Default)]
+struct GroupBound {
+    parts: Vec<Part>,
+    /// The bytes of its entries and keys in the oldest segment. A State cannot be dropped.
+    in_oldest: u64,
+}
+
+#[derive(Debug, Default)]
 pub(super) struct LiveBound {
     segments: Vec<SegmentInfo>,
-    /// The first LSN of each segment.
+    /// The first LSN of each segment, including those that have no durable block yet.
     starts: Vec<Lsn>,
-    /// The live bytes of each segment.
-    live: Vec<u64>,
-    /// The State and the entries of each group.
-    groups: ById<Vec<Part>>,
-    /// The groups with a record in the oldest segment, ascending.
-    holders: Vec<u64>,
-    /// The end of the log before any group was visited.
-    end: Lsn,
+    live: BySegment,
+    groups: ById<GroupBound>,
+    log_keys: GroupBound,
+    /// The groups with entries or keys in the oldest segment, those with the most bytes first.
+    holders: BTreeSet<(Reverse<u64>, u64)>,
 }
 
 impl LiveBound {
     pub(super) fn of(wal: &Wal, table: &GroupTable) -> LiveBound {
-        let end = wal.next_lsn();
-        let segments = wal.segments();
-        let starts: Vec<Lsn> = segments.iter().map(|segment| segment.first_lsn).collect();
-        let live = vec![0; segments.len()];
-        let mut bound =
-            LiveBound { segments, starts, live, groups: ById::default(), holders: Vec::new(), end };
-        for group in table.all() {
-            let contents = group.contents.read();
-            let parts = bound.parts(contents.positions.clone(), contents.record);
-            drop(contents);
-            let in_oldest = bound.live.first().copied();
-            parts.iter().for_each(|part| bound.add(*part));
-            group.for_each_key(|_, record| bound.add(record.into()));
-            if bound.live.first().copied() != in_oldest {
-                bound.holders.push(group.id);
-            }
-            bound.groups.insert(group.id, parts);
-        }
-        table.log_keys().for_each_key(|_, record| bound.add(record.into()));
+        let mut bound = LiveBound::default();
+        bound.update(wal, table, table.ids());
         bound
     }
 
-    /// Whether no segment has been freed since, which the bound would still count on.
-    pub(super) fn is_valid(&self, wal: &Wal) -> bool {
+    /// Whether no segment has been freed since the last update.
+    pub(super) fn has_oldest_segment(&self, wal: &Wal) -> bool {
         self.starts.first() == Some(&wal.first_lsn())
     }
 
-    /// Whether nothing was written since, so that a new bound would be no lower.
-    pub(super) fn is_current(&self, wal: &Wal) -> bool {
-        self.end == wal.next_lsn()
-    }
-
-    pub(super) fn holders(&self) -> &[u64] {
-        &self.holders
-    }
-
-    fn parts(&self, mut positions: Positions, state: Option<RecordLocation>) -> Vec<Part> {
-        let entries = positions.upper_bounds(&self.starts).map(|(lsn, bytes)| Part { lsn, bytes });
-        entries.chain(state.map(Part::from)).collect()
-    }
-
-    fn segment_of(&self, lsn: Lsn) -> usize {
-        self.starts.partition_point(|start| *start <= lsn).saturating_sub(1)
-    }
-
-    fn add(&mut self, part: Part) {
-        let segment = self.segment_of(part.lsn);
-        if let Some(live) = self.live.get_mut(segment) {
-            *live += part.bytes;
+    /// Measures the segments, the keys of no group, and these groups again.
+    pub(super) fn update(&mut self, wal: &Wal, table: &GroupTable, changed: impl IntoIterator<Item = u64>) {
+        SegmentLayout { segments: self.segments, starts: self.starts } = wal.segment_layout();
+        for id in changed {
+            if let Some(old) = self.groups.remove(&id) {
+                self.live.subtract(&old.parts);
+                self.holders.remove(&(Reverse(old.in_oldest), id));
+            }
+            let Some(group) = table.get(id) else { continue };
+            let new = self.measure(&group, std::iter::empty());
+            self.live.add(&new);
+            if new.in_oldest > 0 {
+                self.holders.insert((Reverse(new.in_oldest), id));
+            }
+            self.groups.insert(id, new);
         }
+        self.live.subtract(&self.log_keys.parts);
+        self.log_keys = self.measure(table.log_keys(), std::iter::empty());
+        self.live.add(&self.log_keys);
+    }
+
+    fn part(&self, lsn: Lsn, bytes: u64) -> Part {
+        let segment = self.starts.partition_point(|start| *start <= lsn).saturating_sub(1);
+        Part { segment: self.starts.get(segment).copied().unwrap_or_default(), bytes }
+    }
+
+    /// Measures a group without the entries that these changes drop.
+    fn measure<'a>(&self, group: &SharedGroup, changes: impl Iterator<Item = Change<'a>>) -> GroupBound {
+        let mut contents = group.contents.write();
+        contents.keys.split_totals(&self.starts);
+        let mut parts: Vec<Part> = contents.keys.totals().map(|(lsn, bytes)| self.part(lsn, bytes)).collect();
+        let mut positions = contents.positions.clone();
+        let mut state = contents.record;
+        drop(contents);
+        for change in changes {
+            match change {
+                Change::Purge(to) => positions.drop_below(to.index.saturating_add(1)),
+                Change::Truncate(from) => positions.cut_from(from),
+                Change::Remove => return GroupBound::default(),
+                Change::State(StateKind::Reset, ..) => {
+                    positions.clear();
+                    state = None;
+                }
+                _ => {}
+            }
+        }
+        parts.extend(positions.upper_bounds(&self.starts).map(|(lsn, bytes)| self.part(lsn, bytes)));
+        let oldest = parts.iter().filter(|part| Some(&part.segment) == self.starts.first());
+        let in_oldest = oldest.map(|part| part.bytes).sum();
+        parts.extend(state.map(|record| self.part(record.lsn, record.bytes.into())));
+        GroupBound { parts, in_oldest }
+    }
+
+    /// Names the groups that have the most to drop in the oldest segment.
+    pub(super) fn describe_holders(&self) -> String {
+        const MAX_NAMED: usize = 10;
+        let named: Vec<String> = self.holders.iter().take(MAX_NAMED).map(|(_, id)| id.to_string()).collect();
+        let named = named.join(", ");
+        let has_log_keys = self.log_keys.in_oldest > 0;
+        let groups = match self.holders.len() {
+            0 if has_log_keys => return "the keys of no group".to_owned(),
+            0 => "no group".to_owned(),
+            1 => format!("group {named}"),
+            2..=MAX_NAMED => format!("groups {named}"),
+            count => format!("groups {named} and {} more", count - MAX_NAMED),
+        };
+        if has_log_keys { format!("{groups}, and by the keys of no group") } else { groups }
     }
 
     /// The segments that a purge could free now.
@@ -107,83 +158,41 @@ impl LiveBound {
 
     /// The segments that a purge could free once this batch has begun a new one.
     pub(super) fn after(&self, wal: &Wal, table: &GroupTable, staged: &Staged) -> Vec<Segment> {
-        let mut dead = Vec::new();
-        let mut kept = Vec::new();
+        let mut live = self.live.clone();
+        let mut keys = replaced_keys(&table.log_keys().contents.read(), staged.log_key_changes(Lsn::ZERO));
         for in_batch in staged.groups().iter().filter(|in_batch| in_batch.is_changed()) {
             let group = &in_batch.draft.group;
-            if in_batch.created.is_some() {
+            let Some(old) = self.groups.get(&group.id).filter(|_| in_batch.created.is_none()) else {
                 continue;
-            }
-            let contents = group.contents.read();
-            let mut positions = contents.positions.clone();
-            let mut state = contents.record;
-            drop(contents);
-            for change in staged.changes_of(in_batch) {
-                match change {
-                    Change::Purge(to) => positions.drop_below(to.index.saturating_add(1)),
-                    Change::Truncate(from) => positions.cut_from(from),
-                    Change::Remove | Change::State(StateKind::Reset, ..) => {
-                        positions.clear();
-                        state = None;
-                    }
-                    _ => {}
-                }
-            }
-            dead.extend(self.groups.get(&group.id).into_iter().flatten());
-            kept.extend(self.parts(positions, state));
-            if in_batch.draft.is_removed() {
-                dead.extend(self.counted(all_keys(group)));
-            } else {
-                dead.extend(self.counted(replaced_keys(&group.contents.read(), staged.changes_of(in_batch))));
+            };
+            live.subtract(&old.parts);
+            live.add(&self.measure(group, staged.changes_of(in_batch)));
+            if !in_batch.draft.is_removed() {
+                keys.extend(replaced_keys(&group.contents.read(), staged.changes_of(in_batch)));
             }
         }
-        let log_keys = replaced_keys(&table.log_keys().contents.read(), staged.log_key_changes(Lsn::ZERO));
-        dead.extend(self.counted(log_keys));
-        let mut live = self.live.clone();
-        for part in kept {
-            live.get_mut(self.segment_of(part.lsn)).into_iter().for_each(|live| *live += part.bytes);
+        for record in keys {
+            live.subtract(&[self.part(record.lsn, record.bytes.into())]);
         }
-        for part in dead {
-            let live = live.get_mut(self.segment_of(part.lsn));
-            live.into_iter().for_each(|live| *live = live.saturating_sub(part.bytes));
-        }
-        if !self.is_current(wal) {
-            // The segment that was active may have gained live records.
-            let sealed = self.segments.iter().take_while(|segment| segment.sealed).count();
-            return self.freeable(wal, &live, sealed);
-        }
-        self.freeable(wal, &live, live.len())
-    }
-
-    /// Those of these records of keys that the bound includes, each once.
-    fn counted(&self, mut records: Vec<RecordLocation>) -> impl Iterator<Item = Part> + use<> {
-        records.retain(|record| record.lsn < self.end);
-        records.sort_unstable_by_key(|record| record.lsn);
-        records.dedup();
-        records.into_iter().map(Part::from)
+        self.freeable(wal, &live, self.segments.len())
     }
 
     /// The first `count` segments, as far as no hold keeps them.
-    fn freeable(&self, wal: &Wal, live: &[u64], count: usize) -> Vec<Segment> {
+    fn freeable(&self, wal: &Wal, live: &BySegment, count: usize) -> Vec<Segment> {
         let held_from = wal.lowest_hold().unwrap_or(Lsn::MAX);
-        let segments = self.segments.iter().zip(live).take(count);
-        let bounded = |(segment, live): (&SegmentInfo, &u64)| {
+        let bounded = |segment: &SegmentInfo| {
             let span = segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0);
+            let live = live.get(segment.first_lsn);
             // The footer of a new segment will cut off its unused end.
             let file_bytes = if segment.footer_bytes > 0 { segment.file_bytes } else { DATA_START + span };
-            Segment { file_bytes, live: if segment.sealed { span.min(*live) } else { *live } }
+            Segment { file_bytes, live: if segment.sealed { span.min(live) } else { live } }
         };
-        segments.take_while(|(segment, _)| segment.end_lsn <= held_from).map(bounded).collect()
+        let segments = self.segments.iter().take(count);
+        segments.take_while(|segment| segment.end_lsn <= held_from).map(bounded).collect()
     }
 }
 
-fn all_keys(group: &SharedGroup) -> Vec<RecordLocation> {
-    let mut records = Vec::new();
-    group.for_each_key(|_, record| records.push(record));
-    records
-}
-
-/// The records of the keys that these changes delete or overwrite.
+/// The records of the keys that these changes delete or overwrite, each once.
 pub(super) fn replaced_keys<'a>(
     contents: &GroupContents,
     changes: impl Iterator<Item = Change<'a>>,
@@ -192,5 +201,8 @@ pub(super) fn replaced_keys<'a>(
         let (KeyChange::Put { key, .. } | KeyChange::Delete { key }) = change.key_change()?;
         Some(contents.keys.get(key)?.record)
     };
-    changes.filter_map(record_of).collect()
+    let mut records: Vec<RecordLocation> = changes.filter_map(record_of).collect();
+    records.sort_unstable_by_key(|record| record.lsn);
+    records.dedup();
+    records
 }

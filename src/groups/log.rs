@@ -18,7 +18,8 @@ use super::purge::recount::recount;
 use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
-use super::reserve_use::{explain, with_borrowed_space};
+use super::reserve_rule::Purpose;
+use super::reserve_use;
 use super::scrub::{self, ScrubFiles, ScrubReport};
 use super::shared::{AfterPurge, Shared};
 use super::state::State;
@@ -428,15 +429,15 @@ impl GroupLog {
         &self.shared.store().turnstile
     }
 
-    /// Calls `write` with disk space that the log lends to it, for a small file that lets entries
-    /// be dropped on a full disk. Returns `None` if the log has none to lend.
-    pub(crate) fn with_borrowed_space<T>(&self, write: impl FnOnce() -> T) -> crate::Result<Option<T>> {
-        with_borrowed_space(self.shared.store(), write)
-    }
-
-    /// Adds the groups that hold the oldest segment to the error of a write for a full disk.
-    pub(crate) fn explain_full_disk(&self, error: crate::Error) -> crate::Error {
-        explain(self.shared.store(), error)
+    /// Calls `write`, which writes a snapshot's file for `data_len` bytes. On a full disk, where
+    /// nothing can be compacted without a snapshot, calls it again with a loan from the reserve.
+    pub(crate) fn write_snapshot_file<T>(
+        &self,
+        purpose: Purpose,
+        data_len: usize,
+        write: impl FnMut() -> crate::Result<T>,
+    ) -> crate::Result<T> {
+        reserve_use::write_snapshot_file(self.shared.store(), purpose, data_len, write)
     }
 
     /// The underlying WAL. The application may append its own records to it, without a label or

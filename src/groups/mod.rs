@@ -158,6 +158,7 @@ pub use view::ReadableGroups;
 
 // For the streams layer.
 pub(crate) use purge::space::Sizes;
+pub(crate) use reserve_rule::Purpose;
 pub(crate) use reserve_use::ReserveUse;
 pub(crate) use retention_lookup::Cutoff;
 pub(crate) use table::shared_group::GroupContents;

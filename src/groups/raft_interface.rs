@@ -6,7 +6,7 @@
 //! | read a group under its lock | `Group::{read, read_last, read_each}`, `GroupContents` |
 //! | validate an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
 //! | merge two batches | `WriteBatch::{merge_slots, id_at, staged_state}` |
-//! | write to a full disk in order to free space | `WriteBatch::allow_reserve` |
+//! | write to a full disk in order to free space | `WriteBatch::{allow_reserve, allow_reserve_up_to}`, `GroupLog::write_snapshot_file` |
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind`, `field_positions` |
 //! | extend verification and repair | `verify_for`, `Front`, `Protocol` with its `Draft` |
@@ -29,6 +29,7 @@ pub(crate) use super::repair::draft::{Context, Draft};
 pub(crate) use super::repair::front::Front;
 pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
+pub(crate) use super::reserve_use::SMALL_SNAPSHOT;
 pub(crate) use super::scrub::ScrubFiles;
 pub(crate) use super::shared::AfterPurge;
 pub(crate) use super::store::Accept;

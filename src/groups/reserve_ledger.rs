@@ -1,11 +1,14 @@
 //! The state that a log keeps between two decisions about its reserve.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 use super::live_bound::LiveBound;
+use super::summary::changes::Changes;
+use super::table::GroupTable;
+use crate::Wal;
 
 #[derive(Debug, Default)]
 pub(super) struct ReserveLedger {
@@ -13,8 +16,12 @@ pub(super) struct ReserveLedger {
     claimed: AtomicU64,
     /// The block of the last batch that was refused, or 0 if one was admitted since.
     refused: AtomicU64,
-    /// Kept because computing it visits every group and key.
-    bound: Mutex<Option<Arc<LiveBound>>>,
+    /// Kept because computing it visits every group.
+    bound: Mutex<LiveBound>,
+    /// Whether `bound` was computed, so that batches must note their groups in `changed`.
+    has_bound: AtomicBool,
+    /// The groups that have changed since `bound` was updated. The commit lock is taken before it.
+    changed: Mutex<HashSet<u64>>,
 }
 
 /// Keeps concurrent writes from counting on the same bytes of the reserve, until it is dropped.
@@ -46,11 +53,40 @@ impl ReserveLedger {
         self.refused.store(block, Ordering::Relaxed);
     }
 
-    pub(super) fn bound(&self) -> Option<Arc<LiveBound>> {
-        self.bound.lock().clone()
+    pub(super) fn has_bound(&self) -> bool {
+        self.has_bound.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_bound(&self, bound: Option<Arc<LiveBound>>) {
-        *self.bound.lock() = bound;
+    /// Notes a batch after it has been applied. If a new bound has missed its changes, the group's
+    /// lock orders this call after the store to `has_bound`.
+    #[inline]
+    pub(super) fn note_applied(&self, changes: &Changes) {
+        if self.has_bound() {
+            self.changed.lock().extend(changes.groups());
+        }
+    }
+
+    /// Brings the bound up to date, and passes it to `read`.
+    pub(super) fn with_bound<T>(
+        &self,
+        wal: &Wal,
+        table: &GroupTable,
+        read: impl FnOnce(&LiveBound) -> T,
+    ) -> T {
+        let mut bound = self.bound.lock();
+        let had_bound = self.has_bound.swap(true, Ordering::Relaxed);
+        let changed = std::mem::take(&mut *self.changed.lock());
+        if had_bound && bound.has_oldest_segment(wal) {
+            bound.update(wal, table, changed);
+        } else {
+            *bound = LiveBound::of(wal, table);
+        }
+        read(&bound)
+    }
+
+    pub(super) fn forget_bound(&self) {
+        let mut bound = self.bound.lock();
+        self.has_bound.store(false, Ordering::Relaxed);
+        *bound = LiveBound::default();
     }
 }

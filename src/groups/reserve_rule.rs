@@ -27,8 +27,10 @@
 //! of a purge may leave less than a piece for that block.
 //!
 //! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
-//! consumer must store its position. Other writes leave a *share* above the floor for those
-//! ([`Purpose`]).
+//! consumer must store its position. A driver of one group cannot drop everything in one commit
+//! either. Each group needs such writes only once, because a full disk takes no new entries. All
+//! other writes leave a *share* above the floor for them ([`Purpose`]). A snapshot's file is such a
+//! write too, and gets its space as a loan ([`Reserve::lends`]).
 //!
 //! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
 //! small for the groups and keys of the newest segments. A write is then admitted if it does not
@@ -77,7 +79,7 @@ pub(super) struct Contents {
     pub(super) groups: u64,
     pub(super) state_bytes: u64,
     pub(super) key_bytes: u64,
-    /// Raft groups save their snapshots one by one, so each needs a commit and a file of its own.
+    /// Raft groups save their snapshots and compact one by one, each with writes of its own.
     pub(super) are_of_raft: bool,
 }
 
@@ -95,20 +97,22 @@ impl Contents {
         drop_all + drop_all.max(RESTART + purge)
     }
 
-    /// The space for one snapshot of each Raft group: a block with its part of a piece's header,
-    /// and a small file.
-    fn snapshots(&self) -> u64 {
-        const MAX_GROUPS: u64 = 256;
-        if self.are_of_raft { self.groups.min(MAX_GROUPS) * 3 * PAGE } else { 0 }
+    /// The space for one last checkpoint of each Raft group, in a log of `log_len` bytes: a page for
+    /// its file, and one for each of the commits that store the applied index, the snapshot and the
+    /// compaction. Checkpoints that write much more than the log holds would free nothing, so a
+    /// small log with thousands of groups keeps less.
+    fn snapshots(&self, log_len: u64) -> u64 {
+        const BEYOND_LOG: u64 = 4 << 20;
+        if self.are_of_raft { (self.groups * 4 * PAGE).min(log_len + BEYOND_LOG) } else { 0 }
     }
 
     /// The bytes by which the reserve should exceed the size that it has without groups.
-    pub(super) fn headroom(&self) -> u64 {
+    pub(super) fn headroom(&self, log_len: u64) -> u64 {
         /// The snapshots of a few groups fit into the smallest reserve.
         const WITHOUT_HEADROOM: u64 = 12 * PAGE;
         // A purge that relocates all keys should regain more than its padding costs.
         let for_deletes = self.key_bytes / 8 * 5;
-        let for_snapshots = self.snapshots().saturating_sub(WITHOUT_HEADROOM);
+        let for_snapshots = self.snapshots(log_len).saturating_sub(WITHOUT_HEADROOM);
         // Rounding makes resizing rare.
         (RESTART + self.floor(u64::MAX) + for_deletes + for_snapshots).next_multiple_of(64 << 10)
     }
@@ -136,13 +140,21 @@ pub(super) struct Prefix {
 
 /// The role of a write in freeing space, which decides the share that it must leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// It drops nothing, and may be repeated without end. It leaves the largest share.
     Repeats,
     /// It drops data, but perhaps too little, and may be repeated without end.
     Drops,
-    /// It is needed once before data can be dropped, and leaves no share.
-    Prepares,
+    /// A group needs it once in order to drop all its data. It leaves no share.
+    Final,
+}
+
+impl Purpose {
+    /// The purpose of a write that raises a position, such as a snapshot's index, to `reached`. A
+    /// full disk keeps the `end` from moving, so a position gets there only once.
+    pub(crate) fn of_step(reached: u64, end: u64) -> Purpose {
+        if reached >= end { Purpose::Final } else { Purpose::Repeats }
+    }
 }
 
 /// A write that asks for the reserve.
@@ -173,6 +185,8 @@ pub(super) struct Reserve {
     pub(super) in_piece: u64,
     /// The size of the log's largest segment.
     pub(super) segment: u64,
+    /// The distance between the log's ends.
+    pub(super) log_len: u64,
 }
 
 impl Reserve {
@@ -185,21 +199,35 @@ impl Reserve {
         Reserve { level, in_piece: 0, ..self }
     }
 
-    /// The floor, with the share that a write of this purpose must leave.
-    fn floor(&self, contents: Contents, purpose: Purpose) -> u64 {
+    /// The bytes above the floor that a write of this purpose must leave.
+    fn share(&self, contents: Contents, purpose: Purpose) -> u64 {
         let segment = self.segment.min(self.target);
-        let share = match purpose {
-            Purpose::Repeats => contents.snapshots().max(segment / 2),
-            Purpose::Drops => contents.snapshots().max(segment / 4),
-            Purpose::Prepares => 0,
-        };
-        contents.floor(self.segment) + share
+        match purpose {
+            Purpose::Repeats => contents.snapshots(self.log_len).max(segment / 2),
+            Purpose::Drops => contents.snapshots(self.log_len).max(segment / 4),
+            Purpose::Final => 0,
+        }
     }
 
-    /// The level below which no space may be lent to files outside the log. A page is always above
-    /// it: the block that a restart copies returns when the footer cuts off its original.
-    pub(super) fn lowest_level(&self, contents: Contents) -> u64 {
-        DATA_START + self.floor(contents, Purpose::Prepares)
+    /// The floor, with the share that a write of this purpose must leave.
+    fn floor(&self, contents: Contents, purpose: Purpose) -> u64 {
+        contents.floor(self.segment) + self.share(contents, purpose)
+    }
+
+    /// Applies the rule to a file outside the log. Such a file drops nothing yet, so the level
+    /// itself must stay at the floor.
+    ///
+    /// Returns the level to which the reserve is cut while the file is written, or `None` to refuse
+    /// it. A file system needs spare blocks to create a file, but another program may take what is
+    /// lent, so the loan is half of the reserve if the rule allows that.
+    pub(super) fn lends(&self, contents: Contents, purpose: Purpose, file_bytes: u64) -> Option<u64> {
+        // Of a restart's cost, only the header is lost: the footer cuts off the copied block.
+        let lowest = (DATA_START + self.floor(contents, purpose)).next_multiple_of(PAGE);
+        let rest = self.level.checked_sub(file_bytes)?;
+        if rest < lowest {
+            return None;
+        }
+        Some(lowest.max(rest.min(self.level / 2) / PAGE * PAGE))
     }
 
     /// The level at which a block of this size is admitted, whatever it drops.
@@ -249,11 +277,11 @@ impl Reserve {
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
         let level = self.level.saturating_sub(RESTART);
         let floor = log.contents.floor(self.segment);
-        // Writes that prepare spend their share before any purge, so a purge cannot count on it.
+        // Final writes spend their share before any purge, so a purge cannot count on it.
         let spent = match purpose {
-            Purpose::Repeats => level.min(self.floor(log.contents, purpose) - floor),
-            Purpose::Drops => level.saturating_sub(floor).min(log.contents.snapshots()),
-            Purpose::Prepares => 0,
+            Purpose::Repeats => level.min(self.share(log.contents, purpose)),
+            Purpose::Drops => level.saturating_sub(floor).min(log.contents.snapshots(self.log_len)),
+            Purpose::Final => 0,
         };
         let restarted = Reserve { level: level - spent, ..self };
         let prefixes = restarted.prefixes(log.segments);
@@ -269,9 +297,13 @@ impl Reserve {
     /// commits share its header.
     pub(super) fn admits(self, write: Write, before: Option<Outlook<'_>>, after: Outlook<'_>) -> Option<u64> {
         let tail_copy = DATA_START + write.block;
-        // A restart would lose this space anyway, so using it leaves the reach as it is.
+        // Using the newest piece leaves the reach as it is. But a final write may have cut that
+        // piece from the share, so the rest of the piece must hold what the share lacks.
         if write.bytes <= self.in_piece && tail_copy <= self.level {
-            return Some(write.bytes);
+            let lacking = self.shortfall(after, write.purpose).min(self.share(after.contents, write.purpose));
+            if lacking <= self.in_piece - write.bytes {
+                return Some(write.bytes);
+            }
         }
         let allowed = before.map_or(0, |before| self.shortfall(before, write.purpose));
         let mut capacity = (self.target / 4).min(self.segment.saturating_sub(DATA_START)) / PAGE * PAGE;
@@ -283,7 +315,7 @@ impl Reserve {
                 return Some(match write.purpose {
                     Purpose::Repeats | Purpose::Drops => capacity,
                     // The files of later snapshots need the share too, and cannot use a piece.
-                    Purpose::Prepares => (capacity / 2 / PAGE * PAGE).max(write.bytes),
+                    Purpose::Final => (capacity / 2 / PAGE * PAGE).max(write.bytes),
                 });
             }
             if capacity == write.bytes {
@@ -300,6 +332,24 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
+        let contents = Contents { groups: 100, state_bytes: 10_000, key_bytes: 0, are_of_raft: true };
+        let target = (1 << 20) + contents.headroom(0);
+        let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment: 1 << 20, log_len: 0 };
+        let is_admitted = |level, purpose| {
+            let log = Outlook { contents, segments: &[] };
+            let write = Write { purpose, bytes: PAGE, block: PAGE };
+            Reserve { level, ..whole }.admits(write, Some(log), log).is_some()
+        };
+        for purpose in [Purpose::Repeats, Purpose::Drops] {
+            let level = whole.floor(contents, purpose) + RESTART;
+            assert!(is_admitted(level - 9 * PAGE, purpose));
+            assert!(!is_admitted(level - 10 * PAGE, purpose));
+            assert!(is_admitted(level - 10 * PAGE, Purpose::Final));
+        }
+    }
+
     proptest! {
         /// The step of the proof that depends on the formula of the floor.
         #[test]
@@ -310,9 +360,9 @@ mod tests {
             segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(64 << 20)],
         ) {
             let contents = Contents { groups, state_bytes: groups * state, key_bytes, are_of_raft: false };
-            let target = segment.min(16 << 20) + contents.headroom();
-            let whole = Reserve { level: target, target, in_piece: 0, segment };
-            let reserve = Reserve { level: whole.floor(contents, Purpose::Prepares), ..whole };
+            let target = segment.min(16 << 20) + contents.headroom(0);
+            let whole = Reserve { level: target, target, in_piece: 0, segment, log_len: 0 };
+            let reserve = Reserve { level: whole.floor(contents, Purpose::Final), ..whole };
             // The States and keys fill the oldest segments. The spent reserve follows them.
             let mut segments = Vec::new();
             let mut lasting = contents.state_bytes + key_bytes;

@@ -1,18 +1,17 @@
 //! Applies [the rule of the reserve](super::reserve_rule) to the writes of a log.
 //!
 //! Most decisions need only running totals, because the reserve stays above its floor. Below the
-//! floor, the rule needs a [`LiveBound`]. That is computed once, and again only if it would refuse
-//! a batch although the log has changed since.
+//! floor, the rule needs a [`LiveBound`]. The ledger keeps that up to date, so a decision visits only
+//! the groups that have changed.
 
 use std::io;
-use std::sync::Arc;
 
 use super::codec::StateKind;
 use super::codec::key_record::{KeyAction, KeyKind};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::reserve_ledger::Claim;
 use super::reserve_rule::{Contents, Outlook, Purpose, Reserve, Segment, Write, block_of, blocks_of};
-use super::staged::Staged;
+use super::staged::{InBatch, Staged};
 use super::store::Store;
 use super::summary::changes::Change;
 use crate::util::mutant::mutant;
@@ -22,17 +21,19 @@ use crate::{Error as LogError, Lsn};
 /// reserve (the disk space that the log sets aside so that it can free segments on a full disk).
 pub(super) const SMALL: usize = 1 << 10;
 
-/// Why a batch asks for the reserve on a full disk. A batch with new data never gets it.
+/// The size up to which a snapshot can count on a loan from the reserve, in bytes.
+pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
+
+/// Why a batch asks for the reserve on a full disk. A batch with new entries does not ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReserveUse {
     Never,
     /// Only if the batch drops entries, keys or groups.
     IfFreeing,
-    /// The batch lets the application drop data, but may be repeated without end.
-    Repeatable,
-    /// The application must write the batch before it can drop data, and needs it only once while
-    /// the disk is full.
-    Precondition,
+    /// Also if it only stores small values that let the application drop data.
+    Bookkeeping(Purpose),
+    /// The batch appends a snapshot, which lets the application drop data.
+    Snapshot(Purpose),
     /// The batch is a part of one that the rule has admitted.
     Admitted,
 }
@@ -51,11 +52,14 @@ impl ReserveUse {
     pub(super) fn decide<'a>(self, store: &'a Store, staged: &Staged) -> Decision<'a> {
         let purpose = match self {
             ReserveUse::Admitted => return Decision::Admitted(None),
-            ReserveUse::IfFreeing | ReserveUse::Repeatable if frees_space(staged) => Purpose::Drops,
-            ReserveUse::Repeatable if is_bookkeeping(staged) => {
-                mutant!(Purpose::Repeats, PositionsSpendReserve => Purpose::Prepares)
+            ReserveUse::Snapshot(purpose) => purpose,
+            ReserveUse::Bookkeeping(Purpose::Final) if is_bookkeeping(staged) => Purpose::Final,
+            ReserveUse::IfFreeing | ReserveUse::Bookkeeping(_) if frees_space(staged) => {
+                purpose_of_drop(staged)
             }
-            ReserveUse::Precondition if is_bookkeeping(staged) => Purpose::Prepares,
+            ReserveUse::Bookkeeping(purpose) if is_bookkeeping(staged) => {
+                mutant!(purpose, PositionsSpendReserve => Purpose::Final)
+            }
             _ => return Decision::Ordinary,
         };
         let block = block_of(staged.records.size_in_log());
@@ -66,13 +70,13 @@ impl ReserveUse {
 /// Decides on a batch that may be too large for the log, and will be submitted in parts.
 pub(super) fn decide_for_parts<'a>(store: &'a Store, staged: &Staged) -> Decision<'a> {
     let size = staged.records.size_in_log();
-    let write = Write { purpose: Purpose::Drops, bytes: blocks_of(size), block: block_of(size) };
+    let write = Write { purpose: purpose_of_drop(staged), bytes: blocks_of(size), block: block_of(size) };
     decide(store, write, Some(staged))
 }
 
 /// Decides on a write that applies `staged`, or that drops nothing.
 pub(super) fn decide<'a>(store: &'a Store, write: Write, staged: Option<&Staged>) -> Decision<'a> {
-    // Admission also exempts a batch from backpressure, which it should get on any other disk.
+    // A whole reserve pays for the first write that finds the disk full.
     if mutant!(!store.wal.may_be_full(), ReserveHeadroom => true) {
         store.wal.size_next_piece(0);
         return Decision::Admitted(None);
@@ -97,33 +101,25 @@ pub(super) fn decide<'a>(store: &'a Store, write: Write, staged: Option<&Staged>
 
 fn admits_below_floor(store: &Store, reserve: Reserve, write: Write, staged: &Staged) -> Option<u64> {
     let wal = &store.wal;
-    let contents = store.groups.contents();
-    let remaining = contents_after(store, staged);
-    let admits = |bound: &LiveBound| {
-        let mut before = bound.before(wal);
-        let mut after = mutant!(bound.after(wal, &store.groups, staged), BatchUncounted => before.clone());
-        keep_relocatable(store, &mut before);
-        keep_relocatable(store, &mut after);
-        // An old bound overstates the shortfall, which would excuse too much.
-        let mut before = Some(Outlook { contents, segments: &before });
-        if !bound.is_current(wal) {
-            before = None;
-        }
-        reserve.admits(write, before, Outlook { contents: remaining, segments: &after })
-    };
-    if let Some(known) = store.reserve.bound().filter(|known| known.is_valid(wal)) {
-        let piece = admits(&known);
-        if piece.is_some() || known.is_current(wal) {
-            return piece;
-        }
-    }
-    admits(&new_bound(store))
+    let (mut before, mut after) = with_bound(store, |bound| {
+        let after = mutant!(bound.after(wal, &store.groups, staged), BatchUncounted => bound.before(wal));
+        (bound.before(wal), after)
+    });
+    keep_relocatable(store, &mut before);
+    keep_relocatable(store, &mut after);
+    let before = Outlook { contents: store.groups.contents(), segments: &before };
+    reserve.admits(write, Some(before), Outlook { contents: contents_after(store, staged), segments: &after })
 }
 
-fn new_bound(store: &Store) -> Arc<LiveBound> {
-    let bound = Arc::new(LiveBound::of(&store.wal, &store.groups));
-    store.reserve.set_bound(Some(Arc::clone(&bound)));
-    bound
+fn with_bound<T>(store: &Store, read: impl FnOnce(&LiveBound) -> T) -> T {
+    store.reserve.with_bound(&store.wal, &store.groups, read)
+}
+
+/// Computes the bound ahead of the commits that free space, if the disk is full.
+pub(super) fn prepare_bound(store: &Store) {
+    if store.wal.is_disk_full() && !store.reserve.has_bound() {
+        with_bound(store, |_| ());
+    }
 }
 
 /// If relocation is turned off, a purge stops at the first segment with a live record.
@@ -155,41 +151,73 @@ fn contents_after(store: &Store, staged: &Staged) -> Contents {
 pub(super) fn reserve_of(store: &Store) -> Reserve {
     let space = store.wal.reserve_space();
     let segment = store.wal.segments().iter().map(|segment| segment.file_bytes).max().unwrap_or(0);
-    Reserve { level: space.file, target: space.target.max(space.file), in_piece: space.in_segment, segment }
+    let log_len = store.wal.next_lsn().distance_from(store.wal.first_lsn()).unwrap_or(0);
+    let target = space.target.max(space.file);
+    Reserve { level: space.file, target, in_piece: space.in_segment, segment, log_len }
 }
 
-/// Calls `write` with disk space that the log takes from its spare files, or from the part of the
-/// reserve above the floor. Returns `None` if there is none.
-pub(super) fn with_borrowed_space<T>(
+/// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's spare
+/// files, or from the reserve if the rule admits the file. Returns `None` if there is none.
+///
+/// `write` must not submit a batch or wait for one.
+pub(super) fn with_loan<T>(
     store: &Store,
+    purpose: Purpose,
+    file_bytes: u64,
     write: impl FnOnce() -> T,
 ) -> Result<Option<T>, LogError> {
-    store.wal.refill_reserve()?;
-    let reserve = reserve_of(store);
-    // Another program may take what is lent, so lend at most half.
-    let kept = reserve.lowest_level(store.groups.contents()).max(reserve.level / 2);
-    store.wal.with_borrowed_space(kept, write)
+    store.wal.refill_reserve();
+    let kept = reserve_of(store).lends(store.groups.contents(), purpose, file_bytes);
+    // Concurrent decisions count the lent space as part of the reserve.
+    let _claim = kept.map(|_| store.reserve.claim(file_bytes));
+    store.wal.lend(kept.unwrap_or(u64::MAX), write)
 }
 
-/// Adds to the error of a batch that was refused on a full disk what the application must do.
+/// Calls `write`, and again with a loan if the disk is full.
+pub(super) fn write_snapshot_file<T>(
+    store: &Store,
+    purpose: Purpose,
+    data_len: usize,
+    mut write: impl FnMut() -> Result<T, LogError>,
+) -> Result<T, LogError> {
+    /// The header of a file, with the members of a large group.
+    const HEADER: u64 = 256;
+    let mut written = write();
+    if written.as_ref().is_err_and(LogError::is_full) {
+        let purpose = mutant!(purpose, LoansSpendShare => Purpose::Final);
+        written = with_loan(store, purpose, block_of(HEADER + data_len as u64), write)?.unwrap_or(written);
+    }
+    match written {
+        // No purge makes the reserve large enough for a large file.
+        Err(e) if e.is_full() && data_len <= SMALL_SNAPSHOT => Err(explain(store, e)),
+        written => written,
+    }
+}
+
+/// Adds to the error of a write that was refused on a full disk what the application must do.
 pub(super) fn explain(store: &Store, error: LogError) -> LogError {
-    const MAX_NAMED: usize = 10;
     let LogError::Io { op, path, source } = &error else { return error };
-    let bound = store.reserve.bound().unwrap_or_else(|| new_bound(store));
-    let holders = bound.holders();
-    let named: Vec<String> = holders.iter().take(MAX_NAMED).map(u64::to_string).collect();
-    let named = named.join(", ");
-    let held = match holders.len() {
-        0 => "by no group".to_owned(),
-        1 => format!("by group {named}"),
-        2..=MAX_NAMED => format!("by groups {named}"),
-        count => format!("by groups {named} and {} more", count - MAX_NAMED),
-    };
+    let holders = with_bound(store, LiveBound::describe_holders);
     let message = format!(
         "{source}, and the rest of the reserve is needed to free a segment. Purge, and repeat the write. If it is \
-         refused again, drop more in the same commit: the oldest segment is held {held}"
+         refused again, drop more in the same commit: the oldest segment is held by {holders}"
     );
     LogError::io(op, path, io::Error::new(source.kind(), message))
+}
+
+/// A batch that removes a group, or drops its last entry, cannot be repeated for that group.
+fn purpose_of_drop(staged: &Staged) -> Purpose {
+    let is_emptied = |in_batch: &InBatch| {
+        let draft = &in_batch.draft;
+        let had_entries = || {
+            let contents = draft.group.contents.read();
+            contents.end_index() > contents.first_index()
+        };
+        let ends = draft.ends();
+        draft.is_removed() || (ends.last == ends.purged && had_entries())
+    };
+    let mut changed = staged.groups().iter().filter(|in_batch| in_batch.is_changed());
+    if changed.any(is_emptied) { Purpose::Final } else { Purpose::Drops }
 }
 
 /// Whether the batch is small, apart from the groups that it creates for consumer positions.

@@ -14,7 +14,7 @@ use super::stream::Stream;
 use super::streams_handle::Streams;
 use crate::groups::stream_owner::POSITION;
 use crate::groups::stream_tag::end_offset;
-use crate::groups::{EntryKind, Error as GroupError, GroupLog, ReserveUse, WriteBatch};
+use crate::groups::{EntryKind, Error as GroupError, GroupLog, Purpose, ReserveUse, WriteBatch};
 use crate::{Flush, Ticket};
 
 /// After this many conflicts, a batch makes the other writers pause. A batch over many busy streams
@@ -123,7 +123,7 @@ impl<'a> StreamBatch<'a> {
         let mut positions = BTreeMap::new();
         // Storing positions lets an outbox drain. A full disk refuses appends, so a consumer
         // reaches the end of its stream only once.
-        let mut reserve = ReserveUse::Precondition;
+        let mut purpose = Purpose::Final;
         for PositionChange { stream, consumer, offset } in &self.positions {
             let consumer = consumer.as_ref().map_err(Error::clone)?;
             let nth = stream.group().add_to(batch)?;
@@ -133,12 +133,12 @@ impl<'a> StreamBatch<'a> {
                 return Err(Error::Position { offset, end });
             }
             if offset.is_some_and(|offset| offset < end) {
-                reserve = ReserveUse::Repeatable;
+                purpose = Purpose::Repeats;
             }
             positions.insert(stream.owner().key(POSITION, consumer), *offset);
         }
         if self.appends.is_empty() && !positions.is_empty() {
-            batch.set_reserve_use(reserve);
+            batch.set_reserve_use(ReserveUse::Bookkeeping(purpose));
             // An idle consumer that keeps storing its position must not use up the reserve.
             positions.retain(|key, offset| auxiliary_groups::number(log, key) != *offset);
         }

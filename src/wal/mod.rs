@@ -15,6 +15,7 @@ pub(crate) mod parallel;
 pub(crate) mod reader;
 pub(crate) mod recovery;
 pub(crate) mod reentrancy;
+mod reserve;
 pub(crate) mod restore_mark;
 pub(crate) mod segment;
 mod shrink;
@@ -282,40 +283,6 @@ impl Wal {
     /// Makes repairs change [`Wal::history`] from now on.
     pub(crate) fn track_history(&self) {
         self.log.track_history();
-    }
-
-    /// The space that batches may still take from the reserve, the disk space set aside for a full
-    /// disk.
-    pub(crate) fn reserve_space(&self) -> manager::ReserveSpace {
-        self.log.segments.reserve_space(self.next_lsn())
-    }
-
-    /// Chooses the capacity of the segments that are made from the reserve from now on. With 0, the
-    /// log chooses it.
-    pub(crate) fn size_next_piece(&self, capacity: u64) {
-        self.log.segments.size_next_piece(capacity);
-    }
-
-    /// Grows the reserve to its full size, as far as there is space.
-    pub(crate) fn refill_reserve(&self) -> Result<()> {
-        self.log.pipeline.check_usable()?;
-        let _at_work = self.log.pipeline.begin_work();
-        self.log.segments.refill_reserve(self.next_lsn())
-    }
-
-    /// On a full disk, refills the reserve before another program takes the space that was freed.
-    pub(crate) fn refill_reserve_if_full(&self) -> Result<()> {
-        if self.is_disk_full() { self.refill_reserve() } else { Ok(()) }
-    }
-
-    /// Whether the disk is full, or the log has not found out yet.
-    pub(crate) fn may_be_full(&self) -> bool {
-        self.log.segments.may_be_full()
-    }
-
-    /// Whether the last attempt to create a segment found the disk full.
-    pub(crate) fn is_disk_full(&self) -> bool {
-        self.log.monitor.is_full()
     }
 
     /// Like [`Wal::submit`], for a layer that keeps its own index in log order.

@@ -41,23 +41,6 @@ impl Wal {
         Ok(true)
     }
 
-    /// Calls `write` with more free disk space, which the log takes from its own files. The reserve
-    /// keeps `kept` bytes. Returns `None` if the log has none to give.
-    pub(crate) fn with_borrowed_space<T>(
-        &self,
-        kept: u64,
-        write: impl FnOnce() -> T,
-    ) -> Result<Option<T>, Error> {
-        self.log.pipeline.check_usable()?;
-        let _at_work = self.log.pipeline.begin_work();
-        if !self.log.segments.free_space_to_lend(kept)? {
-            return Ok(None);
-        }
-        let result = write();
-        self.log.segments.refill_reserve(self.next_lsn())?;
-        Ok(Some(result))
-    }
-
     #[inline]
     pub(crate) fn shrink_epoch(&self) -> ShrinkEpoch {
         self.log.table().shrink_epoch()

@@ -258,9 +258,11 @@ fn a_small_snapshot_can_borrow_from_the_reserve() {
     disk.set_space(Some(u64::MAX / 2));
     disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
     let last = node.status().applied;
-    let refused = node.save_snapshot(last, b"state").unwrap_err();
+    let refused = node.save_snapshot(last, vec![1; 1 << 20]).unwrap_err();
     assert!(refused.to_string().contains("no storage space"), "{refused}");
-    node.snapshot_writer(last).unwrap().save_to_free_space(b"state").unwrap();
+    let mut sink = node.snapshot_writer(last).unwrap().sink().unwrap();
+    std::io::Write::write_all(&mut sink, b"state").unwrap();
+    sink.finish().unwrap();
     assert_eq!(node.compact(last).unwrap(), last);
 }
 

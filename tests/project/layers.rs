@@ -28,7 +28,7 @@ const LAYERS: &[&[&str]] = &[
 
 /// Files that only add methods to `Wal`, and so count as the module `wal` itself.
 const PARTS_OF_WAL: &[&str] =
-    &["mod", "open", "backup", "by_time", "key_usage", "leftovers", "restore_mark", "shrink"];
+    &["mod", "open", "backup", "by_time", "key_usage", "leftovers", "reserve", "restore_mark", "shrink"];
 
 /// The entry of `LAYERS` that a path from the crate root belongs to, and its level.
 fn layer_of(path: &str) -> Option<(&'static str, usize)> {

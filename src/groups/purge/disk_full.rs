@@ -12,6 +12,7 @@ use crate::groups::index::Accuracy;
 use crate::groups::reserve_rule::{Prefix, Reserve, Segment, block_of, blocks_of};
 use crate::groups::reserve_use::{keep_relocatable, reserve_of};
 use crate::groups::store::Store;
+use crate::util::mutant::mutant;
 
 /// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a
 /// full disk that is worth relocating, whatever the size of the log.
@@ -105,7 +106,7 @@ fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
 fn plan(reserve: Reserve, wanted: u64, budget: u64, segments: &[Segment]) -> usize {
     let mut best = Prefix { level: reserve.level, ..Prefix::default() };
     for prefix in reserve.prefixes(segments) {
-        let refills = best.level < wanted && best.level < prefix.level;
+        let refills = mutant!(best.level < wanted && best.level < prefix.level, RefillUnprotected => false);
         let gained = prefix.file_bytes - best.file_bytes;
         let is_cheap = is_half_dead(prefix.live - best.live, gained) && prefix.cost < best.cost + gained;
         // One segment may exceed the budget, or it could never be freed.

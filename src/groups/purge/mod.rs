@@ -59,6 +59,7 @@ use std::sync::atomic::Ordering;
 
 use super::error::Result;
 use super::index::Accuracy;
+use super::reserve_use::prepare_bound;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
@@ -167,7 +168,8 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let appended = store.appended();
     let purged = relocate_and_describe(store);
     // The purge has measured sizes that the bound had to overstate.
-    store.reserve.set_bound(None);
+    store.reserve.forget_bound();
+    prepare_bound(store);
     // Appended bytes earn later purges their budget. If a purge's own padding counted, a log that
     // cannot be stored more densely would be rewritten for ever.
     if store.groups.applied() == batches {
@@ -296,7 +298,7 @@ fn release(store: &Store) -> Result<Lsn> {
     mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
     unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
-    store.wal.refill_reserve_if_full()?;
+    store.wal.refill_reserve_if_full();
     Ok(to)
 }
 

@@ -539,6 +539,7 @@ impl<'a> Relocation<'a> {
                 note(pieces, &records, at);
                 restated.iter().for_each(|state| state.note(at));
                 keys.iter().for_each(|key| key.note(at));
+                self.store.reserve.note_applied(&changes);
             };
             let decision = self.ask_for_reserve(batch.size_in_log());
             let how = SubmitOptions::new().from_reserve(matches!(decision, Decision::Admitted(_)));

@@ -16,7 +16,6 @@ use super::space::{Account, disk_bytes, span};
 use crate::SegmentInfo;
 use crate::groups::error::{Error, Result};
 use crate::groups::read::is_unreadable;
-use crate::groups::reserve_use::with_borrowed_space;
 use crate::groups::store::Store;
 use crate::util::trace::event;
 
@@ -68,12 +67,7 @@ pub(super) fn shrink_segments(store: &Store, account: &Account, limit: u64) -> R
         if total.bytes_freed >= excess || total.bytes_written >= limit {
             break;
         }
-        let mut attempt = shrink_segment(store, segment, live);
-        if attempt.as_ref().is_err_and(Error::is_full) {
-            let again = with_borrowed_space(store, || shrink_segment(store, segment, live))?;
-            attempt = again.unwrap_or(attempt);
-        }
-        match attempt {
+        match shrink_segment(store, segment, live) {
             Ok(Some(shrunk)) => {
                 store.shrinking.add_written(shrunk.bytes_written);
                 total.entries += shrunk.entries;

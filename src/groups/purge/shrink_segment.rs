@@ -35,6 +35,8 @@ use crate::groups::codec::{Kind, label};
 use crate::groups::error::{Error, Result};
 use crate::groups::index::SegmentPositions;
 use crate::groups::position::Position;
+use crate::groups::reserve_rule::Purpose;
+use crate::groups::reserve_use::with_loan;
 use crate::groups::store::Store;
 use crate::groups::summary::keys::{KeyChange, KeyEffect};
 use crate::groups::summary::{Effect, SegmentSummary, Suffix, builder};
@@ -106,7 +108,13 @@ pub(super) fn shrink_segment(
         check_effects(&original, &shrunk, &live.indexes)?;
         Ok::<_, Error>(Some(shrunk.encode()))
     };
-    if !wal.shrink(segment.id, write, |summary| update_lsns(store, &original.positions, summary))? {
+    let shrink = || wal.shrink(segment.id, write, |summary| update_lsns(store, &original.positions, summary));
+    let mut is_shrunk = shrink();
+    if is_shrunk.as_ref().is_err_and(Error::is_full) {
+        // The original returns more than the loan, so the file need not leave a share.
+        is_shrunk = with_loan(store, Purpose::Final, live_bytes, shrink)?.unwrap_or(is_shrunk);
+    }
+    if !is_shrunk? {
         return Ok(None);
     }
     let bytes_written = wal.segments().iter().find(|s| s.id == segment.id).map_or(0, |s| s.file_bytes);

@@ -251,7 +251,7 @@ impl Changes {
     }
 
     /// The group of each change, in order.
-    pub(super) fn groups(&self) -> impl Iterator<Item = u64> {
+    pub(in crate::groups) fn groups(&self) -> impl Iterator<Item = u64> {
         self.steps.iter().map(|step| step.group)
     }
 

@@ -25,7 +25,7 @@ use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
-use crate::groups::raft_signature::is_of_raft;
+use crate::groups::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::reserve_rule::Contents;
 use crate::groups::stream_tag::{self, Role};
 use crate::groups::summary::change_cache::ChangeCache;
@@ -148,7 +148,7 @@ impl GroupTable {
             self.highest_id.fetch_max(group.id, Ordering::Relaxed);
         }
         self.state_bytes.fetch_add(contents.state_bytes(), Ordering::Relaxed);
-        if is_of_raft(contents.state()) {
+        if is_of_raft(contents.state()) || is_of_openraft(contents.state()) {
             self.has_raft_groups.store(true, Ordering::Relaxed);
         }
     }
@@ -287,8 +287,8 @@ impl Summarizer for GroupSummarizer {
         self.groups.recent.forget(segment);
     }
 
-    fn reserve_headroom(&self) -> u64 {
-        self.groups.contents().headroom()
+    fn reserve_headroom(&self, log_len: u64) -> u64 {
+        self.groups.contents().headroom(log_len)
     }
 
     fn replaceable(&self) -> Option<fn(Label) -> bool> {

@@ -236,14 +236,18 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Lets the batch use the disk space that is reserved for a full disk. For batches that must be
-    /// durable before a snapshot or compaction can free space.
+    /// Lets the batch use all of the disk space that is reserved for a full disk. For rare batches
+    /// that must be durable before a snapshot or compaction can free space.
     pub(crate) fn allow_reserve(&mut self) {
         self.groups.allow_reserve();
     }
 
-    pub(super) fn set_reserve_use(&mut self, reserve: groups::ReserveUse) {
-        self.groups.set_reserve_use(reserve);
+    /// Like [`WriteBatch::allow_reserve`], for a batch that raises the group's compaction, or a
+    /// position that must precede it, to `index`. Below the commit index it gets less of the space.
+    pub(crate) fn allow_reserve_up_to(&mut self, group: u64, index: u64) -> Result<()> {
+        let (_, view) = self.view(group)?;
+        self.groups.allow_reserve_up_to(index, view.fixed().hard.commit);
+        Ok(())
     }
 
     /// Stages the record of a forced recovery from a lost quorum.

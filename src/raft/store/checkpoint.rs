@@ -8,7 +8,6 @@ use ::raft::eraftpb::ConfState;
 
 use super::batch::WriteBatch;
 use super::codec::state_fields;
-use super::raft_shared::snapshot_reserve_use;
 use super::snapshot::{Meta, NewFiles};
 use super::state::{SnapshotRef, Snapshots};
 use super::storage::{GroupStorage, last};
@@ -58,10 +57,8 @@ pub(in crate::raft) fn save_all(checkpoints: &[Checkpoint<'_>]) -> Result<()> {
         }
     }
     let durable = tickets.into_iter().try_for_each(|ticket| ticket.wait().map(drop));
-    shared.sweep_snapshots();
-    // The reserve may have lent the space of the files that were just replaced or discarded.
-    let refilled = shared.wal().refill_reserve_if_full();
-    outcome.and(durable.and(refilled).map_err(Error::from))
+    shared.sweep_after_saving();
+    outcome.and(durable.map_err(Error::from))
 }
 
 impl Checkpoint<'_> {
@@ -71,23 +68,16 @@ impl Checkpoint<'_> {
         let meta = Meta { group: self.storage.id(), at, conf: self.members };
         let mut file = None;
         if self.storage.lacks_snapshot(&meta)? {
-            file = Some(self.write_file(files, &meta)?);
+            let shared = self.storage.shared();
+            let write = || files.write(shared.snapshots(), &meta, self.data);
+            file = Some(shared.write_snapshot_file(
+                self.storage.as_group(),
+                at.index,
+                self.data.len(),
+                write,
+            )?);
         }
         Ok(Some(Written { checkpoint: self, at, file }))
-    }
-
-    /// Borrows space on a full disk, where nothing can be compacted without a snapshot.
-    fn write_file(&self, files: &mut NewFiles, meta: &Meta<'_>) -> Result<SnapshotRef, crate::Error> {
-        let shared = self.storage.shared();
-        let mut write = || files.write(shared.snapshots(), meta, self.data);
-        let mut written = write();
-        if written.as_ref().is_err_and(crate::Error::is_full) {
-            written = shared.log().with_borrowed_space(write)?.unwrap_or(written);
-        }
-        match written {
-            Err(e) if e.is_full() => Err(shared.log().explain_full_disk(e)),
-            written => written,
-        }
     }
 }
 
@@ -97,10 +87,9 @@ impl Written<'_> {
         let group = storage.id();
         let mut is_referenced = false;
         let submitted = storage.submit_until_admitted(Flush::ByCaller, |batch| {
-            let commit = state_fields::fixed_of(storage.read()?.state()).hard.commit;
-            batch.set_reserve_use(snapshot_reserve_use(self.at.index, commit));
             batch.note_applied(group, self.at, members)?;
             is_referenced = self.file.map_or(Ok(false), |file| batch.refer_to_file(group, file))?;
+            batch.allow_reserve_up_to(group, if is_referenced { self.at.index } else { compact_to })?;
             batch.compact(group, compact_to)
         });
         if submitted.is_err() || !is_referenced {

@@ -10,13 +10,13 @@ use parking_lot::{Mutex, RwLockReadGuard};
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
 use super::options::RaftOptions;
-use super::snapshot::SnapshotDir;
 use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
+use super::snapshot::{FileWriter, Meta, SnapshotDir};
 use super::state::SnapshotRef;
 use super::validate_batch;
-use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable};
-use crate::groups::{self, Group, GroupLog, ReserveUse};
+use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT};
+use crate::groups::{self, Group, GroupLog, Purpose};
 use crate::raft::error::{Error, Result};
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
@@ -218,6 +218,47 @@ impl RaftShared {
         self.files.snapshots.sweep(self.wal().durable_lsn())
     }
 
+    /// Removes the files that a save has replaced or discarded. The reserve may have lent their
+    /// space, and takes it back.
+    pub(super) fn sweep_after_saving(&self) {
+        self.sweep_snapshots();
+        self.wal().refill_reserve_if_full();
+    }
+
+    /// Calls `write`, which writes the file of the group's snapshot at `index`. On a full disk, calls
+    /// it again with a loan from the reserve.
+    pub(super) fn write_snapshot_file(
+        &self,
+        group: &Group,
+        index: u64,
+        data_len: usize,
+        write: impl FnMut() -> Result<SnapshotRef, crate::Error>,
+    ) -> Result<SnapshotRef> {
+        // A group that was removed meanwhile fails when the file is referred to.
+        let commit = group.read().map_or(u64::MAX, |now| state_fields::fixed_of(now.state()).hard.commit);
+        Ok(self.log.write_snapshot_file(Purpose::of_step(index, commit), data_len, write)?)
+    }
+
+    /// Completes a streamed file. A small one is still in memory, so it can be written again with a
+    /// loan.
+    pub(super) fn finish_snapshot_file(
+        &self,
+        group: &Group,
+        conf: &ConfState,
+        writer: FileWriter,
+    ) -> Result<SnapshotRef> {
+        let Some(data) = writer.unwritten_data().filter(|data| data.len() <= SMALL_SNAPSHOT) else {
+            return Ok(writer.finish()?);
+        };
+        let data = data.to_vec();
+        let meta = Meta { group: group.id(), at: writer.position(), conf };
+        let mut first_attempt = Some(writer);
+        self.write_snapshot_file(group, meta.at.index, data.len(), || match first_attempt.take() {
+            Some(writer) => writer.finish(),
+            None => self.snapshots().write(&meta, &data),
+        })
+    }
+
     /// Durably makes a fully written snapshot file the group's newest snapshot, or removes the file
     /// on failure. Conflicts on the snapshot field are detected separately from the other fields,
     /// so saving a snapshot does not invalidate a concurrent batch that leaves that field alone.
@@ -232,7 +273,7 @@ impl RaftShared {
             self.files.snapshots.discard(group.id(), file, Lsn::ZERO);
         }
         let durable = saved.and_then(|ticket| Ok(ticket.wait()?));
-        self.sweep_snapshots();
+        self.sweep_after_saving();
         durable.map(|_| ())
     }
 
@@ -274,7 +315,7 @@ impl RaftShared {
                 batch.set(id, state_fields::APPLIED, fixed.applied, &[])?;
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
-            batch.set_reserve_use(snapshot_reserve_use(file.at.index, fixed.hard.commit));
+            batch.allow_reserve_up_to(file.at.index, fixed.hard.commit);
             match Wait::block(|wait| batch.submit(SubmitOptions::new(), wait, &mut |_, _| {})) {
                 Ok(ticket) => {
                     if let Some(old) = old {
@@ -287,12 +328,6 @@ impl RaftShared {
             }
         }
     }
-}
-
-/// How the record of a snapshot at `index` asks for the reserve. A full disk takes no new entries,
-/// so a group needs a snapshot at its commit index only once.
-pub(super) fn snapshot_reserve_use(index: u64, commit: u64) -> ReserveUse {
-    if index >= commit { ReserveUse::Precondition } else { ReserveUse::Repeatable }
 }
 
 /// The snapshots that groups refer to.

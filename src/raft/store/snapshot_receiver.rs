@@ -93,27 +93,9 @@ impl SnapshotReceiver {
     /// The error of an earlier failed write; [`Error::Log`] when the file cannot be written.
     pub fn finish(self) -> Result<ReceivedSnapshot> {
         let SnapshotReceiver { writer, group, conf, shared } = self;
-        let file = finish_file(writer, &shared)?;
+        let file = shared.finish_snapshot_file(&group, &conf, writer)?;
         let installing = AtomicBool::new(false);
         Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
-    }
-}
-
-/// On a full disk a small file borrows its space, because installing it frees the group's log. A
-/// write cannot be repeated after it has failed, so the space is borrowed in advance.
-fn finish_file(writer: FileWriter, shared: &RaftShared) -> Result<SnapshotRef> {
-    const SMALL: u64 = 64 << 10;
-    if writer.written() > SMALL || !shared.wal().is_disk_full() {
-        return Ok(writer.finish()?);
-    }
-    let mut unfinished = Some(writer);
-    let mut finish = || match unfinished.take() {
-        Some(writer) => writer.finish(),
-        None => Err(crate::Error::internal("a snapshot file was finished twice")),
-    };
-    match shared.log().with_borrowed_space(&mut finish)? {
-        Some(finished) => Ok(finished?),
-        None => Ok(finish()?),
     }
 }
 

@@ -48,11 +48,16 @@ impl fmt::Debug for SnapshotSink {
     }
 }
 
+/// The metadata of a snapshot at `index`, if the group can take one there.
+fn checked_meta<'a>(shared: &RaftShared, group: &Group, index: u64, conf: &'a ConfState) -> Result<Meta<'a>> {
+    let is_replaceable = shared.is_snapshot_replaceable(group);
+    let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf, is_replaceable)?;
+    Ok(Meta { group: group.id(), at, conf })
+}
+
 impl SnapshotSink {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, index: u64, conf: &ConfState) -> Result<Self> {
-        let is_replaceable = shared.is_snapshot_replaceable(group);
-        let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf, is_replaceable)?;
-        let writer = FileWriter::create(shared.snapshots(), &Meta { group: group.id(), at, conf })?;
+        let writer = FileWriter::create(shared.snapshots(), &checked_meta(shared, group, index, conf)?)?;
         Ok(SnapshotSink {
             writer,
             group: group.clone(),
@@ -79,10 +84,6 @@ impl SnapshotSink {
         self.writer.written()
     }
 
-    pub(crate) fn take_all(&mut self, bytes: &[u8]) -> Result<()> {
-        Ok(self.writer.take_all(bytes)?)
-    }
-
     /// Completes the snapshot. When this returns it is durable and is the group's newest; older
     /// ones are removed. The log can then be compacted up to its index.
     ///
@@ -93,7 +94,7 @@ impl SnapshotSink {
     /// written. The group is then unchanged, and the file is removed.
     pub fn finish(self) -> Result<()> {
         let SnapshotSink { writer, group, index: _, conf, shared, attempt: _attempt } = self;
-        let file = writer.finish()?;
+        let file = shared.finish_snapshot_file(&group, &conf, writer)?;
         shared.commit_snapshot(&group, Replaces::Older(&conf), file)
     }
 }
@@ -113,15 +114,20 @@ impl Write for SnapshotSink {
 impl GroupStorage {
     /// Saves a snapshot of the application's state at an applied index; it is durable when this
     /// returns. Older snapshots of the group are removed. Afterwards the log can be compacted up to
-    /// `index`.
+    /// `index`. On a full disk, a small snapshot's file gets its space from the log's reserve.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`], [`Error::EmptyConfState`], [`Error::SnapshotBeyondApplied`],
     /// [`Error::SnapshotNotNewer`]; [`Error::Log`] when it cannot be written.
     pub fn save_snapshot(&self, index: u64, conf_state: ConfState, data: impl AsRef<[u8]>) -> Result<()> {
-        let mut sink = self.snapshot_sink(index, &conf_state)?;
-        sink.take_all(data.as_ref())?;
-        sink.finish()
+        let shared = self.shared();
+        shared.check_opener()?;
+        let group = self.as_group();
+        let data = data.as_ref();
+        let meta = checked_meta(shared, group, index, &conf_state)?;
+        let file =
+            shared.write_snapshot_file(group, index, data.len(), || shared.snapshots().write(&meta, data))?;
+        shared.commit_snapshot(group, Replaces::Older(&conf_state), file)
     }
 
     /// Starts a streamed snapshot of the application's state at an applied index, for data too

@@ -35,18 +35,29 @@ impl SegmentManager {
         has_freed
     }
 
-    /// Frees disk space for a shrunk file or a small snapshot, by deleting the released files or,
-    /// failing that, cutting the reserve to `kept` bytes. Returns whether there was any to free.
-    pub(crate) fn free_space_to_lend(&self, kept: u64) -> Result<bool> {
-        Ok(self.recycler.delete_all() || self.reserve.free_above(kept)?)
+    /// Calls `write` after it has deleted the released files or, failing that, cut the reserve to
+    /// `kept` bytes. Returns `None` if neither frees any space.
+    pub(crate) fn lend<T>(&self, kept: u64, write: impl FnOnce() -> T) -> Result<Option<T>> {
+        let loan = self.reserve.begin_loan();
+        if !self.recycler.delete_all() && !loan.free_above(kept)? {
+            return Ok(None);
+        }
+        let written = write();
+        let tracker = &self.monitor.background;
+        let ended = loan.end(tracker, || self.recycler.delete_one_pooled(tracker));
+        self.errors.record(&unless_full(ended));
+        Ok(Some(written))
     }
 
     /// Grows the reserve of a log that ends at `end` to its full size, as far as there is space.
-    pub(crate) fn refill_reserve(&self, end: Lsn) -> Result<()> {
-        match self.replenish_reserve(self.next_capacity(end)) {
-            Err(e) if e.is_full() => Ok(()),
-            replenished => replenished,
-        }
+    pub(super) fn try_refill_reserve(&self, end: Lsn) -> Result<()> {
+        unless_full(self.replenish_reserve(end, self.next_capacity(end)))
+    }
+
+    /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. A failure does
+    /// not undo that work, so it counts as a background error. The next segment tries again.
+    pub(crate) fn refill_reserve(&self, end: Lsn) {
+        self.errors.record(&self.try_refill_reserve(end));
     }
 
     /// Whether the disk was found full, or the reserve does not show that it has space.
@@ -93,5 +104,12 @@ impl SegmentManager {
             Err(e) if e.is_full() && self.reserve.free_for_superblock()? => superblock.write_again(),
             done => done,
         }
+    }
+}
+
+fn unless_full(result: Result<()>) -> Result<()> {
+    match result {
+        Err(e) if e.is_full() => Ok(()),
+        result => result,
     }
 }

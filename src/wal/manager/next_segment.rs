@@ -152,7 +152,7 @@ impl SegmentManager {
             self.wait_for_first_block();
         }
         if !is_urgent || self.table.oldest().is_none() {
-            self.replenish_reserve(capacity)?;
+            self.replenish_reserve(first_lsn, capacity)?;
         }
         let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
         while let Some(recycled) = self.recycler.take() {
@@ -184,7 +184,7 @@ impl SegmentManager {
         let block = align_up(BLOCK_HEADER as u64 + self.progress.largest_batch(), align);
         // Footers that were written just now may have freed the unused end of an earlier segment
         // made from the reserve. Return that space to the reserve first.
-        self.refill_reserve(first_lsn)?;
+        self.try_refill_reserve(first_lsn)?;
         self.unshare_superblock()?;
         self.reserve.consume(block, &self.monitor.background, |disk, bytes| {
             let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
@@ -251,22 +251,27 @@ impl SegmentManager {
         }
     }
 
+    /// The length of a log that ends at `end`.
+    fn log_len(&self, end: Lsn) -> u64 {
+        self.table.oldest().and_then(|oldest| end.distance_from(oldest.first_lsn())).unwrap_or(0)
+    }
+
     /// The capacity for the segment that starts at `first_lsn`.
     pub(super) fn next_capacity(&self, first_lsn: Lsn) -> u64 {
-        let log_len = self.table.oldest().and_then(|oldest| first_lsn.distance_from(oldest.first_lsn()));
         let demand =
-            Demand::new(log_len.unwrap_or(0), self.progress.largest_batch(), self.progress.block_len());
+            Demand::new(self.log_len(first_lsn), self.progress.largest_batch(), self.progress.block_len());
         self.preallocator.next_capacity(&demand, &self.options)
     }
 
     /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
     /// the reserve to rewrite the tail of the newest segment, so the largest possible tail
     /// determines the reserve's size.
-    pub(super) fn replenish_reserve(&self, next_capacity: u64) -> Result<()> {
+    pub(super) fn replenish_reserve(&self, next_start: Lsn, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
         // A piece of a large reserve can exceed the size of a segment, but its batches cannot.
         let largest = self.preallocator.current_capacity().min(self.options.capacity).max(next_capacity);
-        let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom());
+        let log_len = self.log_len(next_start) + next_capacity;
+        let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom(log_len));
         let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();

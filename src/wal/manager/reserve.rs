@@ -3,6 +3,9 @@
 //! The reserve is spent in pieces, one segment at a time. A reopened log cannot append to its last
 //! segment, and gets that segment's unused space back only after it has written to the next one. If
 //! the whole reserve became one segment, a restart on a full disk would therefore be a dead end.
+//!
+//! The reserve can also *lend* its space to another file. No other thread grows the reserve or cuts
+//! a piece off it during a loan, so none takes the lent space back.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -13,8 +16,8 @@ use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Dirs, Disk, Side};
 use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
-use crate::util::sync::Mutex;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::util::sync::{Mutex, MutexGuard};
 use crate::wal::segment::{RESERVE_FILE, ReserveSync, empty_reserve, make_reserve, size_of};
 use crate::wal::stall_detector::CallTracker;
 
@@ -30,6 +33,11 @@ pub(super) struct Reserve {
     bytes: [AtomicU64; 2],
     /// Held while a reserve file is created, resized or consumed.
     lock: Mutex<()>,
+    /// Held during a loan, and by the calls that must wait for its end. It is taken before `lock`.
+    /// Each directory has its own, so that a loan on a stalled disk does not block the other.
+    loans: [Mutex<()>; 2],
+    /// The size of the reserve before the present loan, or 0.
+    before_loan: AtomicU64,
     /// The size that the reserve should have.
     target: AtomicU64,
     /// Whether the reserve was allocated since the log was opened, as far as there was space.
@@ -45,7 +53,7 @@ pub(super) struct Reserve {
 /// The state of the reserve, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReserveSpace {
-    /// The size of the reserve file.
+    /// The size of the reserve file, with the space that it has lent.
     pub(crate) file: u64,
     /// The size that the file should have; 0 if the log has not worked that out since it was
     /// opened.
@@ -60,6 +68,8 @@ impl Reserve {
             dirs: dirs.clone(),
             bytes: Default::default(),
             lock: Mutex::default(),
+            loans: Default::default(),
+            before_loan: AtomicU64::new(0),
             target: Default::default(),
             is_allocated: AtomicBool::new(false),
             is_unsynced: AtomicBool::new(false),
@@ -73,6 +83,11 @@ impl Reserve {
         let [primary, standby] = &self.bytes;
         let side = self.dirs.active();
         (self.dirs.at(side), if side == Side::Primary { primary } else { standby })
+    }
+
+    fn exclude_loans(&self) -> MutexGuard<'_, ()> {
+        let [primary, standby] = &self.loans;
+        if self.dirs.active() == Side::Primary { primary.lock() } else { standby.lock() }
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -96,7 +111,8 @@ impl Reserve {
         let in_segment = limit.saturating_sub(start.max(end.get()));
         let is_allocated = self.is_allocated.load(Ordering::Relaxed);
         let bytes = if is_allocated { self.bytes() } else { size_of(&self.active().0, RESERVE_FILE) };
-        ReserveSpace { file: bytes, target: self.target(), in_segment }
+        let file = bytes.max(self.before_loan.load(Ordering::Relaxed));
+        ReserveSpace { file, target: self.target(), in_segment }
     }
 
     /// Whether the reserve has been allocated at its full size since the log was opened, and still
@@ -134,11 +150,24 @@ impl Reserve {
         dir_sync_follows: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
+        let _no_loan = self.exclude_loans();
         self.target.store(wanted, Ordering::Relaxed);
-        let (disk, bytes) = self.active();
+        let (_, bytes) = self.active();
         if shrink && bytes.load(Ordering::Relaxed) > wanted {
             bytes.store(0, Ordering::Relaxed);
         }
+        self.grow(tracker, dir_sync_follows, free_space)
+    }
+
+    /// Grows the reserve to its target. The caller excludes loans.
+    fn grow(
+        &self,
+        tracker: &CallTracker,
+        dir_sync_follows: impl Fn() -> bool,
+        free_space: impl Fn() -> Result<bool>,
+    ) -> Result<()> {
+        let wanted = self.target();
+        let (disk, bytes) = self.active();
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
             let sync = if dir_sync_follows() { ReserveSync::ByCaller } else { ReserveSync::Now };
@@ -170,6 +199,7 @@ impl Reserve {
         tracker: &CallTracker,
         convert: impl FnOnce(&Arc<dyn Disk>, u64) -> Result<T>,
     ) -> Result<T> {
+        let _no_loan = self.exclude_loans();
         let _locked = self.lock.lock();
         let (disk, bytes) = self.active();
         let had = bytes.load(Ordering::Relaxed);
@@ -216,10 +246,11 @@ impl Reserve {
         })
     }
 
-    /// Frees the space above `kept` bytes. Returns whether there was any.
-    pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
-        let kept = kept.next_multiple_of(PAGE as u64);
-        self.cut(|bytes| (bytes > kept).then_some(kept))
+    /// Begins a loan, after any other one has ended.
+    pub(super) fn begin_loan(&self) -> Loan<'_> {
+        let _exclusive = self.exclude_loans();
+        self.before_loan.store(self.bytes(), Ordering::Relaxed);
+        Loan { reserve: self, _exclusive }
     }
 
     /// Truncates the reserve to the size that `rest` gives for its present one, if any.
@@ -248,5 +279,29 @@ impl Reserve {
     pub(super) fn forget_standby(&self) {
         let [_, standby] = &self.bytes;
         standby.store(0, Ordering::Relaxed);
+    }
+}
+
+/// The right to lend the reserve's space. The holder must not wait for a commit or a new segment.
+pub(super) struct Loan<'a> {
+    reserve: &'a Reserve,
+    _exclusive: MutexGuard<'a, ()>,
+}
+
+impl Loan<'_> {
+    /// Frees the space above `kept` bytes. Returns whether there was any.
+    pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
+        self.reserve.cut(|bytes| (bytes > kept).then_some(kept))
+    }
+
+    /// Takes back the space that is still free, as [`Reserve::replenish`] does.
+    pub(super) fn end(self, tracker: &CallTracker, free_space: impl Fn() -> Result<bool>) -> Result<()> {
+        self.reserve.grow(tracker, || false, free_space)
+    }
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        self.reserve.before_loan.store(0, Ordering::Relaxed);
     }
 }

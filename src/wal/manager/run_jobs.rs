@@ -282,7 +282,7 @@ impl SegmentManager {
         self.options.observed.notify(|o| o.sealed(id));
         // The footer has cut off the segment's unused end, which another program could take.
         if self.monitor.is_full() {
-            self.refill_reserve(end)?;
+            self.refill_reserve(end);
         }
         Ok(())
     }

@@ -81,9 +81,10 @@ pub(crate) fn make_reserve(
     {
         let keeps_its_size = (LEAST..want).contains(&had);
         if !e.is_full() || (want / 2 < LEAST && !keeps_its_size) {
-            // A smaller reserve would be useless, so free the file's space. The original error is
-            // the one to report.
-            drop(caller.call("truncate", &path, || file.set_len(0)));
+            // A smaller reserve would be useless, but after any other error it keeps its space. The
+            // original error is the one to report.
+            let rest = if e.is_full() { 0 } else { had.min(want) };
+            drop(caller.call("truncate", &path, || file.set_len(rest)));
             return Err(e);
         }
         // A reserve that cannot grow keeps its size.

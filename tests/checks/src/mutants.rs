@@ -135,6 +135,8 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("KeyReleased", "a segment is freed although it holds a live key", KEYS),
     ("KeyPins", "keys are not relocated", KEYS),
     ("KeyUncounted", "keys do not count as live bytes", KEYS),
+    ("RefillUnprotected", "a purge relocates no live segment to refill the reserve", at("raft_log", &["way_out::recipes::a_purge_relocates"])),
+    ("LoansSpendShare", "the files of repeated snapshots use up the share of the last ones", at("raft_log", &["way_out::loans::repeated_"])),
     ("BatchUncounted", "a batch is judged without the data that it drops", at("raft_log", &["way_out::recipes::a_queue"])),
     ("KeyHeadroom", "the reserve is too small to relocate the keys", KEYS),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),

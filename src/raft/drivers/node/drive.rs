@@ -344,7 +344,7 @@ impl Node {
     }
 
     /// Writes the applied index and the ConfState immediately, and compacts up to `compact` if
-    /// given. With `None`, the write precedes the saving of a snapshot, and may use the space that
+    /// given. With `None`, the write precedes the saving of a snapshot. Both may use the space that
     /// is reserved for a full disk.
     pub(super) fn write_bookkeeping(&mut self, compact: Option<u64>) -> NodeResult<()> {
         let log = self.storage.log();
@@ -352,10 +352,10 @@ impl Node {
             let mut batch = log.batch();
             self.lost.stage(self.group, &mut batch)?;
             self.stage_bookkeeping(&mut batch)?;
-            match compact {
-                Some(index) => batch.compact(self.group, index)?,
-                None => batch.allow_reserve(),
+            if let Some(index) = compact {
+                batch.compact(self.group, index)?;
             }
+            batch.allow_reserve_up_to(self.group, compact.unwrap_or(self.applying.applied))?;
             match log.submit(batch) {
                 Ok(ticket) => {
                     return self.submitted(None, 0, Some(&SharedTicket::new(ticket)));

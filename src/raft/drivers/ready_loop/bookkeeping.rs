@@ -97,6 +97,12 @@ impl Positions {
         *self == Positions::default()
     }
 
+    /// Forgets the positions of a checkpoint. Returns whether there were any.
+    pub(super) fn forget_checkpoint(&mut self) -> bool {
+        let before = std::mem::replace(self, Positions { commit: self.commit, ..Positions::default() });
+        before != *self
+    }
+
     /// Stages a postponed commit index, unless a later write has passed it.
     pub(super) fn stage_commit(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
         if self.commit > 0 && self.commit > storage.hard_state().commit {
@@ -105,14 +111,18 @@ impl Positions {
         Ok(())
     }
 
-    /// Stages those that a later write has not passed meanwhile.
+    /// Stages those that a later write has not passed meanwhile. They may use the space that is
+    /// reserved for a full disk, because they let a purge free space.
     pub(super) fn stage(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
         let group = storage.id();
         self.stage_commit(batch, storage)?;
         let Position { index, term } = self.durably_applied;
+        let mut reached = self.commit.max(self.compact_to);
         if storage.durably_applied().is_some_and(|(stored, _)| stored < index) {
             batch.set_durably_applied(group, index, term)?;
+            reached = reached.max(index);
         }
+        batch.allow_reserve_up_to(group, reached)?;
         batch.compact(group, self.compact_to)
     }
 }

@@ -194,6 +194,7 @@ impl ReadyLoop {
         let Some(at) = storage.applied_position(index)? else { return Ok(None) };
         // The record of the snapshot follows this batch in the log, and makes it durable.
         drop(storage.submit_until_admitted(Flush::WithNext, |batch| {
+            batch.allow_reserve_up_to(storage.id(), index)?;
             batch.note_applied(storage.id(), at, &members)
         })?);
         match storage.snapshot_sink(index, &members) {
@@ -246,6 +247,10 @@ impl ReadyLoop {
         let Some(compaction) = newly_saved.or(released) else { return Ok(()) };
         self.requests.note_checkpoint(compaction.index);
         let compact_to = self.compaction_point(raw, compaction);
-        self.writer.record_checkpoint(None, compact_to)
+        match self.writer.record_checkpoint(None, compact_to) {
+            // A refused compaction is no reason to stop: the next checkpoint includes it.
+            Err(e) if e.is_full() => Ok(()),
+            recorded => recorded,
+        }
     }
 }

@@ -224,6 +224,8 @@ impl ReadyWriter {
         } else if self.has_bookkeeping() {
             match self.write_bookkeeping(may_block) {
                 Ok(false) => return Next::Nothing,
+                // A refused compaction is no reason to stop: the next checkpoint includes it.
+                Err(e) if e.is_full() && self.positions.forget_checkpoint() => Ok(None),
                 written => written.map(|_| None),
             }
         } else {
@@ -386,9 +388,11 @@ impl ReadyWriter {
             self.members.forget_up_to(checkpoint);
         }
         let submitted = self.submit_own(may_block, |writer, batch| {
-            // The space that is reserved for a full disk is for writes that let a purge free space.
-            batch.allow_reserve();
             writer.positions.stage(batch, &writer.storage)?;
+            if !writer.members.is_stored() {
+                // No later entry is applied, and so none is compacted, before they are stored.
+                batch.allow_reserve();
+            }
             writer.members.stage(batch, &writer.storage, checkpoint)
         })?;
         let Some(ticket) = submitted else { return Ok(false) };

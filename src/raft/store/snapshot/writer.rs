@@ -13,6 +13,7 @@ use crc32fast::Hasher;
 use super::files::{Meta, SnapshotDir};
 use super::header::{self, Chunk, Header, Identity, SUM};
 use crate::Error;
+use crate::groups::Position;
 use crate::io::{File, sync_names, write_all_at};
 use crate::raft::store::codec::conf_state::encode_conf;
 use crate::raft::store::state::SnapshotRef;
@@ -89,6 +90,16 @@ impl FileWriter {
     /// Bytes of data written so far.
     pub(crate) fn written(&self) -> u64 {
         self.written
+    }
+
+    /// The last entry that the snapshot covers.
+    pub(crate) fn position(&self) -> Position {
+        self.identity.file.at
+    }
+
+    /// All data so far, if no write to the file has been attempted.
+    pub(crate) fn unwritten_data(&self) -> Option<&[u8]> {
+        if self.chunks == 0 && matches!(self.state, State::Open) { Some(&self.chunk) } else { None }
     }
 
     /// Buffers as many bytes as fit into the current chunk (at least one, unless `bytes` is empty),

@@ -47,17 +47,10 @@ impl SnapshotWriter {
         Ok(self.storage.save_snapshot(self.index, self.conf_state, data)?)
     }
 
-    /// Like [`SnapshotWriter::save`], for a small snapshot that lets the log be compacted. On a
-    /// full disk, it borrows space from the log's reserve.
+    /// The same as [`SnapshotWriter::save`].
     #[doc(hidden)]
     pub fn save_to_free_space(self, data: &[u8]) -> crate::raft::Result<()> {
-        let save = || self.storage.save_snapshot(self.index, self.conf_state.clone(), data);
-        match save() {
-            Err(full) if full.is_full() => {
-                self.storage.shared().log().with_borrowed_space(save)?.unwrap_or(Err(full))
-            }
-            saved => saved,
-        }
+        self.storage.save_snapshot(self.index, self.conf_state, data)
     }
 
     /// Returns a sink for streaming data that does not fit into memory. The snapshot is durable

@@ -1,0 +1,55 @@
+//! The calls with which the layer above manages the reserve: the disk space that the log sets aside
+//! for a full disk.
+
+use super::Wal;
+use super::manager::ReserveSpace;
+use crate::error::Result;
+
+impl Wal {
+    /// The space that batches may still take from the reserve.
+    pub(crate) fn reserve_space(&self) -> ReserveSpace {
+        self.log.segments.reserve_space(self.next_lsn())
+    }
+
+    /// Chooses the capacity of the segments that are made from the reserve from now on. With 0, the
+    /// log chooses it.
+    pub(crate) fn size_next_piece(&self, capacity: u64) {
+        self.log.segments.size_next_piece(capacity);
+    }
+
+    /// Grows the reserve to its full size, as far as there is space. A failure counts as a
+    /// background error.
+    pub(crate) fn refill_reserve(&self) {
+        if self.log.pipeline.check_usable().is_ok() {
+            let _at_work = self.log.pipeline.begin_work();
+            self.log.segments.refill_reserve(self.next_lsn());
+        }
+    }
+
+    /// On a full disk, refills the reserve before another program takes the space that was freed.
+    pub(crate) fn refill_reserve_if_full(&self) {
+        if self.is_disk_full() {
+            self.refill_reserve();
+        }
+    }
+
+    /// Calls `write` with more free disk space, which the log takes from its own files. The reserve
+    /// keeps `kept` bytes. Returns `None` if the log has none to give.
+    ///
+    /// No segment is prepared meanwhile, so `write` must not submit a batch or wait for one.
+    pub(crate) fn lend<T>(&self, kept: u64, write: impl FnOnce() -> T) -> Result<Option<T>> {
+        self.log.pipeline.check_usable()?;
+        let _at_work = self.log.pipeline.begin_work();
+        self.log.segments.lend(kept, write)
+    }
+
+    /// Whether the disk is full, or the log has not found out yet.
+    pub(crate) fn may_be_full(&self) -> bool {
+        self.log.segments.may_be_full()
+    }
+
+    /// Whether the last attempt to create a segment found the disk full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.log.monitor.is_full()
+    }
+}
