@@ -86,6 +86,14 @@ impl NewEntries {
     }
 }
 
+/// A snapshot that fits into one batch.
+pub(crate) struct SmallSnapshot<'a> {
+    pub(crate) entries: &'a [&'a [u8]],
+    /// The last Raft entry that it covers, and the commit index of its Raft group.
+    pub(crate) index: u64,
+    pub(crate) commit: u64,
+}
+
 /// One group's log, with openraft's values as encoded bytes. See the module's documentation.
 pub(crate) struct RawLog {
     log: GroupLog,
@@ -153,16 +161,46 @@ impl RawLog {
         self.submit_durably(batch).await
     }
 
+    /// The index of the last committed entry, durable or not. If the application does not save it,
+    /// this is the index of the last entry.
+    pub(crate) fn commit_index(&self) -> Result<u64> {
+        match self.saved(COMMITTED)?.filter(|committed| !committed.bytes.is_empty()) {
+            Some(committed) => Ok(committed.at.index),
+            None => Ok(self.group.indexes()?.end.saturating_sub(1)),
+        }
+    }
+
     /// Atomically and durably sets [`COMMITTED`] and removes the entries before `first`, which must
     /// have term 0. In a group that stores snapshots as its entries, this replaces one snapshot
     /// with the next: `manifest` says which entries hold the new one.
     pub(crate) async fn commit_snapshot(&self, first: u64, manifest: &[u8]) -> Result<()> {
+        self.submit_durably(self.snapshot_commit(first, manifest)?).await
+    }
+
+    /// Like [`RawLog::commit_snapshot`], but the same batch appends the snapshot's entries, so that
+    /// a full disk can take all of them or none.
+    pub(crate) async fn commit_small_snapshot(
+        &self,
+        first: u64,
+        manifest: &[u8],
+        snapshot: SmallSnapshot<'_>,
+    ) -> Result<()> {
+        let mut batch = self.snapshot_commit(first, manifest)?;
+        let mut appender = batch.append(self.id(), first)?;
+        for bytes in snapshot.entries {
+            appender.push(0, EntryKind::ZERO, &[bytes])?;
+        }
+        batch.allow_reserve_for_snapshot(snapshot.index, snapshot.commit);
+        self.submit_durably(batch).await
+    }
+
+    fn snapshot_commit(&self, first: u64, manifest: &[u8]) -> Result<WriteBatch> {
         let mut batch = self.log.batch();
         if let Some(index) = first.checked_sub(1) {
             batch.purge(self.id(), Position { index, term: 0 })?;
         }
         batch.set(self.id(), COMMITTED, Position::default(), manifest)?;
-        self.submit_durably(batch).await
+        Ok(batch)
     }
 
     /// Removes the entries up to and including this one, which may lie beyond the end.
@@ -173,6 +211,7 @@ impl RawLog {
         let mut batch = self.log.batch();
         batch.purge(self.id(), upto.at)?;
         batch.set(self.id(), PURGED, upto.at, &upto.bytes)?;
+        batch.allow_reserve_up_to(upto.at.index, self.commit_index()?);
         self.submit_lazily(batch).await
     }
 

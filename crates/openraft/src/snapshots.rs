@@ -10,7 +10,8 @@
 //!
 //! **Invariant.** The manifest names a complete snapshot. A save appends its entries after the
 //! current snapshot, and then one durable batch replaces the manifest and purges the old entries.
-//! The next save overwrites the entries of an interrupted one.
+//! The next save overwrites the entries of an interrupted one. A small snapshot is part of that
+//! batch, which may use the log's reserve on a full disk.
 
 use std::io::{self, Cursor};
 use std::ops::Range;
@@ -22,11 +23,13 @@ use seawall::groups::Position;
 
 use crate::error::{Error, Result};
 use crate::purge_gate::PurgeGate;
-use crate::raw::{COMMITTED, NewEntries, RawLog};
+use crate::raw::{COMMITTED, NewEntries, RawLog, SmallSnapshot};
 
 /// The maximum bytes of snapshot data in one entry, which bounds the delay for other groups'
 /// commits.
 const CHUNK: u64 = 256 << 10;
+/// The maximum bytes of a snapshot that is saved in one batch, which is exempt from backpressure.
+const SMALL: usize = 16 << 10;
 /// The maximum bytes read at once.
 const READ: u64 = 4 << 20;
 const VERSION: u8 = 1;
@@ -131,23 +134,29 @@ impl SnapshotStore {
 
     /// Durably replaces the stored snapshot, unless the stored one covers at least as many entries:
     /// a snapshot that took long to build must not replace one that was installed meanwhile.
-    async fn save(&self, snapshot: &RawSnapshot) -> Result<()> {
+    async fn save(&self, snapshot: &RawSnapshot, log: &RawLog) -> Result<()> {
         let retired = self.retired.lock().await;
         let first = match self.manifest(*retired)? {
             Some(stored) if stored.covered >= snapshot.covered => return Ok(()),
             stored => stored.map_or(0, |stored| stored.entries.end),
         };
-        let mut index = first;
-        for bytes in [snapshot.meta.as_slice()].into_iter().chain(snapshot.data.chunks(self.chunk)) {
+        let entries: Vec<&[u8]> =
+            [snapshot.meta.as_slice()].into_iter().chain(snapshot.data.chunks(self.chunk)).collect();
+        let end = first + entries.len() as u64;
+        let mut manifest = vec![VERSION];
+        manifest.extend([first, end, snapshot.covered].into_iter().flat_map(u64::to_le_bytes));
+        if snapshot.meta.len() + snapshot.data.len() <= SMALL.min(self.chunk) {
+            let index = snapshot.covered.saturating_sub(1);
+            let small = SmallSnapshot { entries: &entries, index, commit: log.commit_index()? };
+            return self.raw.commit_small_snapshot(first, &manifest, small).await;
+        }
+        for (bytes, index) in entries.into_iter().zip(first..) {
             let entry =
                 NewEntries { bytes: bytes.to_vec(), ends: vec![(Position { index, term: 0 }, bytes.len())] };
             // No need to wait here: the sync below, which commits the new snapshot, also makes
             // these entries durable.
             drop(self.raw.append(&entry).await?);
-            index += 1;
         }
-        let mut manifest = vec![VERSION];
-        manifest.extend([first, index, snapshot.covered].into_iter().flat_map(u64::to_le_bytes));
         self.raw.commit_snapshot(first, &manifest).await
     }
 
@@ -175,12 +184,14 @@ impl SnapshotStore {
 /// the stored snapshot covers.
 pub(crate) struct Snapshots {
     store: Arc<SnapshotStore>,
+    /// The Raft group's own log.
+    log: Arc<RawLog>,
     gate: Arc<PurgeGate>,
 }
 
 impl Snapshots {
-    pub(crate) fn new(store: Arc<SnapshotStore>, gate: Arc<PurgeGate>) -> Snapshots {
-        Snapshots { store, gate }
+    pub(crate) fn new(store: Arc<SnapshotStore>, log: Arc<RawLog>, gate: Arc<PurgeGate>) -> Snapshots {
+        Snapshots { store, log, gate }
     }
 
     pub(crate) fn error(&self, why: impl ToString) -> Error {
@@ -188,7 +199,7 @@ impl Snapshots {
     }
 
     pub(crate) async fn save(&self, snapshot: &RawSnapshot) -> Result<()> {
-        self.store.save(snapshot).await?;
+        self.store.save(snapshot, &self.log).await?;
         self.gate.advance(snapshot.covered);
         Ok(())
     }

@@ -197,7 +197,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         let store = self.writer.log.snapshot_store(self.reader.raw.id(), K::NAME).await?;
         let gate = Arc::new(PurgeGate::default());
         *self.writer.purge_gate.lock() = Some(Arc::clone(&gate));
-        Ok(Snapshots::new(store, gate))
+        Ok(Snapshots::new(store, Arc::clone(&self.reader.raw), gate))
     }
 
     pub(crate) fn reader(&self) -> GroupReader<C, K> {
