@@ -4,6 +4,8 @@
 //! compares disk calls and allocated bytes, which do not depend on the machine's load, and prints
 //! times too. It is a separate test binary because it counts allocations.
 //!
+//! Two more tests show that commits on a full disk and idle purges do not grow with the log at all.
+//!
 //! As a benchmark: `SEAWALL_GROWTH=100 cargo test --release --test growth -- --nocapture`.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 
@@ -13,6 +15,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+use seawall::groups::{EntryKind, GroupOptions, KeyScope, Position, State};
+use seawall::io::sim::SimDisk;
 use seawall::io::{Disk, RealDisk};
 use seawall::raft::{RaftLog, RaftOptions, RaftView, verify_on};
 use seawall::repair::{Choice, Plan};
@@ -29,6 +34,9 @@ static ALLOCATOR: Counting = Counting;
 /// Ten times the log may cost this many times as much. Amortized work makes some costs rise in
 /// steps.
 const MOST_GROWTH: u64 = 20;
+
+/// The counters are those of the whole process, so one test runs at a time.
+static ALONE: Mutex<()> = Mutex::new(());
 
 static CALLS: AtomicU64 = AtomicU64::new(0);
 
@@ -185,6 +193,7 @@ fn compare(name: &str, shape: impl Fn(u64) -> Shape) -> Vec<String> {
 #[test]
 #[cfg_attr(windows, ignore = "thousands of files take minutes under wine")]
 fn no_operation_grows_faster_than_the_log() {
+    let _alone = ALONE.lock();
     // Logs of all sizes must exceed the cache of descriptors, or only the largest would pay for it.
     Limit::OpenFiles.set(64);
     let too_fast = [
@@ -193,4 +202,103 @@ fn no_operation_grows_faster_than_the_log() {
         compare("snapshots", |n| Shape { groups: n, entries_per_group: 1, has_snapshots: true }),
     ];
     assert_eq!(too_fast.concat(), [""; 0]);
+}
+
+static ALLOCATED_BY_DISK: AtomicU64 = AtomicU64::new(0);
+
+/// Counts the bytes that a simulated disk allocates for its files.
+#[derive(Clone)]
+struct DiskMemory;
+
+impl Interceptor for DiskMemory {
+    fn around<T>(&self, _: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let before = allocated_in_total();
+        let result = call();
+        ALLOCATED_BY_DISK.fetch_add(allocated_in_total() - before, Ordering::Relaxed);
+        result
+    }
+}
+
+/// The bytes that the log allocates during `work`. A visit of all groups or keys lists them.
+fn allocated_by(work: impl FnOnce()) -> u64 {
+    let of_log = || allocated_in_total() - ALLOCATED_BY_DISK.load(Ordering::Relaxed);
+    let before = of_log();
+    work();
+    of_log() - before
+}
+
+fn simulated(disk: &SimDisk, segment_size: u64) -> seawall::groups::GroupLog {
+    let wal = Options::new().segment_size(segment_size).threads(false).mmap(false);
+    GroupOptions::new().wal(wal).open_on(InterceptedDisk::wrap(Arc::new(disk.clone()), DiskMemory)).unwrap()
+}
+
+#[test]
+fn no_commit_on_a_full_disk_visits_every_group() {
+    const GROUPS: u64 = 10_000;
+    let _alone = ALONE.lock();
+    let disk = SimDisk::new();
+    disk.set_space(Some(8 << 20));
+    let log = simulated(&disk, 256 << 10);
+    for first in (0..GROUPS).step_by(500) {
+        let mut batch = log.batch();
+        for group in first..first + 500 {
+            batch.create_group(group, None, State::new()).unwrap();
+            let mut appender = batch.append(group, 0).unwrap();
+            for _ in 0..2 {
+                appender.push(0, EntryKind::ZERO, &[&[7; 40]]).unwrap();
+            }
+        }
+        log.commit(batch).unwrap();
+    }
+    while let Ok((_, ticket)) = log.group(0).unwrap().append(&[[7; 20_000]]) {
+        ticket.wait().unwrap();
+    }
+    let mut costs = Vec::new();
+    let mut refusals = 0;
+    let mut admitted_after_refusal = 0;
+    for group in 1..GROUPS {
+        let mut batch = log.batch();
+        // Once commits are refused, every other one drops a group's last entry, which is admitted.
+        let index = if refusals > 0 { group % 2 } else { 0 };
+        batch.purge(group, Position { index, term: 0 }).unwrap();
+        costs.push(allocated_by(|| match log.commit(batch) {
+            Ok(_) => admitted_after_refusal += u64::from(refusals > 0),
+            Err(e) if e.is_full() => refusals += 1,
+            Err(e) => panic!("{e}"),
+        }));
+        if refusals == 50 {
+            break;
+        }
+    }
+    assert!(admitted_after_refusal > 5, "{admitted_after_refusal}");
+    costs.sort_unstable();
+    let (median, most) = (costs[costs.len() / 2], costs[costs.len() - 1]);
+    println!("{} commits allocated {median} bytes in the median, and at most {most}", costs.len());
+    assert!(most < GROUPS * 8, "{most} bytes");
+}
+
+#[test]
+fn a_purge_with_nothing_to_do_visits_no_key() {
+    const KEYS: u64 = 50_000;
+    let _alone = ALONE.lock();
+    let disk = SimDisk::new();
+    let mut log = simulated(&disk, 1 << 20);
+    drop(log.create_group(1, None).unwrap());
+    for first in (0..KEYS).step_by(1000) {
+        let mut batch = log.batch();
+        for key in first..first + 1000 {
+            let scope = if key % 2 == 0 { KeyScope::Log } else { KeyScope::Group(1) };
+            batch.put(scope, &key.to_be_bytes(), &[7; 50]).unwrap();
+        }
+        log.commit(batch).unwrap();
+    }
+    for _ in 0..2 {
+        // The first purge also writes the footers that are due.
+        log.purge().unwrap();
+        let allocated = allocated_by(|| assert_eq!(log.purge().unwrap().bytes_relocated, 0));
+        println!("a purge allocated {allocated} bytes");
+        assert!(allocated < KEYS, "{allocated} bytes");
+        drop(log);
+        log = simulated(&disk, 1 << 20);
+    }
 }
