@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use libtest_mimic::{Failed, Trial};
-use seawall::groups::{GroupLog, Position};
+use raft::Config;
+use seawall::groups::{GroupLog, GroupOptions, Position};
+use seawall::raft::{RaftOptions, ReadyLoop, Work};
 use seawall::{Options, Wal, verify};
 use seawall_test_support::full_disk::{
     GROUPS, all_entries, compact_and_purge, create, fill, grow, options, save,
 };
 use seawall_test_support::process::{alone, drop_privileges, give_to_nobody, in_forked_child};
+use seawall_test_support::raft::conf;
 
 pub fn trials() -> Vec<Trial> {
     let mounts = |kind| Mounted::new(kind).is_some();
@@ -28,6 +31,11 @@ pub fn trials() -> Vec<Trial> {
         trial("full_tmpfs", tmpfs, || full("tmpfs")),
         trial("queue_drains_on_full_ext4", ext4, || queue_drains("ext4")),
         trial("queue_drains_on_full_tmpfs", tmpfs, || queue_drains("tmpfs")),
+        trial("seventy_compactions_on_full_ext4", ext4, || seventy_compactions("ext4")),
+        trial("seventy_compactions_on_full_tmpfs", tmpfs, || seventy_compactions("tmpfs")),
+        trial("checkpoint_on_full_ext4", ext4, || checkpoint_without_a_free_byte("ext4")),
+        trial("checkpoint_on_full_xfs", xfs, || checkpoint_without_a_free_byte("xfs")),
+        trial("checkpoint_on_full_tmpfs", tmpfs, || checkpoint_without_a_free_byte("tmpfs")),
         trial("ext4_filled_externally", ext4, || filled_by_others("ext4", Copied::Not)),
         trial("xfs_filled_externally", xfs, || filled_by_others("xfs", Copied::Not)),
         trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
@@ -221,6 +229,48 @@ fn queue_drains(kind: &str) -> Result<(), Failed> {
     compact(&log, last.index)?;
     log.purge()?;
     log.group(0).ok_or("the queue is gone")?.append(&["there is space again"])?.1.wait()?;
+    Ok(())
+}
+
+/// The first compactions leave whole segments to a purge, so the later ones need none before them.
+fn seventy_compactions(kind: &str) -> Result<(), Failed> {
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    if !mounted.leave(1500 << 10) {
+        return Err("the file system cannot be filled".into());
+    }
+    let log = GroupOptions::new().wal(Options::new().segment_size(256 << 10)).open(mounted.at.join("log"))?;
+    let queue = log.create_group(0, None)?;
+    while let Ok((_, ticket)) = queue.append(&[[7; 3000]; 30]) {
+        ticket.wait()?;
+    }
+    for n in 1..=70 {
+        let mut batch = log.batch();
+        batch.purge(0, Position { index: 2 * n - 1, term: 0 })?;
+        log.commit(batch)?;
+    }
+    assert!(log.purge()?.segments_freed > 0);
+    Ok(())
+}
+
+/// A `ReadyLoop` with default options saves a checkpoint after another file has taken every byte.
+fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    let log = RaftOptions::new().open(mounted.at.join("log"))?;
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let (mut raw, mut ready_loop) =
+        ReadyLoop::start(&Config::new(1), log.create_group(1, conf(&[1]))?, &logger)?;
+    ready_loop.campaign(&mut raw)?;
+    let mut applied = 0;
+    while applied < 100 {
+        match ready_loop.next(&mut raw)? {
+            Some(Work::Apply(entries)) => applied = entries.last().ok_or("no entry")?.index,
+            Some(_) => {}
+            None => raw.propose(vec![], vec![7; 20_000])?,
+        }
+    }
+    fill_up(&mounted.at.join("ballast"))?;
+    ready_loop.checkpoint(&raw, applied, [1; 100], 0)?;
+    assert!(log.purge()?.segments_freed > 0);
     Ok(())
 }
 

@@ -70,6 +70,39 @@ fn seventy_compactions_need_no_purge_between_them() {
 }
 
 #[test]
+fn a_queue_can_be_removed_after_its_commits_were_refused() {
+    let log = full_queue(Options::new().segment_size(256 << 10), 1500 << 10, &vec![vec![7; 40]; 100]);
+    assert!((0..200).any(|index| compact(&log, index).is_err()));
+    log.remove_group(0).unwrap();
+    assert!(log.purge().unwrap().segments_freed > 0);
+    log.create_group(1, None).unwrap().append(&["there is space again"]).unwrap().1.wait().unwrap();
+}
+
+/// Two thirds of each segment stay live, so only the reserve's need makes a purge relocate them.
+#[test]
+fn a_purge_relocates_live_segments_to_refill_the_reserve() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(2 << 20));
+    let wal = Options::new().segment_size(64 << 10).threads(false);
+    let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
+    let queues: Vec<_> = (0..3).map(|group| log.create_group(group, None).unwrap()).collect();
+    for queue in queues.iter().cycle() {
+        let Ok((_, ticket)) = queue.append(&[[7; 368]; 10]) else { break };
+        ticket.wait().unwrap();
+    }
+    log.remove_group(2).unwrap();
+    let mut refusals = 0;
+    for index in 0..100 {
+        if compact(&log, index).is_err() {
+            refusals += 1;
+            log.purge().unwrap();
+            compact(&log, index).unwrap();
+        }
+    }
+    assert!(refusals > 0);
+}
+
+#[test]
 fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(64 << 10).threads(false);

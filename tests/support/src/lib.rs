@@ -43,3 +43,5 @@ pub mod search;
 #[cfg(feature = "raft")]
 pub mod soak;
 pub mod watched_disk;
+#[cfg(feature = "sim")]
+pub mod way_out;

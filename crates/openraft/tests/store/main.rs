@@ -15,3 +15,4 @@ mod migrate;
 mod restored_leader;
 mod snapshots;
 mod suite;
+mod way_out;

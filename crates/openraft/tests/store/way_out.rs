@@ -1,0 +1,194 @@
+//! A full disk always has a way out: the search of `seawall_test_support::way_out` on the log store,
+//! and one case that openraft itself drives.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::storage::{RaftLogStorage as _, RaftSnapshotBuilder as _, RaftStateMachine as _};
+use openraft::{Config, SnapshotPolicy};
+use seawall::Options;
+use seawall::groups::Space;
+use seawall::io::sim::SimDisk;
+use seawall_openraft::{DurableSnapshots, GroupStore, Log, LogOptions};
+use seawall_test_support::search::seeds;
+use seawall_test_support::way_out::{
+    Application, Layer, Opened, Refused, drop_one_by_one, refused, run_seed,
+};
+use tokio::runtime::Runtime;
+
+use crate::support::Nodes;
+use crate::support::network::{Member, Network};
+use crate::support::version::{StateMachine, append, entry, id};
+
+/// Where the state machines keep their snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Snapshots {
+    InDatabase,
+    InLog,
+}
+
+impl Layer for Snapshots {
+    fn open(self, disk: &SimDisk, wal: Options) -> Opened {
+        let log = LogOptions::new().wal(wal).open_on(Arc::new(disk.clone()))?;
+        let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().build()?);
+        Ok(Box::new(Stores { groups: HashMap::new(), log, snapshots: self, runtime }))
+    }
+}
+
+struct Group {
+    store: GroupStore<Nodes>,
+    machine: Option<DurableSnapshots<Nodes, StateMachine>>,
+}
+
+/// Makes openraft's calls to the stores of one log. An item counts once it is committed.
+struct Stores {
+    groups: HashMap<u64, Group>,
+    log: Log,
+    snapshots: Snapshots,
+    runtime: Arc<Runtime>,
+}
+
+fn of_store(error: &dyn std::error::Error) -> Refused {
+    refused(error.to_string().contains("no storage space"), error)
+}
+
+impl Stores {
+    async fn group(&mut self, id: u64) -> &mut Group {
+        if !self.groups.contains_key(&id) {
+            let store = self.log.group(id).await.unwrap();
+            let machine = match self.snapshots {
+                Snapshots::InDatabase => None,
+                Snapshots::InLog => Some(store.durable_snapshots(StateMachine::default()).await.unwrap()),
+            };
+            self.groups.insert(id, Group { store, machine });
+        }
+        self.groups.get_mut(&id).unwrap()
+    }
+
+    async fn replicate(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
+        let log = self.log.clone();
+        let store = &mut self.group(group).await.store;
+        let entries = items.clone().map(|index| entry(id(1, 1, index), "x".repeat(size))).collect();
+        drop(append(&log, store, entries).await.map_err(|e| of_store(&*e))?);
+        let committed = store.save_committed(Some(id(1, 1, items.end - 1))).await;
+        log.group_log().sync().unwrap();
+        committed.map_err(|e| of_store(&e))
+    }
+
+    async fn compact(&mut self, group: u64, index: u64) -> Result<(), Refused> {
+        let Group { store, machine } = self.group(group).await;
+        if let Some(machine) = machine {
+            machine.inner().set_applied(id(1, 1, index));
+            machine.get_snapshot_builder().await.build_snapshot().await.map_err(|e| of_store(&e))?;
+        }
+        store.purge(id(1, 1, index)).await.map_err(|e| of_store(&e))?;
+        self.log.group_log().sync().unwrap();
+        Ok(())
+    }
+}
+
+/// The index after a group's last committed entry, from the field that holds it.
+fn committed_end(log: &Log, group: u64) -> u64 {
+    let state = log.group_log().group(group).unwrap().state().unwrap();
+    state.get(seawall::groups::Field::ALL[8]).map_or(0, |(at, _)| at.index + 1)
+}
+
+impl Application for Stores {
+    fn create(&mut self, groups: u64) {
+        let runtime = Arc::clone(&self.runtime);
+        for id in 0..groups {
+            runtime.block_on(self.group(id));
+        }
+        self.log.group_log().sync().unwrap();
+    }
+
+    fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
+        Arc::clone(&self.runtime).block_on(self.replicate(group, items, size))
+    }
+
+    fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
+        let log = self.log.clone();
+        let runtime = Arc::clone(&self.runtime);
+        drop_one_by_one(
+            dropped,
+            |group, end| end == committed_end(&log, group),
+            |group, end| runtime.block_on(self.compact(group, end - 1)),
+        )
+    }
+
+    /// Each snapshot adds entries to the group that holds it.
+    fn prepared(&self) -> u64 {
+        let log = self.log.group_log();
+        log.groups().into_iter().map(|id| log.group(id).unwrap().indexes().unwrap().end).sum()
+    }
+
+    fn count(&mut self, group: u64) -> u64 {
+        committed_end(&self.log, group) - self.log.group_log().group(group).unwrap().indexes().unwrap().start
+    }
+
+    fn group_with_id(&self, id: u64) -> Option<u64> {
+        self.log.groups().into_iter().find(|group| *group == id)
+    }
+
+    fn space(&self) -> Space {
+        self.log.group_log().space().unwrap()
+    }
+
+    fn purge(&self) {
+        self.log.group_log().purge().unwrap();
+    }
+
+    fn close(&mut self) {
+        self.log.group_log().close().unwrap();
+    }
+}
+
+#[test]
+fn a_full_disk_always_has_a_way_out() {
+    let refusals: u64 =
+        seeds(0..8).map(|seed| run_seed(&[Snapshots::InDatabase, Snapshots::InLog], seed)).sum();
+    assert!(refusals > 0, "no purge had to wait for more dropped data");
+}
+
+/// The steps of `docs/recover/openraft-disk.md`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_has_filled_its_disk_frees_it() {
+    let timeout = Some(Duration::from_secs(30));
+    let disk = SimDisk::new();
+    disk.set_space(Some(1 << 20));
+    let log = LogOptions::new().wal(Options::new().segment_size(64 << 10)).open_on(Arc::new(disk)).unwrap();
+    let config = Config {
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: 0,
+        enable_leader_restore: Some(false),
+        ..Config::default()
+    };
+    let start = async |config: Config| {
+        let store = loop {
+            // The stopped member drops its store a moment later.
+            match log.group::<Nodes>(1).await {
+                Err(seawall_openraft::Error::InUse { .. }) => tokio::task::yield_now().await,
+                store => break store.unwrap(),
+            }
+        };
+        let config = Arc::new(config.validate().unwrap());
+        Member::new(1, config, Network::default().of(1), store, StateMachine::default()).await.unwrap()
+    };
+    let member = start(config.clone()).await;
+    member.initialize(BTreeMap::from([(1, Default::default())])).await.unwrap();
+    member.wait(timeout).current_leader(1, "elected").await.unwrap();
+    while member.client_write("x".repeat(3000)).await.is_ok() {}
+    drop(member.shutdown().await);
+    drop(member);
+
+    let member = start(Config { enable_elect: false, ..config }).await;
+    member.trigger().snapshot().await.unwrap();
+    member.wait(timeout).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
+    assert!(log.group_log().purge().unwrap().disk_bytes < 400 << 10);
+    member.runtime_config().elect(true);
+    member.wait(timeout).metrics(|metrics| metrics.state.is_leader(), "elected").await.unwrap();
+    member.client_write("there is space again".to_owned()).await.unwrap();
+    member.shutdown().await.unwrap();
+}

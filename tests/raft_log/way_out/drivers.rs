@@ -1,0 +1,285 @@
+//! The applications of Raft. Each group is a follower, which gets its items as committed entries,
+//! and needs writes of its own to drop them.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use raft::eraftpb::{Entry, Message, MessageType, SnapshotMetadata};
+use raft::{Config, RawNode};
+use seawall::Options;
+use seawall::io::Disk;
+use seawall::raft::{
+    CheckpointBatch, Error, GroupStorage, Node, NodeConfig, NodeError, Provided, RaftLog, RaftOptions,
+    ReadyLoop, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
+};
+use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::way_out::{Application, Refused, drop_one_by_one, refused};
+
+const VOTERS: [u64; 2] = [1, 2];
+const STATE: [u8; 100] = [1; 100];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Driver {
+    /// The application's own loop, with `GroupStorage::checkpoint`.
+    None,
+    ReadyLoop,
+    /// The groups share a `CheckpointBatch`.
+    ReadyLoopWithBatches,
+    Node,
+}
+
+/// A follower sends no snapshot.
+struct NoSnapshots;
+
+impl SnapshotProvider for NoSnapshots {
+    fn provide(&self, _: &SnapshotRequest) -> Provided {
+        Provided::BeingMade
+    }
+}
+
+fn of_store(error: Error) -> Refused {
+    refused(error.is_full(), &error)
+}
+
+fn of_node(error: NodeError) -> Refused {
+    match error {
+        NodeError::Failed { cause, .. } => of_node(NodeError::clone(&cause)),
+        NodeError::Storage(error) => of_store(error),
+        other => panic!("{other}"),
+    }
+}
+
+/// The position of a group's database, which has all that the log has recorded as applied.
+fn database_of(storage: &GroupStorage) -> SnapshotMetadata {
+    let mut position = SnapshotMetadata::default();
+    (position.index, position.term) = storage.durably_applied().unwrap();
+    position.set_conf_state(conf(&VOTERS));
+    position
+}
+
+struct Loop {
+    raw: RawNode<SafeStorage>,
+    driver: ReadyLoop,
+}
+
+impl Loop {
+    fn start(storage: GroupStorage) -> Loop {
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let (raw, driver) = match storage.snapshot_policy() {
+            SnapshotPolicy::Kept => ReadyLoop::start(&Config::new(1), storage, &logger).unwrap(),
+            _ => {
+                let position = database_of(&storage);
+                ReadyLoop::start_durable(&Config::new(1), storage, &logger, &position).unwrap()
+            }
+        };
+        let mut started = Loop { raw, driver };
+        started.settle().unwrap();
+        started
+    }
+
+    fn settle(&mut self) -> Result<(), Refused> {
+        while self.driver.next(&mut self.raw).map_err(of_store)?.is_some() {}
+        Ok(())
+    }
+}
+
+fn start_node(storage: GroupStorage) -> Node {
+    let mut config = NodeConfig::new(1);
+    if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
+        let position = database_of(&storage);
+        config = config.state_machine(position.index, position.term, conf(&VOTERS));
+    }
+    let mut node = Node::new(config, storage).unwrap();
+    settle_node(&mut node).unwrap();
+    node
+}
+
+fn settle_node(node: &mut Node) -> Result<(), Refused> {
+    loop {
+        let applied = node.wait_durable().map_err(of_node)?.apply.last().map(|apply| apply.last().0);
+        match applied {
+            Some(index) => node.report_applied(index).unwrap(),
+            None if node.in_flight() == 0 => return Ok(()),
+            None => {}
+        }
+    }
+}
+
+/// The groups of one log. A driver is started when its group is used, and again after it has failed.
+pub struct Members {
+    loops: HashMap<u64, Loop>,
+    nodes: HashMap<u64, Node>,
+    log: RaftLog,
+    driver: Driver,
+    policy: SnapshotPolicy,
+}
+
+impl Members {
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        wal: Options,
+        driver: Driver,
+        policy: SnapshotPolicy,
+    ) -> Result<Members, Error> {
+        let mut options = RaftOptions::new().node_id(1).wal(wal);
+        if policy == SnapshotPolicy::OnDemand {
+            options = options.snapshots_on_demand(Arc::new(NoSnapshots));
+        }
+        Ok(Members {
+            loops: HashMap::new(),
+            nodes: HashMap::new(),
+            log: options.open_on(disk)?,
+            driver,
+            policy,
+        })
+    }
+
+    fn ready_loop(&mut self, group: u64) -> &mut Loop {
+        self.loops.entry(group).or_insert_with(|| Loop::start(self.log.group(group).unwrap()))
+    }
+
+    fn node(&mut self, group: u64) -> &mut Node {
+        self.nodes.entry(group).or_insert_with(|| start_node(self.log.group(group).unwrap()))
+    }
+
+    fn replicate(&mut self, group: u64, entries: Vec<Entry>) -> Result<(), Refused> {
+        let mut message = Message { from: 2, to: 1, term: 1, ..Message::default() };
+        message.set_msg_type(MessageType::MsgAppend);
+        message.index = entries[0].index - 1;
+        message.log_term = message.index.min(1);
+        message.commit = entries.last().unwrap().index;
+        match self.driver {
+            Driver::None => {
+                let mut batch = self.log.batch();
+                batch.append(group, &entries).unwrap();
+                batch.set_hard_state(group, &hard(1, 0, message.commit)).unwrap();
+                self.log.commit(batch).map(drop).map_err(of_store)
+            }
+            Driver::ReadyLoop | Driver::ReadyLoopWithBatches => {
+                message.set_entries(entries.into());
+                let member = self.ready_loop(group);
+                member.driver.step(&mut member.raw, message).unwrap();
+                member.settle()
+            }
+            Driver::Node => {
+                message.set_entries(entries.into());
+                let node = self.node(group);
+                node.step(message).unwrap();
+                settle_node(node)
+            }
+        }
+    }
+
+    fn compact(&mut self, group: u64, index: u64) -> Result<(), Refused> {
+        let has_files = self.policy == SnapshotPolicy::Kept;
+        match self.driver {
+            Driver::None => {
+                self.log
+                    .group(group)
+                    .unwrap()
+                    .checkpoint(index, &conf(&VOTERS), STATE, 0)
+                    .map_err(of_store)?;
+            }
+            Driver::ReadyLoop | Driver::ReadyLoopWithBatches => {
+                let Loop { raw, driver } = self.ready_loop(group);
+                let saved = match has_files {
+                    true => driver.checkpoint(raw, index, STATE, 0),
+                    false => driver.checkpoint_durable(raw, index, 0),
+                };
+                saved.map_err(of_store)?;
+            }
+            Driver::Node => {
+                let node = self.node(group);
+                if !has_files {
+                    node.report_durably_applied(index).unwrap();
+                } else if node.storage().recovered().snapshot.is_none_or(|(saved, _)| saved < index) {
+                    let saved = node.save_snapshot(index, STATE);
+                    settle_node(node).unwrap();
+                    saved.map_err(of_node)?;
+                }
+                node.compact(index).map_err(of_node)?;
+                settle_node(node).unwrap();
+            }
+        }
+        self.log.sync().unwrap();
+        Ok(())
+    }
+
+    /// Saves the snapshots together. Each loop then compacts in its own turn, and reports no refusal.
+    fn save_in_batch(&mut self, dropped: &[Range<u64>]) {
+        let changed = || dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty());
+        let mut batch = CheckpointBatch::new();
+        // Each refusal writes a file, so the number of those that are likely is limited.
+        let mut unlikely = 0;
+        for (items, group) in changed() {
+            let driver = &mut self.ready_loop(group).driver;
+            unlikely += u64::from(items.end < driver.applied());
+            if unlikely <= 3 || items.end == driver.applied() {
+                driver.checkpoint_in(&mut batch, items.end, STATE.to_vec(), 0).unwrap();
+            }
+        }
+        drop(batch.commit().map_err(of_store));
+        for (_, group) in changed() {
+            self.ready_loop(group).settle().unwrap();
+        }
+        self.log.sync().unwrap();
+    }
+}
+
+impl Application for Members {
+    fn create(&mut self, groups: u64) {
+        let mut batch = self.log.batch();
+        (0..groups).for_each(|group| batch.create_group(group, &conf(&VOTERS)).unwrap());
+        self.log.commit(batch).unwrap();
+    }
+
+    fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
+        let mut entries: Vec<_> = items.map(|item| entry(item + 1, 1)).collect();
+        entries.iter_mut().for_each(|entry| entry.data = vec![7; size].into());
+        let replicated = self.replicate(group, entries);
+        if replicated.is_err() {
+            self.loops.remove(&group);
+            self.nodes.remove(&group);
+        }
+        replicated
+    }
+
+    fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
+        if self.driver == Driver::ReadyLoopWithBatches {
+            self.save_in_batch(dropped);
+        }
+        let log = self.log.clone();
+        let recovered = |group| log.group(group).unwrap().recovered();
+        drop_one_by_one(
+            dropped,
+            |group, end| end == recovered(group).last_index,
+            |group, end| if recovered(group).first_index > end { Ok(()) } else { self.compact(group, end) },
+        )
+    }
+
+    fn prepared(&self) -> u64 {
+        let of_group = |group| {
+            let recovered = self.log.group(group).unwrap().recovered();
+            recovered.applied + recovered.snapshot.map_or(0, |(index, _)| index)
+        };
+        self.log.groups().into_iter().map(of_group).sum()
+    }
+
+    fn count(&mut self, group: u64) -> u64 {
+        let recovered = self.log.group(group).unwrap().recovered();
+        recovered.last_index + 1 - recovered.first_index
+    }
+
+    fn space(&self) -> Space {
+        self.log.space().unwrap()
+    }
+
+    fn purge(&self) {
+        self.log.purge().unwrap();
+    }
+
+    fn close(&mut self) {
+        self.log.close().unwrap();
+    }
+}

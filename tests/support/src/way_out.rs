@@ -1,0 +1,411 @@
+//! A full disk always has a way out: a search over the layers, the sizes of commits, restarts, and
+//! a neighbour that takes every freed byte.
+//!
+//! An application fills the disk, and then drops its data in steps. It repeats a refused commit
+//! with all that it has dropped since. The search checks that
+//!
+//! * the commit that drops the rest is accepted after at most one purge, and the space returns;
+//! * a commit that is refused after a purge is refused after another, and its error names the groups
+//!   that hold the oldest segment;
+//! * the log opens at every point, with exactly the data that was acknowledged.
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
+
+use seawall::Options;
+use seawall::groups::Space;
+use seawall::io::Disk as _;
+use seawall::io::sim::{CrashStyle, Rng, SimDisk};
+
+/// The message of an error for which `is_full` is true.
+#[derive(Debug)]
+pub struct Refused(pub String);
+
+/// Any other error fails the test.
+pub fn refused(is_full: bool, error: &dyn std::error::Error) -> Refused {
+    assert!(is_full, "{error}");
+    Refused(error.to_string())
+}
+
+/// An application of one layer. It stores numbered items in groups, and drops the oldest.
+pub trait Application {
+    fn create(&mut self, groups: u64);
+
+    fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused>;
+
+    /// Durably drops these items of each group, in one call if the layer has one. Each has `size`.
+    fn drop_items(&mut self, dropped: &[Range<u64>], size: usize) -> Result<(), Refused>;
+
+    /// Whether `drop_items` may drop a few items more or less, unless it drops all.
+    fn is_approximate(&self) -> bool {
+        false
+    }
+
+    /// A number that grows with each write that must precede a drop, such as a snapshot.
+    fn prepared(&self) -> u64 {
+        0
+    }
+
+    /// The number of items that a group has.
+    fn count(&mut self, group: u64) -> u64;
+
+    /// The application's group that has this id in the log; `None` if it holds other data.
+    fn group_with_id(&self, id: u64) -> Option<u64> {
+        Some(id)
+    }
+
+    fn space(&self) -> Space;
+
+    fn purge(&self);
+
+    fn close(&mut self);
+}
+
+pub type Opened = Result<Box<dyn Application>, Box<dyn std::error::Error>>;
+
+/// A way to use the log.
+pub trait Layer: Copy + Debug {
+    fn open(self, disk: &SimDisk, wal: Options) -> Opened;
+}
+
+/// The result of `drop_group` for each group that has items to drop, in a layer that needs a call
+/// for each. `ends` tells whether the items are a group's last.
+pub fn drop_one_by_one(
+    dropped: &[Range<u64>],
+    ends: impl Fn(u64, u64) -> bool,
+    mut drop_group: impl FnMut(u64, u64) -> Result<(), Refused>,
+) -> Result<(), Refused> {
+    let mut outcome = Ok(());
+    for (items, group) in dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty()) {
+        // Each refusal may write a file, so skip those that are likely, to save time.
+        if outcome.is_ok() || ends(group, items.end) {
+            outcome = outcome.and(drop_group(group, items.end));
+        }
+    }
+    outcome
+}
+
+/// After so many steps or refusals, an application drops the rest of its data at once.
+const MAX_STEPS: u64 = 300;
+const MAX_REFUSALS: u64 = 20;
+
+#[derive(Clone, Copy, Debug)]
+enum Order {
+    RoundRobin,
+    OneGroupAtATime,
+    Random,
+    /// Like `Random`, but after a refusal it drops all that the error's groups have.
+    AsAdvised,
+}
+
+/// The parameters that a seed draws.
+#[derive(Debug)]
+struct Case<L> {
+    layer: L,
+    groups: u64,
+    segment_size: u64,
+    /// The disk space beyond that of the empty groups.
+    space: u64,
+    item_size: usize,
+    items_per_append: u64,
+    items_per_step: u64,
+    order: Order,
+    /// Each of these happens once in so many times; never if it is 0.
+    restart_every: u64,
+    purge_every: u64,
+    drop_all_every: u64,
+    has_neighbour: bool,
+}
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize]
+}
+
+fn happens(rng: &mut Rng, every: u64) -> bool {
+    every > 0 && rng.below(every) == 0
+}
+
+impl<L: Layer> Case<L> {
+    fn draw(layer: L, rng: &mut Rng) -> Case<L> {
+        let segment_size = pick(rng, &[64 << 10, 64 << 10, 128 << 10, 256 << 10]);
+        let item_size = pick(rng, &[40, 200, 1000, 3000, 9000]);
+        let item_size = item_size + rng.below(item_size);
+        Case {
+            layer,
+            groups: pick(rng, &[1, 1, 2, 3, 16, 17, 60, 200]),
+            segment_size,
+            space: 4 * segment_size + (rng.below(700) << 10),
+            item_size: item_size as usize,
+            items_per_append: 1 + rng.below(20_000 / item_size),
+            items_per_step: pick(rng, &[1, 1, 3, 30, 1000]),
+            order: pick(rng, &[Order::RoundRobin, Order::OneGroupAtATime, Order::Random, Order::AsAdvised]),
+            restart_every: pick(rng, &[0, 0, 3, 30]),
+            purge_every: pick(rng, &[0, 1, 20]),
+            drop_all_every: pick(rng, &[0, 0, 60]),
+            has_neighbour: happens(rng, 3),
+        }
+    }
+
+    fn options(&self) -> Options {
+        let options = Options::new().segment_size(self.segment_size).threads(false).mmap(false);
+        // The clock never stands still, so that a trim can drop all that was written before it.
+        static SECONDS: AtomicU64 = AtomicU64::new(1_800_000_000);
+        let clock = || UNIX_EPOCH + Duration::from_secs(SECONDS.fetch_add(1, Ordering::Relaxed));
+        options.clock(clock).idle_marker(Duration::from_secs(3600))
+    }
+}
+
+struct Run<L> {
+    case: Case<L>,
+    rng: Rng,
+    disk: SimDisk,
+    space: u64,
+    application: Box<dyn Application>,
+    /// The acknowledged items of each group.
+    stored: Vec<Range<u64>>,
+    /// The first item of each group that the application still wants.
+    wanted: Vec<u64>,
+}
+
+impl<L: Layer> Run<L> {
+    fn start(layer: L, seed: u64) -> Run<L> {
+        let mut rng = Rng::new(seed);
+        let case = Case::draw(layer, &mut rng);
+        let disk = SimDisk::new();
+        let space = u64::MAX / 2;
+        disk.set_space(Some(space));
+        let mut application = layer.open(&disk, case.options()).unwrap();
+        application.create(case.groups);
+        let groups = case.groups as usize;
+        let mut run =
+            Run { case, rng, disk, space, application, stored: vec![0..0; groups], wanted: vec![0; groups] };
+        run.set_space(run.used() + run.case.space);
+        run
+    }
+
+    fn used(&self) -> u64 {
+        self.space - self.disk.free_space().unwrap()
+    }
+
+    fn set_space(&mut self, space: u64) {
+        self.space = space;
+        self.disk.set_space(Some(space));
+    }
+
+    fn let_neighbour_write(&mut self) {
+        if self.case.has_neighbour {
+            self.set_space(self.used());
+        }
+    }
+
+    fn append(&mut self, group: usize) -> Result<(), Refused> {
+        let end = self.stored[group].end;
+        let items = end..end + self.case.items_per_append;
+        self.application.append(group as u64, items.clone(), self.case.item_size)?;
+        self.stored[group].end = items.end;
+        Ok(())
+    }
+
+    fn fill(&mut self) {
+        for group in (0..self.stored.len()).cycle() {
+            if self.append(group).is_err() {
+                break;
+            }
+        }
+        self.let_neighbour_write();
+    }
+
+    fn purge(&mut self) {
+        self.application.purge();
+        self.let_neighbour_write();
+    }
+
+    fn restart(&mut self) {
+        match self.rng.below(3) {
+            0 => self.application.close(),
+            1 => self.disk = self.disk.kill(),
+            _ => self.disk = self.disk.crash(CrashStyle::LoseAll),
+        }
+        self.application = self.open(&self.disk);
+        self.let_neighbour_write();
+    }
+
+    fn open(&self, disk: &SimDisk) -> Box<dyn Application> {
+        let mut application = self
+            .case
+            .layer
+            .open(disk, self.case.options())
+            .unwrap_or_else(|e| panic!("{e}: {:?}", self.case));
+        let stored = self.stored.iter().zip(0..);
+        for (items, group) in stored {
+            assert_eq!(application.count(group), items.end - items.start, "group {group}: {:?}", self.case);
+        }
+        application
+    }
+
+    /// Commits all that the application has dropped.
+    fn commit(&mut self) -> Result<(), Refused> {
+        let dropped = self.stored.iter().zip(&self.wanted).map(|(items, wanted)| items.start..*wanted);
+        let result = self.application.drop_items(&dropped.collect::<Vec<_>>(), self.case.item_size);
+        // A trim or a series of checkpoints may have succeeded for some groups only.
+        for ((items, wanted), group) in self.stored.iter_mut().zip(&mut self.wanted).zip(0..) {
+            if items.start == *wanted {
+                continue;
+            }
+            items.start = items.end - self.application.count(group);
+            let is_exact = !self.application.is_approximate() || *wanted == items.end;
+            assert!(result.is_err() || !is_exact || items.start == *wanted, "{:?}", self.case);
+            *wanted = items.start.max(*wanted);
+        }
+        self.let_neighbour_write();
+        result
+    }
+
+    /// Commits, and follows the advice of the manual if that is refused.
+    fn commit_with_purge(&mut self) -> Result<(), Refused> {
+        if self.commit().is_ok() {
+            return Ok(());
+        }
+        if happens(&mut self.rng, self.case.restart_every) {
+            self.restart();
+        }
+        loop {
+            self.purge();
+            let stored = self.stored.clone();
+            let prepared = self.application.prepared();
+            let result = self.commit();
+            // Data that needs several commits may need a purge for each.
+            if result.is_ok() || (self.stored == stored && self.application.prepared() == prepared) {
+                return result;
+            }
+        }
+    }
+
+    /// The groups that have items left to drop.
+    fn groups_with_items(&self) -> Vec<usize> {
+        (0..self.stored.len()).filter(|group| self.wanted[*group] < self.stored[*group].end).collect()
+    }
+
+    /// Returns the number of commits that were refused even after a purge.
+    fn drop_everything(&mut self) -> u64 {
+        let mut refusals = 0;
+        for step in 0.. {
+            let groups = self.groups_with_items();
+            if groups.is_empty() {
+                break;
+            }
+            let group = match self.case.order {
+                Order::RoundRobin => groups[step as usize % groups.len()],
+                Order::OneGroupAtATime => groups[groups.len() - 1],
+                Order::Random | Order::AsAdvised => pick(&mut self.rng, &groups),
+            };
+            self.wanted[group] = self.stored[group].end.min(self.wanted[group] + self.case.items_per_step);
+            if step >= MAX_STEPS
+                || refusals >= MAX_REFUSALS
+                || happens(&mut self.rng, self.case.drop_all_every)
+            {
+                self.wanted = self.stored.iter().map(|items| items.end).collect();
+            }
+            if let Err(refused) = self.commit_with_purge() {
+                refusals += 1;
+                self.check_refusal(&refused);
+            }
+            if happens(&mut self.rng, self.case.purge_every) {
+                self.purge();
+            }
+            if happens(&mut self.rng, self.case.restart_every) {
+                self.restart();
+            }
+        }
+        refusals
+    }
+
+    fn check_refusal(&mut self, Refused(message): &Refused) {
+        assert!(!self.groups_with_items().is_empty(), "dead end: {message}: {:?}", self.case);
+        let named = self.check_holders(message);
+        if happens(&mut self.rng, 20) {
+            self.purge();
+            assert!(self.commit().is_err(), "one purge was not enough: {:?}", self.case);
+        }
+        if matches!(self.case.order, Order::AsAdvised) {
+            for group in named {
+                self.wanted[group] = self.stored[group].end;
+            }
+            if let Err(Refused(message)) = self.commit_with_purge() {
+                assert!(!self.groups_with_items().is_empty(), "dead end: {message}: {:?}", self.case);
+            }
+        }
+    }
+
+    /// Compares the groups that an error names with the log's own account, and returns them.
+    fn check_holders(&self, message: &str) -> Vec<usize> {
+        /// No State of these applications is larger.
+        const STATE: u64 = 400;
+        let case = &self.case;
+        let Holders { named, more } = Holders::of(message);
+        let space = self.application.space();
+        let oldest = space.segments[0].id;
+        let mut pinning = Vec::new();
+        let mut holding = Vec::new();
+        for group in &space.groups {
+            let Some((_, bytes)) = group.pins.iter().find(|(segment, _)| *segment == oldest) else {
+                continue;
+            };
+            pinning.push(group.group);
+            if *bytes > STATE {
+                holding.push(group.group);
+            }
+        }
+        assert!(named.iter().all(|id| pinning.contains(id)), "{message}: {pinning:?}: {case:?}");
+        let unnamed = holding.iter().filter(|id| !named.contains(id)).count();
+        assert!(unnamed <= more, "{message}: {holding:?}: {case:?}");
+        let groups = named.iter().filter_map(|id| self.application.group_with_id(*id));
+        groups.map(|group| group as usize).collect()
+    }
+
+    /// Purges, and checks the states in which a crash could have left that purge.
+    fn purge_with_crashes(&mut self) {
+        self.disk.keep_history();
+        self.application.purge();
+        let calls = self.disk.history();
+        for _ in 0..calls.len().min(2) {
+            let killed = self.disk.before(pick(&mut self.rng, &calls)).unwrap();
+            drop(self.open(&killed));
+        }
+    }
+}
+
+/// The groups of an error's message.
+struct Holders {
+    named: Vec<u64>,
+    more: usize,
+}
+
+impl Holders {
+    fn of(message: &str) -> Holders {
+        let (_, held) =
+            message.split_once("the oldest segment is held by").unwrap_or_else(|| panic!("{message}"));
+        let held = held.split('(').next().unwrap();
+        let (named, more) = held.split_once(" and ").unwrap_or((held, "0"));
+        let numbers = |text: &str| -> Vec<u64> {
+            text.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok()).collect()
+        };
+        Holders { named: numbers(named), more: numbers(more)[0] as usize }
+    }
+}
+
+/// Runs one of the layers. Returns the number of commits that were refused even after a purge.
+pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
+    let mut run = Run::start(layers[(seed % layers.len() as u64) as usize], seed);
+    let space = run.space;
+    run.fill();
+    let refusals = run.drop_everything();
+    run.purge_with_crashes();
+    // The neighbour returns what it took, and the log has no more space than at the start.
+    run.set_space(space);
+    let appended = run.append(0);
+    assert!(appended.is_ok(), "{appended:?}: {:?}", run.case);
+    refusals
+}
