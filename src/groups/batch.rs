@@ -14,8 +14,9 @@ use super::error::{Error, Result, StreamProblem};
 use super::field::Field;
 use super::key_types::{KeyLimit, KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN, counted_size};
 use super::position::Position;
+use super::reserve_request::{ReserveUse, SMALL, frees_space};
 use super::reserve_rule::Purpose;
-use super::reserve_use::{self, Decision, ReserveUse, SMALL};
+use super::reserve_use::Decision;
 use super::staged::draft::{Draft, Ends, check_start};
 use super::staged::stream_rewind::StreamRewind;
 use super::staged::{NewName, Replaces, Staged, key_limit, push_state};
@@ -549,7 +550,7 @@ impl WriteBatch {
     /// Calls `submit_parts` if the reserve can take this batch, which may be larger than the log's
     /// limit. The call submits the same changes in batches with [`ReserveUse::Admitted`].
     pub(crate) fn if_reserve_admits<T>(&self, submit_parts: impl FnOnce() -> T) -> Option<T> {
-        match reserve_use::decide_for_parts(&self.store, &self.staged) {
+        match self.store.admission().decide_for_parts(&self.staged) {
             Decision::Admitted(_claim) => Some(submit_parts()),
             Decision::Ordinary | Decision::Refused => None,
         }
@@ -557,7 +558,7 @@ impl WriteBatch {
 
     /// Whether the batch is small and frees space.
     pub(super) fn frees_space(&self) -> bool {
-        reserve_use::frees_space(&self.staged)
+        frees_space(&self.staged)
     }
 
     /// Submits the batch unless one of its groups has a conflicting change. Returns `None` under
@@ -569,11 +570,10 @@ impl WriteBatch {
         mut wait: Wait<'_, '_>,
         lost: &mut dyn FnMut(u64, &State),
     ) -> Result<Option<Ticket>> {
-        match self.reserve.decide(&self.store, &self.staged) {
+        let admission = self.store.admission();
+        match admission.decide_for_batch(self.reserve, &self.staged) {
             Decision::Ordinary => {
-                return self
-                    .submit_as(how, wait, lost)
-                    .inspect_err(|_| reserve_use::prepare_bound(&self.store));
+                return self.submit_as(how, wait, lost).inspect_err(|_| admission.prepare_bound());
             }
             Decision::Admitted(_claim) => return self.submit_as(how.from_reserve(true), wait, lost),
             Decision::Refused => {}
@@ -583,9 +583,9 @@ impl WriteBatch {
             submitted => return submitted,
         };
         // The request for a segment that has just failed may have refilled the reserve.
-        match self.reserve.decide(&self.store, &self.staged) {
+        match admission.decide_for_batch(self.reserve, &self.staged) {
             Decision::Admitted(_claim) => self.submit_as(how.from_reserve(true), wait, lost),
-            Decision::Ordinary | Decision::Refused => Err(reserve_use::explain(&self.store, full).into()),
+            Decision::Ordinary | Decision::Refused => Err(admission.explain(full).into()),
         }
     }
 

@@ -19,7 +19,6 @@ use super::purge::reencrypt::reencrypt;
 use super::purge::space::{Space, account};
 use super::purge::{PurgeReport, restore_quarantined};
 use super::reserve_rule::Purpose;
-use super::reserve_use;
 use super::scrub::{self, ScrubFiles, ScrubReport};
 use super::shared::{AfterPurge, Shared};
 use super::state::State;
@@ -437,7 +436,7 @@ impl GroupLog {
         data_len: usize,
         write: impl FnMut() -> crate::Result<T>,
     ) -> crate::Result<T> {
-        reserve_use::write_snapshot_file(self.shared.store(), purpose, data_len, write)
+        self.shared.store().admission().write_snapshot_file(purpose, data_len, write)
     }
 
     /// The underlying WAL. The application may append its own records to it, without a label or

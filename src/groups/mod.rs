@@ -72,10 +72,10 @@
 //! |---|---|
 //! | `key_types`, `error`, `problem`, `id_map`, `options`, `worker` | the types and limits of keys; errors; maps by group id; options; background threads |
 //! | `primitives`, `position`, `field`, `stream_tag`, `state`, `stream_owner`, `raft_signature` | a group's state; the tag that makes a group a stream; the keys of its auxiliary groups; the fields of a Raft group |
-//! | `codec`, `reserve_rule` | the encoding of records; the rule for using the reserve on a full disk |
+//! | `codec` | the encoding of records |
 //! | `index`, `summary` | the locations of a group's entries; segment footers |
 //! | `entry_waiters`, `table`, `replay`, `field_positions` | async readers; groups in memory; rebuilding them at open, or in part without a codec |
-//! | `staged`, `shrinking`, `live_bound`, `reserve_ledger`, `store`, `reserve_use`, `batch`, `read` | the contents of a batch; the state of segment shrinking; the live bytes of segments, and other memory of decisions about the reserve; the WAL with its groups; which batches may use the reserve; writing; reading |
+//! | `staged`, `shrinking`, `reserve_rule`, `live_bound`, `reserve_ledger`, `reserve_request`, `reserve_use`, `summarizer`, `store`, `batch`, `read` | the contents of a batch; the state of segment shrinking; the live bytes of segments, and other memory of decisions about the reserve; the WAL with its groups; which batches may use the reserve; writing; reading |
 //! | `purge`, `largest_groups`, `scrubber` | space accounting, relocation and freeing segments; the scrubber's thread |
 //! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `submitting`, `log`, `keys` | the public handles |
 //! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
@@ -113,6 +113,7 @@ mod read;
 pub mod repair;
 mod replay;
 mod reserve_ledger;
+mod reserve_request;
 mod reserve_rule;
 mod reserve_use;
 mod retention_lookup;
@@ -126,6 +127,7 @@ mod store;
 pub(crate) mod stream_owner;
 pub(crate) mod stream_tag;
 mod submitting;
+mod summarizer;
 mod summary;
 mod table;
 mod verify;
@@ -158,8 +160,8 @@ pub use view::ReadableGroups;
 
 // For the streams layer.
 pub(crate) use purge::space::Sizes;
+pub(crate) use reserve_request::ReserveUse;
 pub(crate) use reserve_rule::Purpose;
-pub(crate) use reserve_use::ReserveUse;
 pub(crate) use retention_lookup::Cutoff;
 pub(crate) use table::shared_group::GroupContents;
 

@@ -14,10 +14,12 @@ use super::options::PurgeLimits;
 use super::raft_signature::is_of_raft;
 use super::replay::replay;
 use super::reserve_ledger::ReserveLedger;
+use super::reserve_use::Admission;
 use super::shrinking::Shrinking;
 use super::staged::Staged;
 use super::state::State;
-use super::table::{GroupSummarizer, GroupTable};
+use super::summarizer::GroupSummarizer;
+use super::table::GroupTable;
 use crate::util::counter::Counter;
 use crate::wal::inner::FoundLog;
 use crate::wal::parallel::Cores;
@@ -156,6 +158,11 @@ impl Store {
     /// Whether the current process opened the log. A forked child must not take any lock.
     pub(super) fn is_here(&self) -> bool {
         self.wal.opener().is_here()
+    }
+
+    #[inline]
+    pub(super) fn admission(&self) -> Admission<'_> {
+        Admission::new(&self.wal, &self.groups, &self.reserve, &self.limits)
     }
 
     pub(super) fn check_opener(&self) -> Result<()> {

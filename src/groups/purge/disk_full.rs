@@ -10,7 +10,6 @@ use crate::SegmentInfo;
 use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
 use crate::groups::reserve_rule::{Prefix, Reserve, Segment, block_of, blocks_of};
-use crate::groups::reserve_use::{keep_relocatable, reserve_of};
 use crate::groups::store::Store;
 use crate::util::mutant::mutant;
 
@@ -33,7 +32,7 @@ fn is_half_dead(live: u64, all: u64) -> bool {
 /// The level at which the last refused batch would be admitted, or else the smallest one.
 fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
     let block = store.reserve.refused().max(block_of(0));
-    reserve.level_for(store.groups.contents(), block).min(reserve.target)
+    reserve.level_for(store.admission().contents(), block).min(reserve.target)
 }
 
 /// Whether the disk is full, and the reserve may refuse a batch that frees space.
@@ -41,7 +40,7 @@ pub(super) fn is_reserve_low(store: &Store) -> bool {
     if !store.wal.is_disk_full() {
         return false;
     }
-    let reserve = reserve_of(store);
+    let reserve = store.admission().state();
     reserve.level < wanted_level(store, reserve)
 }
 
@@ -56,7 +55,7 @@ pub(super) fn free_with_reserve(
 ) -> Result<()> {
     let account = account(&store.wal, &store.groups, Accuracy::Exact)?;
     let segments = freeable(store, &account, end);
-    let reserve = reserve_of(store);
+    let reserve = store.admission().state();
     let budget = limit.saturating_sub(relocation.bytes());
     let planned = plan(reserve, wanted_level(store, reserve), budget, &segments);
     let holders = account.holders_by_segment();
@@ -64,7 +63,7 @@ pub(super) fn free_with_reserve(
     let (mut rest, _) = segments.split_at(planned);
     while !rest.is_empty() {
         // A reader or another program may have kept the space of the last step from the reserve.
-        let (step, later) = rest.split_at(reserve_of(store).step(rest));
+        let (step, later) = rest.split_at(store.admission().state().step(rest));
         if step.is_empty() {
             break;
         }
@@ -97,7 +96,7 @@ fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
     let sealed = all.take_while(|(segment, _)| is_freeable(segment));
     let mut segments =
         sealed.map(|(segment, live)| Segment { file_bytes: segment.file_bytes, live }).collect();
-    keep_relocatable(store, &mut segments);
+    store.admission().keep_relocatable(&mut segments);
     segments
 }
 

@@ -59,7 +59,6 @@ use std::sync::atomic::Ordering;
 
 use super::error::Result;
 use super::index::Accuracy;
-use super::reserve_use::prepare_bound;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
@@ -169,7 +168,7 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let purged = relocate_and_describe(store);
     // The purge has measured sizes that the bound had to overstate.
     store.reserve.forget_bound();
-    prepare_bound(store);
+    store.admission().prepare_bound();
     // Appended bytes earn later purges their budget. If a purge's own padding counted, a log that
     // cannot be stored more densely would be rewritten for ever.
     if store.groups.applied() == batches {

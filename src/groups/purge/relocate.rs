@@ -74,7 +74,7 @@ use crate::groups::key_types::KeyScope;
 use crate::groups::position::Position;
 use crate::groups::read::{entry_kind, read_original};
 use crate::groups::reserve_rule::{Purpose, RELOCATION_BLOCK, Write, block_of, blocks_of};
-use crate::groups::reserve_use::{Decision, decide};
+use crate::groups::reserve_use::Decision;
 use crate::groups::staged::push_state;
 use crate::groups::state::{EntryKind, Root};
 use crate::groups::store::Store;
@@ -570,7 +570,7 @@ impl<'a> Relocation<'a> {
             self.store.wal.size_next_piece(bytes);
             return Decision::Admitted(None);
         }
-        decide(self.store, Write { purpose: Purpose::Drops, bytes, block }, None)
+        self.store.admission().decide(Write { purpose: Purpose::Drops, bytes, block }, None)
     }
 
     /// Adds the entries of a submitted batch to the result.

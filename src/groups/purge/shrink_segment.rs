@@ -36,7 +36,6 @@ use crate::groups::error::{Error, Result};
 use crate::groups::index::SegmentPositions;
 use crate::groups::position::Position;
 use crate::groups::reserve_rule::Purpose;
-use crate::groups::reserve_use::with_loan;
 use crate::groups::store::Store;
 use crate::groups::summary::keys::{KeyChange, KeyEffect};
 use crate::groups::summary::{Effect, SegmentSummary, Suffix, builder};
@@ -112,7 +111,7 @@ pub(super) fn shrink_segment(
     let mut is_shrunk = shrink();
     if is_shrunk.as_ref().is_err_and(Error::is_full) {
         // The original returns more than the loan, so the file need not leave a share.
-        is_shrunk = with_loan(store, Purpose::Final, live_bytes, shrink)?.unwrap_or(is_shrunk);
+        is_shrunk = store.admission().with_loan(Purpose::Final, live_bytes, shrink)?.unwrap_or(is_shrunk);
     }
     if !is_shrunk? {
         return Ok(None);

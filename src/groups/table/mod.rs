@@ -1,9 +1,4 @@
-//! The in-memory table of all groups, and the summarizer for sealed segments.
-//!
-//! A sealed segment's summary holds the positions of its entries, and replaces the positions kept
-//! in memory. A batch is applied to its groups under the commit lock when it is assigned its LSN,
-//! and a segment is sealed only after all its batches were assigned. So the groups already reflect
-//! everything in a summary when it arrives.
+//! The in-memory table of all groups.
 
 mod key_totals;
 pub(super) mod keys;
@@ -19,21 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use crate::Label;
-use crate::error::{Corruption, CorruptionReason};
-use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{ContentProblem, Error};
 use crate::groups::id_map::ById;
 use crate::groups::raft_signature::{is_of_openraft, is_of_raft};
-use crate::groups::reserve_rule::Contents;
 use crate::groups::stream_tag::{self, Role};
 use crate::groups::summary::change_cache::ChangeCache;
-use crate::groups::summary::decode::Effects;
-use crate::groups::summary::{SegmentSummary, builder};
-use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::{Lsn, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
+use crate::{Lsn, StreamRange};
 use keys::KeyTable;
 use known_corruption::KnownCorruption;
 use names::Names;
@@ -199,18 +187,24 @@ impl GroupTable {
         *self.unreadable.write() = ranges;
     }
 
+    /// The listed entries, and those that are known to be corrupt.
+    pub(in crate::groups) fn unreadable(&self) -> Vec<StreamRange> {
+        let mut ranges = self.unreadable.read().clone();
+        self.corrupt.list(|id| self.get(id), &mut ranges);
+        ranges
+    }
+
     pub(in crate::groups) fn set_state_bytes(&self, bytes: u64) {
         self.state_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// The totals that decide how much of the reserve a full disk must keep.
-    pub(in crate::groups) fn contents(&self) -> Contents {
-        Contents {
-            groups: self.count(),
-            state_bytes: self.state_bytes.load(Ordering::Relaxed),
-            key_bytes: mutant!(self.key_bytes(), KeyHeadroom => 0),
-            are_of_raft: self.has_raft_groups.load(Ordering::Relaxed),
-        }
+    pub(in crate::groups) fn state_bytes(&self) -> u64 {
+        self.state_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether a group of either Raft library was seen since the log was opened.
+    pub(in crate::groups) fn has_raft_groups(&self) -> bool {
+        self.has_raft_groups.load(Ordering::Relaxed)
     }
 
     pub(in crate::groups) fn remove(&self, id: u64) {
@@ -238,103 +232,5 @@ impl GroupTable {
         let mut ids: Vec<u64> = self.by_id.read().keys().copied().collect();
         ids.sort_unstable();
         ids
-    }
-
-    /// Replaces the in-memory positions of a segment with those in its new summary.
-    fn adopt(&self, segment: SegmentId, summary: &Summary) {
-        // Ignore what cannot be decoded: those positions remain in memory, and the next open checks
-        // the footer.
-        let Ok((array, effects)) = Effects::of(segment, summary) else { return };
-        for (id, effect) in yielding(effects.flatten()) {
-            let Some(group) = self.get(id) else { continue };
-            let mut contents = group.contents.write();
-            for range in effect.ranges() {
-                contents.positions.adopt(range.slice, &array);
-            }
-        }
-    }
-}
-
-/// Builds the summaries of sealed segments and replaces the groups' in-memory entry positions with
-/// those in each summary.
-#[derive(Debug)]
-pub(in crate::groups) struct GroupSummarizer {
-    groups: Arc<GroupTable>,
-}
-
-impl GroupSummarizer {
-    pub(in crate::groups) fn new(groups: Arc<GroupTable>) -> Self {
-        GroupSummarizer { groups }
-    }
-}
-
-impl Summarizer for GroupSummarizer {
-    fn summarize(&self, segment: &SegmentReader, records: u64) -> crate::Result<Summary> {
-        let summary = match self.groups.recent.take(segment.id(), records) {
-            Some(changes) => builder::summarize_changes(segment, &changes).inspect(|made| {
-                debug_assert!(matches_records(segment, made), "{segment:?} was cached wrongly");
-            }),
-            None => builder::summarize(segment).map(|summary| summary.encode()),
-        };
-        match summary {
-            Ok(summary) => Ok(summary),
-            Err(Error::Log(e)) => Err(e),
-            Err(other) => Err(as_corruption(segment, &other)),
-        }
-    }
-
-    fn segment_moved(&self, segment: SegmentId) {
-        self.groups.recent.forget(segment);
-    }
-
-    fn reserve_headroom(&self, log_len: u64) -> u64 {
-        self.groups.contents().headroom(log_len)
-    }
-
-    fn replaceable(&self) -> Option<fn(Label) -> bool> {
-        // Replay needs only an entry's label, but the payload of a State or a field. It needs that
-        // of a key too, and refuses the log itself so that the error can name the key.
-        Some(|label| matches!(Kind::of(label), Some(Kind::Entry(_) | Kind::Relocated(_) | Kind::Key(_))))
-    }
-
-    fn unreadable(&self) -> Vec<StreamRange> {
-        let mut ranges = self.groups.unreadable.read().clone();
-        self.groups.corrupt.list(|id| self.groups.get(id), &mut ranges);
-        ranges
-    }
-
-    fn sealed(&self, segment: SegmentId, summary: &Summary) {
-        self.groups.adopt(segment, summary);
-    }
-
-    fn summary_moved(&self, segment: SegmentId, summary: &Summary) {
-        // No group refers to a summary that cannot be decoded.
-        let Ok(summary) = SegmentSummary::decode(segment, summary) else { return };
-        for (id, effect) in &summary.effects {
-            let Some(group) = self.groups.get(*id) else { continue };
-            let mut contents = group.contents.write();
-            for range in effect.ranges() {
-                contents.positions.rebind(range.slice, &summary.positions, &summary.positions);
-            }
-        }
-    }
-}
-
-/// Whether scanning the segment's records yields the same summary. True if they cannot be read.
-fn matches_records(segment: &SegmentReader, made: &Summary) -> bool {
-    builder::summarize(segment).map_or(true, |read| read.encode() == *made)
-}
-
-/// Converts an error of this layer for the WAL, which knows nothing of groups and treats an
-/// uninterpretable record as corrupt content.
-fn as_corruption(segment: &SegmentReader, error: &Error) -> crate::Error {
-    let lsns = segment.first_lsn()..segment.end_lsn();
-    let corruption = |lsns| Corruption::new(segment.path(), 0, lsns, CorruptionReason::Content);
-    match error {
-        Error::Content { group, index, lsn, .. } => {
-            let hit = StreamRange { stream: *group, first: *index, last: *index };
-            corruption(*lsn..*lsn).hitting(vec![hit]).into()
-        }
-        _ => corruption(lsns).into(),
     }
 }
