@@ -6,86 +6,44 @@
 //!                                             └── frame again ──┘
 //! ```
 //!
-//! # Why a relocated entry is correct
+//! This file lists the records and submits their batches. Why a relocated record is correct is in
+//! [`relocate_entries`](super::relocate_entries), [`relocate_states`](super::relocate_states) and
+//! [`relocate_keys`](super::relocate_keys).
 //!
-//! When a relocated entry (i, t) is assigned its LSN, the commit path checks that the group still
-//! has entry i at the LSN that was read. The record therefore states a fact about its own LSN: *at
-//! this point the group has entry i with term t and this payload.* It changes only the entry's
-//! location. It need not name the incarnation of the group, because it lies between the records
-//! that create and remove the group.
-//!
-//! Replay sees the log from an LSN B on. Everything below B was released, and B is never above a
-//! live record. At any LSN L, call an entry *held* if replay has it at L, and *true* if the group
-//! had it when L was written.
-//!
-//! 1. *Every held entry is true.* An entry is held because of a record at or above B. Any record
-//!    that ended it (an append or truncation at or below its index, a purge, a reset, a removal)
-//!    lies above that record, so replay saw it too. A relocated record adds only an entry that is
-//!    true at its LSN.
-//! 2. *Every true entry whose newest record is at or above B is held,* by the same argument from
-//!    that record on.
-//! 3. So at a relocated (i, t), either (i, t) is held, or nothing is held at i because the previous
-//!    record of the entry was in a released segment. Another term at i is impossible and is
-//!    reported as a contradiction.
-//! 4. At the end of the log, every true entry has its newest record at or above B, by the choice of
-//!    B. So every group is complete unless acknowledged data is missing. Before the end there may
-//!    be gaps.
-//!
-//! A crash before the relocating batch is durable leaves the old record in place, because a release
-//! waits until everything submitted is durable. A crash after it leaves both records, and the newer
-//! one wins, as it does in memory. The same holds for an entry that is relocated several times. An
-//! append that overwrites a relocated entry lies above it, and replaces it in replay like any other
-//! entry.
-//!
-//! # Why a relocated entry fits
-//!
-//! The payload is decoded and re-encoded with the current codec, so that a log can migrate away
-//! from an old codec. That can make the record, and so the batch, larger, and the record size limit
-//! may have been lowered. A batch that is rejected as too large is therefore split in half, and a
-//! single entry is copied in its stored form, which fitted before. An entry that exceeds the
-//! current decoding limit is copied in the same way. It can fail to fit only if the segment size
-//! has been reduced. Four extra bytes hold the original append time; an entry that fits only
-//! without them is treated as appended now.
-//!
-//! A stored form keeps its plain text or its old key, so a re-encryption fails instead of copying
-//! one: see [`StoredForm`].
-//!
-//! A rewritten State also states a fact about its own LSN. It supersedes the earlier State and all
-//! deltas to it. So does a rewritten key: see [`relocate_keys`](super::relocate_keys).
+//! An entry's stored form keeps its plain text or its old key, so a re-encryption fails instead of
+//! copying one: see [`StoredForm`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::relocate_entries::{Content, LiveEntry, Piece, frame, is_current, live_entries, note};
 use super::relocate_keys::{FramedKey, LiveKey};
+use super::relocate_states::{Restated, restate};
 use super::salvage::{EntryReader, Read};
 use super::space::StateSize;
 use crate::Error as LogError;
 use crate::format::PAGE;
 use crate::format::block::BLOCK_HEADER;
-use crate::format::record::DATE;
-use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
-use crate::groups::codec::{Kind, StateKind, label};
+use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::error::{Error, Result};
-use crate::groups::index::Written;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::key_types::KeyScope;
 use crate::groups::position::Position;
 use crate::groups::read::{entry_kind, read_original};
 use crate::groups::reserve_rule::{Purpose, RELOCATION_BLOCK, Write, block_of, blocks_of};
 use crate::groups::reserve_use::Decision;
-use crate::groups::staged::push_state;
-use crate::groups::state::{EntryKind, Root};
+use crate::groups::state::EntryKind;
 use crate::groups::store::Store;
-use crate::groups::summary::changes::{Change, Changes};
+use crate::groups::summary::changes::Changes;
 use crate::groups::table::shared_group::SharedGroup;
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::BlockTimes;
 use crate::{
-    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
-    SubmitOptions, Ticket, Wal,
+    Lsn, Placement, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange, SubmitOptions, Ticket,
+    Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for
@@ -124,31 +82,6 @@ enum StoredForm {
     Copy,
     /// Fail with [`Error::NotReencrypted`].
     Refuse,
-}
-
-/// An entry being relocated.
-struct Piece {
-    group: Arc<SharedGroup>,
-    index: u64,
-    term: u64,
-    kind: EntryKind,
-    /// The entry's LSN when it was read.
-    from: Lsn,
-    /// The entry's append time; `None` if the log's format has no times, or the record fits only
-    /// without one.
-    date: Option<u32>,
-    content: Content,
-}
-
-/// How an entry is rewritten.
-enum Content {
-    /// Re-encoded with the current codec.
-    Decoded(Record),
-    /// As stored, because it does not fit otherwise or cannot be decoded.
-    Stored(StoredRecord),
-    /// The record is unreadable, so a placeholder is written instead: see
-    /// [`salvage`](super::salvage).
-    Tombstone { body: Tombstone, is_new: bool },
 }
 
 /// For each segment, the latest timestamp of the segments before it. That is a lower bound on its
@@ -611,131 +544,6 @@ impl From<LogError> for Refused {
 
 fn not_reencrypted(group: u64, index: u64, source: LogError) -> Error {
     Error::NotReencrypted { group, index, source: Box::new(source) }
-}
-
-impl Content {
-    fn of(segment: &SegmentReader, record: StoredRecord) -> Content {
-        // Decoding fails for a record that was written with another codec, key or size limit. The
-        // stored bytes are intact, so copying them loses nothing.
-        Content::decoded(segment, record.clone()).unwrap_or(Content::Stored(record))
-    }
-
-    fn decoded(segment: &SegmentReader, record: StoredRecord) -> Result<Content, LogError> {
-        match record.tombstone_body().and_then(|body| Tombstone::decode(body).ok()) {
-            Some(body) => Ok(Content::Tombstone { body, is_new: false }),
-            None => segment.decode(record).map(Content::Decoded),
-        }
-    }
-
-    fn tombstone(&self) -> Option<Tombstone> {
-        if let Content::Tombstone { body, .. } = self { Some(*body) } else { None }
-    }
-
-    /// Estimated size of the rewritten record, decoded and encoded again, possibly with another
-    /// codec. The exact size is known when it is framed.
-    fn likely_bytes(&self) -> u64 {
-        let payload = match self {
-            Content::Decoded(record) => (record.payload().len() as u64).max(record.stored_len().into()),
-            Content::Stored(record) => record.bytes().len() as u64,
-            Content::Tombstone { body, .. } => body.encode().len() as u64,
-        };
-        Batch::record_size(payload + DATE as u64, true)
-    }
-}
-
-/// A State that has been framed for relocation.
-struct Restated<'s> {
-    group: &'s SharedGroup,
-    /// The LSN of the group's newest State record when the State was framed.
-    from: Lsn,
-    root: Arc<Root>,
-    record: RecordLocation,
-}
-
-/// Frames the group's State, unless it has a newer State record. The record adds no information, so
-/// it causes no conflict for other batches. It is admitted only if it still matches the group.
-fn restate<'s>(
-    batch: &mut Batch,
-    changes: &mut Changes,
-    (group, from): &'s (Arc<SharedGroup>, Lsn),
-) -> Option<Restated<'s>> {
-    let contents = group.contents.read();
-    if contents.gone || contents.record.map(|record| record.lsn) != Some(*from) {
-        return None;
-    }
-    let root = Arc::new(contents.root.clone());
-    drop(contents);
-    let record = push_state(batch, StateKind::Restated, group.id, &root);
-    changes.push(group.id, &Change::State(StateKind::Restated, record, Arc::clone(&root)));
-    Some(Restated { group, from: *from, root, record })
-}
-
-impl Restated<'_> {
-    fn is_current(&self) -> bool {
-        let contents = self.group.contents.read();
-        let unmoved = contents.record.is_some_and(|record| record.lsn == self.from);
-        !contents.gone && unmoved && contents.root == *self.root
-    }
-
-    fn note(&self, at: &Placement) {
-        self.group.contents.write().record = Some(self.record.placed(at.lsn()));
-    }
-}
-
-struct LiveEntry {
-    index: u64,
-    term: u64,
-    lsn: Lsn,
-}
-
-/// The entries that a group has in this part of the log, ascending by index.
-fn live_entries(group: &SharedGroup, lsns: &Range<Lsn>) -> Vec<LiveEntry> {
-    let contents = group.contents.read();
-    if contents.gone {
-        return Vec::new();
-    }
-    let found = contents.positions.within(lsns).into_iter();
-    found
-        .filter_map(|(index, lsn)| Some(LiveEntry { index, term: contents.terms.get(index)?, lsn }))
-        .collect()
-}
-
-fn frame(batch: &mut Batch, changes: &mut Changes, piece: &Piece) -> RecordLocation {
-    let group = piece.group.id;
-    let entry = Position { index: piece.index, term: piece.term };
-    let label = label(Kind::Relocated(piece.kind), group, entry);
-    let at = match (&piece.content, piece.date) {
-        (Content::Decoded(record), date) => batch.push_relocated(label, record.payload(), date),
-        (Content::Stored(record), date) => batch.push_stored(label, record, date),
-        (Content::Tombstone { body, .. }, date) => {
-            batch.push_stored(label, &StoredRecord::tombstone(piece.from, &body.encode()), date)
-        }
-    };
-    let record = RecordLocation::last_of(batch, at);
-    changes.push(group, &Change::Relocate(entry, record, piece.content.tombstone().map(Arc::new)));
-    record
-}
-
-fn is_current(piece: &Piece) -> bool {
-    let contents = piece.group.contents.read();
-    !contents.gone && contents.positions.lsn(piece.index) == Some(piece.from)
-}
-
-/// Updates the groups' indexes after the batch has been assigned its LSN.
-fn note(pieces: &[Piece], records: &[RecordLocation], at: &Placement) {
-    let mut rest = pieces.iter().zip(records).peekable();
-    while let Some((first, _)) = rest.peek().copied() {
-        let mut written = Vec::new();
-        let mut contents = first.group.contents.write();
-        while let Some((piece, record)) = rest.next_if(|(piece, _)| Arc::ptr_eq(&piece.group, &first.group)) {
-            let RecordLocation { lsn, bytes } = record.placed(at.lsn());
-            written.push(Written { index: piece.index, lsn, size: bytes });
-            if let Some(body) = piece.content.tombstone() {
-                contents.tombstones.insert(piece.index, lsn, body);
-            }
-        }
-        contents.relocate(&written);
-    }
 }
 
 #[cfg(test)]

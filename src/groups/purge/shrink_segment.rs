@@ -7,10 +7,10 @@
 //!
 //! # Why replay has the same result
 //!
-//! [`relocate`](super::relocate) shows that replay is correct if every entry that it holds is true,
-//! and it finds the newest record of every live one. Dropping a dead entry cannot break the second
-//! condition. But an entry also truncates its group, and the other records act on older segments
-//! too, so their net effect is kept:
+//! [`relocate_entries`](super::relocate_entries) shows that replay is correct if every entry that
+//! it holds is true, and it finds the newest record of every live one. Dropping a dead entry cannot
+//! break the second condition. But an entry also truncates its group, and the other records act on
+//! older segments too, so their net effect is kept:
 //!
 //! * States, removals and the deletes of keys stay, in their order. So do the last purge of each
 //!   group, the last value of each field, the live keys, and the live relocated entries.
