@@ -70,99 +70,71 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `key_types`, `error`, `problem`, `id_map`, `options`, `worker` | the types and limits of keys; errors; maps by group id; options; background threads |
-//! | `primitives`, `position`, `field`, `stream_tag`, `state`, `stream_owner`, `raft_signature` | a group's state; the tag that makes a group a stream; the keys of its auxiliary groups; the fields of a Raft group |
+//! | `worker` | background threads |
+//! | `types` | positions, fields, States and keys; the tags of streams; options; errors |
 //! | `codec` | the encoding of records |
-//! | `index`, `summary` | the locations of a group's entries; segment footers |
-//! | `entry_waiters`, `table`, `replay`, `field_positions` | async readers; groups in memory; rebuilding them at open, or in part without a codec |
-//! | `staged`, `shrinking`, `reserve_rule`, `live_bound`, `reserve_ledger`, `reserve_request`, `reserve_use`, `summarizer`, `store`, `batch`, `read` | the contents of a batch; the state of segment shrinking; the live bytes of segments, and other memory of decisions about the reserve; the WAL with its groups; which batches may use the reserve; writing; reading |
-//! | `purge`, `largest_groups`, `scrubber` | space accounting, relocation and freeing segments; the scrubber's thread |
-//! | `shared`, `group`, `retention_lookup`, `corrupt_entries`, `scrub`, `submitting`, `log`, `keys` | the public handles |
-//! | `view`, `verify`, `repair` | reading and repairing a log that is not open |
+//! | `index` | the locations of a group's entries |
+//! | `summary` | segment footers |
+//! | `table` | the groups in memory |
+//! | `staged` | the contents of a batch |
+//! | `reserve` | which writes may use the reserve on a full disk |
+//! | `open` | rebuilding the groups at open; summarizing sealed segments |
+//! | `store` | the WAL with its groups; submitting batches; reading entries |
+//! | `purge` | space accounting, relocation and freeing segments |
+//! | `handles` | the public handles; the scrubber |
+//! | `offline` | reading and verifying a log that is not open |
+//! | `repair` | repairing such a log |
 //! | `raft_interface` | crate-private API for the Raft layer |
 
 // Some crate-private methods have the Raft layer as their only caller.
 #![cfg_attr(not(feature = "raft"), allow(dead_code))]
 
-mod batch;
 mod codec;
-mod corrupt_entries;
-mod entry_waiters;
-mod error;
-mod field;
-#[cfg(any(feature = "raft-protobuf", feature = "raft-prost-only"))]
-mod field_positions;
-mod group;
-mod id_map;
+mod handles;
 mod index;
-mod key_types;
-mod keys;
-#[cfg(feature = "metrics")]
-mod largest_groups;
-mod live_bound;
-mod log;
-mod options;
-mod position;
-mod primitives;
-mod problem;
+mod offline;
+mod open;
 mod purge;
 #[cfg(feature = "raft")]
 pub(crate) mod raft_interface;
-mod raft_signature;
-mod read;
 pub mod repair;
-mod replay;
-mod reserve_ledger;
-mod reserve_request;
-mod reserve_rule;
-mod reserve_use;
-mod retention_lookup;
-mod scrub;
-mod scrubber;
-mod shared;
-mod shrinking;
+mod reserve;
 mod staged;
-mod state;
 mod store;
-pub(crate) mod stream_owner;
-pub(crate) mod stream_tag;
-mod submitting;
-mod summarizer;
 mod summary;
 mod table;
-mod verify;
-mod view;
+pub(crate) mod types;
 mod worker;
 
-pub use batch::{Appender, WriteBatch};
 pub use codec::LABEL_KINDS;
-pub use error::{ContentProblem, Error, Missing, Result, StreamProblem};
-pub use field::Field;
-pub use group::{Entry, Group};
-pub use key_types::{
-    KEY_OVERHEAD, KeyLimit, KeyScope, KeyValue, MAX_KEY_LEN, MAX_TOTAL_KEY_BYTES, MAX_VALUE_LEN, ScanOrder,
-};
-#[cfg(feature = "metrics")]
-pub use largest_groups::LargestGroups;
-pub use log::GroupLog;
-pub use options::GroupOptions;
-pub use position::Position;
+pub use handles::group::{Entry, Group};
+pub use handles::log::GroupLog;
+pub use handles::scrub::ScrubReport;
+pub use handles::submitting::Submitting;
+pub use offline::verify::{GroupVerifyReport, verify, verify_on};
+pub use offline::view::GroupView;
+#[doc(hidden)]
+pub use offline::view::ReadableGroups;
 pub use purge::erase::Erased;
+#[cfg(feature = "metrics")]
+pub use purge::largest_groups::LargestGroups;
 pub use purge::space::{GroupSpace, SegmentSpace, Space};
 pub use purge::{Pin, PurgeReport};
-pub use scrub::ScrubReport;
-pub use state::{EntryKind, State};
-pub use submitting::Submitting;
-pub use verify::{GroupVerifyReport, verify, verify_on};
-pub use view::GroupView;
-#[doc(hidden)]
-pub use view::ReadableGroups;
+pub use store::batch::{Appender, WriteBatch};
+pub use types::error::{ContentProblem, Error, Missing, Result, StreamProblem};
+pub use types::field::Field;
+pub use types::key_types::{
+    KEY_OVERHEAD, KeyLimit, KeyScope, KeyValue, MAX_KEY_LEN, MAX_TOTAL_KEY_BYTES, MAX_VALUE_LEN, ScanOrder,
+};
+pub use types::options::GroupOptions;
+pub use types::position::Position;
+pub use types::state::{EntryKind, State};
 
 // For the streams layer.
+pub(crate) use handles::retention_lookup::Cutoff;
 pub(crate) use purge::space::Sizes;
-pub(crate) use reserve_request::ReserveUse;
-pub(crate) use reserve_rule::Purpose;
-pub(crate) use retention_lookup::Cutoff;
+pub(crate) use reserve::request::ReserveUse;
+pub(crate) use reserve::rule::Purpose;
 pub(crate) use table::shared_group::GroupContents;
 
 #[cfg(test)]

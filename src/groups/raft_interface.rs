@@ -17,24 +17,24 @@
 //! | report an unreadable record, an incomplete group, or a failed re-encryption | `content`, `incomplete`, `not_reencrypted` |
 
 pub(crate) use super::codec::Kind;
-pub(crate) use super::error::{content, incomplete, not_reencrypted};
-pub(crate) use super::field_positions::field_positions;
+pub(crate) use super::handles::scrub::ScrubFiles;
+pub(crate) use super::handles::shared::AfterPurge;
 pub(crate) use super::index::terms::Terms;
-pub(crate) use super::options::ScrubSchedule;
-pub(crate) use super::primitives::{Cursor, Put};
-pub(crate) use super::problem::Problem;
+pub(crate) use super::offline::verify::{Verified, verify_for};
+pub(crate) use super::open::field_positions::field_positions;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
-pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::draft::{Context, Draft};
 pub(crate) use super::repair::front::Front;
 pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
-pub(crate) use super::reserve_use::SMALL_SNAPSHOT;
-pub(crate) use super::scrub::ScrubFiles;
-pub(crate) use super::shared::AfterPurge;
+pub(crate) use super::reserve::admission::SMALL_SNAPSHOT;
 pub(crate) use super::store::Accept;
+pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{GroupContents, Versions};
-pub(crate) use super::verify::{Verified, verify_for};
+pub(crate) use super::types::error::{content, incomplete, not_reencrypted};
+pub(crate) use super::types::options::ScrubSchedule;
+pub(crate) use super::types::primitives::{Cursor, Put};
+pub(crate) use super::types::problem::Problem;
 pub(crate) use super::worker::{Stop, Worker};

@@ -1,6 +1,8 @@
 //! Reads and writes the auxiliary groups of streams, whose layout is in `groups::stream_owner`.
 
-use crate::groups::stream_owner::{METADATA, Owner, POSITION, VALUE, new_state, number_in, parse, random_id};
+use crate::groups::types::stream_owner::{
+    METADATA, Owner, POSITION, VALUE, new_state, number_in, parse, random_id,
+};
 use crate::groups::{Group, GroupLog, Position, Result, State, WriteBatch};
 
 /// Whether the stream still exists.

@@ -12,8 +12,8 @@ use super::auxiliary_groups;
 use super::error::{Error, Result, check_name, is_conflict};
 use super::stream::Stream;
 use super::streams_handle::Streams;
-use crate::groups::stream_owner::POSITION;
-use crate::groups::stream_tag::end_offset;
+use crate::groups::types::stream_owner::POSITION;
+use crate::groups::types::stream_tag::end_offset;
 use crate::groups::{EntryKind, Error as GroupError, GroupLog, Purpose, ReserveUse, WriteBatch};
 use crate::{Flush, Ticket};
 

@@ -116,7 +116,7 @@ impl From<crate::Error> for Error {
 
 pub(super) fn check_name(name: &str) -> Result<()> {
     let len = name.len();
-    let max = groups::stream_tag::MAX_NAME;
+    let max = groups::types::stream_tag::MAX_NAME;
     if (1..=max).contains(&len) { Ok(()) } else { Err(Error::Name { len, max }) }
 }
 

@@ -16,7 +16,7 @@ use std::collections::hash_map::Entry;
 use std::time::{Duration, SystemTime};
 
 use super::stream::Stream;
-use crate::groups::stream_owner::{METADATA, VALUE};
+use crate::groups::types::stream_owner::{METADATA, VALUE};
 use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};
 use crate::util::mutant::mutant;

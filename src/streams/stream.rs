@@ -11,8 +11,8 @@ use bytes::Bytes;
 use super::auxiliary_groups;
 use super::batch::{stage_append, submit_retrying};
 use super::error::{Error, Result, check_name};
-use crate::groups::stream_owner::{Owner, POSITION};
-use crate::groups::stream_tag::end_offset;
+use crate::groups::types::stream_owner::{Owner, POSITION};
+use crate::groups::types::stream_tag::end_offset;
 use crate::groups::{Error as GroupError, Group, GroupContents, Position};
 use crate::{Flush, Ticket};
 

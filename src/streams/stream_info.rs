@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::auxiliary_groups;
 use crate::groups::GroupView;
-use crate::groups::stream_owner::{self, Owner, number_in};
+use crate::groups::types::stream_owner::{self, Owner, number_in};
 
 /// A stream in a [`GroupView`].
 #[derive(Clone, Debug, PartialEq, Eq)]

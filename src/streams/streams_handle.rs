@@ -9,8 +9,8 @@ use super::error::{Result, check_name, is_conflict};
 use super::stream::Stream;
 use super::untagged;
 use crate::Flush;
-use crate::groups::stream_owner::random_id;
-use crate::groups::stream_tag::{self, Tag};
+use crate::groups::types::stream_owner::random_id;
+use crate::groups::types::stream_tag::{self, Tag};
 use crate::groups::{Error as GroupError, GroupLog, State};
 
 /// The named streams of a log. All handles on one log see the same streams.

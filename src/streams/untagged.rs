@@ -8,7 +8,7 @@
 
 use super::bulk_submit::submit_in_batches;
 use super::stream::Stream;
-use crate::groups::stream_tag::{MAX_NAME, Role};
+use crate::groups::types::stream_tag::{MAX_NAME, Role};
 use crate::groups::{GroupLog, ReserveUse, State, WriteBatch};
 
 /// Submits a stream tag (the field that marks a group as a stream) for each of these streams that

@@ -57,7 +57,7 @@ fn every_replay_failure_reason_is_covered() {
     let source = include_str!("../../src/raft/error.rs");
     let reasons =
         |all: Vec<(Error, String)>| all.into_iter().filter_map(|(e, _)| reason(&e)).collect::<BTreeSet<_>>();
-    let below = include_str!("../../src/groups/error.rs");
+    let below = include_str!("../../src/groups/types/error.rs");
     // Replay never fails with these two. Only verification reports them: see the tests of streams.
     // `NotRaft` is tested with the refused opens.
     let is_of_replay = |name: &String| !["Tombstone", "FallingOffset", "NotRaft"].contains(&name.as_str());

@@ -26,8 +26,8 @@ fn every_error_is_in_the_guide() {
         (include_str!("../../src/raft/error.rs"), "Error", raft),
         (include_str!("../../src/raft/error.rs"), "Missing", raft),
         (include_str!("../../src/raft/drivers/driving/refusal.rs"), "Refusal", raft),
-        (include_str!("../../src/groups/error.rs"), "Error", raft),
-        (include_str!("../../src/groups/error.rs"), "ContentProblem", raft),
+        (include_str!("../../src/groups/types/error.rs"), "Error", raft),
+        (include_str!("../../src/groups/types/error.rs"), "ContentProblem", raft),
         (include_str!("../../src/raft/drivers/node/error.rs"), "NodeError", node),
         (include_str!("../../src/raft/drivers/node/proposal.rs"), "ProposalError", node),
     ] {

@@ -7,9 +7,9 @@
 //!
 //! The key is in the payload and not in the label, so encryption covers it.
 
-use crate::groups::error::ContentProblem;
-use crate::groups::key_types::{KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN};
-use crate::groups::primitives::Cursor;
+use crate::groups::types::error::ContentProblem;
+use crate::groups::types::key_types::{KeyScope, MAX_KEY_LEN, MAX_VALUE_LEN};
+use crate::groups::types::primitives::Cursor;
 
 /// The bytes that precede the key.
 pub(in crate::groups) const KEY_HEADER: usize = 2;

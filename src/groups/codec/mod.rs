@@ -30,10 +30,10 @@ pub(super) mod tombstone;
 
 use std::ops::RangeInclusive;
 
-use super::error::ContentProblem;
-use super::field::Field;
-use super::position::Position;
-use super::state::EntryKind;
+use super::types::error::ContentProblem;
+use super::types::field::Field;
+use super::types::position::Position;
+use super::types::state::EntryKind;
 use crate::Label;
 use key_record::{KeyAction, KeyKind};
 

@@ -6,9 +6,9 @@
 //! | = 1 u8   |
 //! ```
 
-use crate::groups::error::ContentProblem;
-use crate::groups::primitives::{Cursor, Put};
-use crate::groups::state::{Root, Start, State};
+use crate::groups::types::error::ContentProblem;
+use crate::groups::types::primitives::{Cursor, Put};
+use crate::groups::types::state::{Root, Start, State};
 
 const VERSION: u8 = 1;
 
@@ -51,8 +51,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::groups::field::Field;
-    use crate::groups::position::Position;
+    use crate::groups::types::field::Field;
+    use crate::groups::types::position::Position;
 
     fn sample() -> Root {
         let at = Position { index: 300, term: 7 };

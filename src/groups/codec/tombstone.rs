@@ -15,8 +15,8 @@
 use std::num::NonZeroU16;
 
 use crate::format::record::RecordHeader;
-use crate::groups::error::ContentProblem;
-use crate::groups::primitives::{Cursor, Put};
+use crate::groups::types::error::ContentProblem;
+use crate::groups::types::primitives::{Cursor, Put};
 use crate::{Lsn, SegmentId};
 
 const VERSION: u8 = 1;

@@ -1,5 +1,5 @@
 //! The purge of a full disk: frees the oldest segments with the part of the reserve that
-//! [the rule](crate::groups::reserve_rule) keeps from all other writes.
+//! [the rule](crate::groups::reserve::rule) keeps from all other writes.
 //!
 //! **Invariant.** It begins only what it can finish, and only what returns more than it takes.
 
@@ -7,10 +7,10 @@ use super::relocate::{Policy, Relocation};
 use super::space::{Account, account, span};
 use crate::Lsn;
 use crate::SegmentInfo;
-use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
-use crate::groups::reserve_rule::{Prefix, Reserve, Segment, block_of, blocks_of};
+use crate::groups::reserve::rule::{Prefix, Reserve, Segment, block_of, blocks_of};
 use crate::groups::store::Store;
+use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
 
 /// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 
 use super::reencrypt::rewrite_all;
 use super::restore_quarantined;
-use crate::groups::error::Result;
 use crate::groups::store::Store;
+use crate::groups::types::error::Result;
 
 /// The result of [`GroupLog::erase`](crate::groups::GroupLog::erase).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

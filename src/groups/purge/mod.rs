@@ -42,6 +42,8 @@
 mod disk_full;
 mod disk_usage;
 pub(super) mod erase;
+#[cfg(feature = "metrics")]
+pub(super) mod largest_groups;
 pub(super) mod purger;
 pub(super) mod recount;
 pub(super) mod reencrypt;
@@ -59,10 +61,10 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::error::Result;
 use super::index::Accuracy;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
+use super::types::error::Result;
 use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::util::yielding::yielding;

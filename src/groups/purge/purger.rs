@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::groups::error::{Error, Result};
+use crate::groups::types::error::{Error, Result};
 use crate::groups::worker::{Stop, Worker};
 use crate::util::trace::event;
 use crate::{Lsn, Wal};

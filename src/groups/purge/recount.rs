@@ -10,9 +10,9 @@ use std::sync::Arc;
 use super::space::{Account, GroupLive};
 use crate::groups::codec::Kind;
 use crate::groups::codec::key_record::KeyKind;
-use crate::groups::error::{Error, Result};
 use crate::groups::store::Store;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
+use crate::groups::types::error::{Error, Result};
 use crate::{Batch, Lsn, SubmitOptions};
 
 /// A point-in-time copy of a group's in-memory contents.

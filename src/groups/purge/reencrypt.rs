@@ -15,9 +15,9 @@ use super::replace_corrupt_entry::seal;
 use super::space::{account, release_interval};
 use super::{release, restore_quarantined};
 use crate::error::KeyId;
-use crate::groups::error::Result;
 use crate::groups::index::Accuracy;
 use crate::groups::store::Store;
+use crate::groups::types::error::Result;
 use crate::wal::codec::cipher::KeyUsage;
 use crate::{Batch, Error as LogError, SegmentId};
 

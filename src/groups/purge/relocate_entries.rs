@@ -49,10 +49,10 @@ use crate::groups::codec::tombstone::Tombstone;
 use crate::groups::codec::{Kind, label};
 use crate::groups::index::Written;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::position::Position;
-use crate::groups::state::EntryKind;
 use crate::groups::summary::changes::{Change, Changes};
 use crate::groups::table::shared_group::SharedGroup;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::EntryKind;
 use crate::{Batch, Error as LogError, Lsn, Placement, Record, SegmentReader, StoredRecord};
 
 /// An entry being relocated.

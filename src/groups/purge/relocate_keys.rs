@@ -18,12 +18,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::groups::codec::key_record::{KeyAction, KeyRecord};
-use crate::groups::error::Error;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::key_types::KeyScope;
 use crate::groups::staged::push_key;
 use crate::groups::summary::changes::Changes;
 use crate::groups::table::shared_group::SharedGroup;
+use crate::groups::types::error::Error;
+use crate::groups::types::key_types::KeyScope;
 use crate::util::mutant::mutant;
 use crate::{Batch, Lsn, Placement};
 

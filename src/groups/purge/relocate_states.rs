@@ -8,9 +8,9 @@ use std::sync::Arc;
 use crate::groups::codec::StateKind;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::staged::push_state;
-use crate::groups::state::Root;
 use crate::groups::summary::changes::{Change, Changes};
 use crate::groups::table::shared_group::SharedGroup;
+use crate::groups::types::state::Root;
 use crate::{Batch, Lsn, Placement};
 
 /// A State that has been framed for relocation.

@@ -22,12 +22,12 @@ use std::collections::{BTreeSet, HashMap};
 
 use crate::groups::codec::Kind;
 use crate::groups::codec::tombstone::Tombstone;
-use crate::groups::error::Result;
-use crate::groups::position::Position;
-use crate::groups::read::{entry_kind, is_unreadable, misplaced};
-use crate::groups::state::EntryKind;
 use crate::groups::store::Store;
+use crate::groups::store::read::{entry_kind, is_unreadable, misplaced};
 use crate::groups::summary::decode::Effects;
+use crate::groups::types::error::Result;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::EntryKind;
 use crate::wal::segment::Remains;
 use crate::{Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord};
 

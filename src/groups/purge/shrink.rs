@@ -14,9 +14,9 @@
 use super::shrink_segment::{Shrunk, shrink_segment};
 use super::space::{Account, disk_bytes, span};
 use crate::SegmentInfo;
-use crate::groups::error::{Error, Result};
-use crate::groups::read::is_unreadable;
 use crate::groups::store::Store;
+use crate::groups::store::read::is_unreadable;
+use crate::groups::types::error::{Error, Result};
 use crate::util::trace::event;
 
 /// Segments are shrunk while the dead bytes exceed 1/`SLACK` of the live ones.

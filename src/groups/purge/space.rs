@@ -21,11 +21,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::groups::codec::state_record::encode_root;
-use crate::groups::error::Result;
 use crate::groups::index::{Accuracy, Counted};
-use crate::groups::read::is_unreadable;
+use crate::groups::store::read::is_unreadable;
 use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
+use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::SegmentLayout;

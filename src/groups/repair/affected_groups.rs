@@ -11,9 +11,9 @@
 use std::path::{Path, PathBuf};
 
 use crate::error::{Corruption, CorruptionReason, Error as LogError, RepairProblem};
-use crate::groups::error::Result;
-use crate::groups::replay::of_segments;
+use crate::groups::open::replay::of_segments;
 use crate::groups::summary::SegmentSummary;
+use crate::groups::types::error::Result;
 use crate::repair::Diagnosis;
 use crate::{LogView, SegmentReader};
 

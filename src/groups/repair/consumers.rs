@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::draft::Draft;
 use super::outline::{AuxiliaryOutline, GroupOutline};
-use crate::groups::position::Position;
-use crate::groups::stream_owner::{POSITION, VALUE, number_in, parse};
-use crate::groups::stream_tag::end_offset;
+use crate::groups::types::position::Position;
+use crate::groups::types::stream_owner::{POSITION, VALUE, number_in, parse};
+use crate::groups::types::stream_tag::end_offset;
 
 /// A stream as the repair leaves it.
 struct RepairedStream {

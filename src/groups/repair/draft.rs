@@ -11,12 +11,12 @@ use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, Wanted, extend_ra
 use super::remains::{Doubts, RemainingGroup, Remains};
 use super::runs::{Origin, Run, Runs, Slot};
 use super::source::{EntryCopy, NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup, is_readable};
-use crate::groups::error::{Error, Result};
-use crate::groups::field::Field;
-use crate::groups::position::Position;
-use crate::groups::state::{Root, Start, State};
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::field::Field;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::{Root, Start, State};
 use crate::repair::FilePatch;
 use crate::{LogView, Lsn, SegmentId};
 

@@ -11,11 +11,11 @@ use super::remains::{Doubts, RemainingGroup, Remains, other_records};
 use super::rules::Protocol;
 use super::source::{Kinship, SourceLimit, SourceLog, StoredGroup};
 use crate::error::CorruptionReason;
-use crate::groups::error::Result;
-use crate::groups::state::State;
-use crate::groups::stream_tag;
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
+use crate::groups::types::error::Result;
+use crate::groups::types::state::State;
+use crate::groups::types::stream_tag;
 use crate::repair::{Diagnosis, Only};
 use crate::{LogView, Lsn, SegmentId, SegmentReader};
 

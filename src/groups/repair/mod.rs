@@ -43,7 +43,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::error::{Error, Result};
+use super::types::error::{Error, Result};
 use crate::error::Corruption;
 #[cfg(doc)]
 use crate::error::Error as LogError;

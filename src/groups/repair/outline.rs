@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::error::CorruptionReason;
-use crate::groups::position::Position;
+use crate::groups::types::position::Position;
 
 /// An unreadable entry or snapshot, and whether the repair's source log (another member's, or a
 /// backup) has a copy.

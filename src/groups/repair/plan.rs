@@ -27,9 +27,9 @@ use super::rules::{GroupProblem, Rules};
 use super::{affected_groups, write};
 use crate::error::{Corruption, Error as LogError, RepairProblem};
 use crate::format::DATA_START;
-use crate::groups::error::{Error, Result};
-use crate::groups::log::GroupLog;
-use crate::groups::options::GroupOptions;
+use crate::groups::handles::log::GroupLog;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::options::GroupOptions;
 use crate::io::Disk;
 use crate::repair::{
     Choice, Consent, Diagnosis, Layer, OfflineLog, Only, Plan, Repaired, Repairing, Salvage, SpaceNeeded,

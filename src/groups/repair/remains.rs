@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::groups::codec::{Kind, LABEL_KINDS, StateKind};
-use crate::groups::error::{Error, Result};
-use crate::groups::field::Field;
-use crate::groups::key_types::KeyScope;
-use crate::groups::replay::apply;
-use crate::groups::state::State;
+use crate::groups::open::replay::apply;
 use crate::groups::summary::builder::{Piece, summarize_in_pieces};
 use crate::groups::summary::{Before, Effect, SegmentSummary, Suffix};
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::field::Field;
+use crate::groups::types::key_types::KeyScope;
+use crate::groups::types::state::State;
 use crate::wal::recovery::SalvagedChain;
 use crate::{Label, LogView, Lsn, SegmentReader};
 

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::groups::error::{Error, Result, StreamProblem};
 use crate::groups::index::terms::Terms;
-use crate::groups::position::Position;
-use crate::groups::state::Start;
-use crate::groups::stream_tag::end_offset;
 use crate::groups::table::shared_group::{Seen, SharedGroup};
+use crate::groups::types::error::{Error, Result, StreamProblem};
+use crate::groups::types::position::Position;
+use crate::groups::types::state::Start;
+use crate::groups::types::stream_tag::end_offset;
 use crate::util::mutant::mutant;
 
 /// The two ends of a group's log.

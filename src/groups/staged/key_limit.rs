@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use super::Staged;
 use crate::Lsn;
-use crate::groups::error::{Error, Result};
-use crate::groups::key_types::{KeyLimit, MAX_TOTAL_KEY_BYTES, counted_size};
 use crate::groups::summary::changes::Change;
 use crate::groups::summary::keys::KeyChange;
 use crate::groups::table::GroupTable;
 use crate::groups::table::keys::KeyTable;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::key_types::{KeyLimit, MAX_TOTAL_KEY_BYTES, counted_size};
 
 /// Unit tests use a limit that they can reach quickly.
 const LIMIT: u64 = if cfg!(test) { 64 << 10 } else { MAX_TOTAL_KEY_BYTES };

@@ -10,10 +10,10 @@
 
 use std::sync::Arc;
 
-use crate::groups::error::{Error, Result};
-use crate::groups::stream_owner::{Owner, POSITION, number_in};
 use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::SharedGroup;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::stream_owner::{Owner, POSITION, number_in};
 
 /// A rewind that a batch has staged.
 #[derive(Debug)]

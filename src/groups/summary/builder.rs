@@ -17,13 +17,13 @@ use crate::groups::codec::key_record::{KeyKind, KeyRecord};
 use crate::groups::codec::state_record::decode_root;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind};
-use crate::groups::error::{ContentProblem, Error, Result};
-use crate::groups::id_map::ById;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::index::terms::{TermRun, Terms};
 use crate::groups::index::{Adjacent, SegmentPositions, Slice};
-use crate::groups::position::Position;
-use crate::groups::state::{Root, Start, State};
+use crate::groups::types::error::{ContentProblem, Error, Result};
+use crate::groups::types::id_map::ById;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::{Root, Start, State};
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::{at_most, in_header};
 use crate::util::yielding::yielding;
@@ -521,8 +521,8 @@ fn check_index(index: u64) -> Result<(), ContentProblem> {
 mod tests {
     use super::*;
     use crate::groups::codec::state_record::encode_root;
-    use crate::groups::field::Field;
-    use crate::groups::state::EntryKind;
+    use crate::groups::types::field::Field;
+    use crate::groups::types::state::EntryKind;
 
     const ZERO: EntryKind = EntryKind::new(0).unwrap();
     const ENTRY: Kind = Kind::Entry(ZERO);

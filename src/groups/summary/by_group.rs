@@ -5,7 +5,7 @@
 //! apart, and their addresses are known early enough to prefetch them.
 
 use super::changes::Changes;
-use crate::groups::id_map::ById;
+use crate::groups::types::id_map::ById;
 use crate::util::size_conversions::in_header;
 use crate::util::yielding::yielding;
 

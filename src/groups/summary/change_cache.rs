@@ -75,11 +75,11 @@ mod tests {
     use std::ops::Range;
     use std::sync::Arc;
 
-    use crate::groups::field::Field;
-    use crate::groups::position::Position;
-    use crate::groups::state::{EntryKind, State};
     use crate::groups::store::Store;
     use crate::groups::summary::changes::Change;
+    use crate::groups::types::field::Field;
+    use crate::groups::types::position::Position;
+    use crate::groups::types::state::{EntryKind, State};
     use crate::io::sim::SimDisk;
     use crate::{Flush, Options, SubmitOptions, Wait};
 

@@ -16,11 +16,11 @@ use super::keys::KeyChange;
 use crate::groups::codec::StateKind;
 use crate::groups::codec::key_record::{KeyKind, KeyRecord};
 use crate::groups::codec::tombstone::Tombstone;
-use crate::groups::field::Field;
 use crate::groups::index::Adjacent;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::position::Position;
-use crate::groups::state::Root;
+use crate::groups::types::field::Field;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::Root;
 use crate::util::prefetch::{prefetch, prefetch_spare};
 use crate::{Lsn, Placement};
 

@@ -14,13 +14,13 @@ use super::{
 };
 use crate::groups::codec::state_record::decode_root;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
-use crate::groups::error::ContentProblem;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::index::terms::TermRun;
 use crate::groups::index::{SegmentPositions, Slice, Width};
-use crate::groups::position::Position;
-use crate::groups::primitives::Cursor;
-use crate::groups::state::State;
+use crate::groups::types::error::ContentProblem;
+use crate::groups::types::position::Position;
+use crate::groups::types::primitives::Cursor;
+use crate::groups::types::state::State;
 use crate::{Lsn, SegmentId, Summary};
 
 /// The effects in a summary by group, by ascending id. Ends after the first problem.

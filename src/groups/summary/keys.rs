@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use thin_vec::ThinVec;
 
 use crate::Lsn;
-use crate::groups::error::ContentProblem;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::key_types::{MAX_KEY_LEN, MAX_VALUE_LEN};
-use crate::groups::primitives::{Cursor, Put};
+use crate::groups::types::error::ContentProblem;
+use crate::groups::types::key_types::{MAX_KEY_LEN, MAX_VALUE_LEN};
+use crate::groups::types::primitives::{Cursor, Put};
 use crate::util::mutant::mutant;
 
 /// A change to one key.

@@ -55,9 +55,9 @@ use super::codec::tombstone::TombstoneRecord;
 use super::index::location::RecordLocation;
 use super::index::terms::TermRun;
 use super::index::{SegmentPositions, Slice, Width};
-use super::position::Position;
-use super::primitives::Put;
-use super::state::{Root, State};
+use super::types::position::Position;
+use super::types::primitives::Put;
+use super::types::state::{Root, State};
 use crate::Summary;
 use keys::KeyEffect;
 
@@ -301,9 +301,9 @@ fn flags_of(effect: &Effect) -> u16 {
 mod tests {
     use super::*;
     use crate::groups::codec::tombstone::Tombstone;
-    use crate::groups::error::ContentProblem;
-    use crate::groups::field::Field;
-    use crate::groups::state::Start;
+    use crate::groups::types::error::ContentProblem;
+    use crate::groups::types::field::Field;
+    use crate::groups::types::state::Start;
     use crate::{Lsn, SegmentId};
     use bytes::Bytes;
     use proptest::prelude::*;

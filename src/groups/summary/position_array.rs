@@ -1,7 +1,7 @@
 //! Builds the body of a summary: the array with the position of each entry in the segment.
 
-use crate::groups::error::{Error, Result};
 use crate::groups::index::{SegmentPositions, Width};
+use crate::groups::types::error::{Error, Result};
 use crate::{Lsn, SegmentId, SegmentReader};
 
 /// The positions that were added so far.

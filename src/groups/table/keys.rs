@@ -11,8 +11,8 @@ use super::packed_keys::PackedKeys;
 use super::stored_value::StoredValue;
 use crate::Lsn;
 use crate::groups::index::location::RecordLocation;
-use crate::groups::key_types::{KeyValue, ScanOrder, counted_size};
 use crate::groups::summary::keys::KeyChange;
+use crate::groups::types::key_types::{KeyValue, ScanOrder, counted_size};
 use crate::util::size_conversions::at_most;
 
 /// Keys move into a B-tree once their [`counted_size`] exceeds this. Most groups have two or three

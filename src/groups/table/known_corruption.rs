@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::shared_group::SharedGroup;
-use crate::groups::field::Field;
-use crate::groups::position::Position;
+use crate::groups::types::field::Field;
+use crate::groups::types::position::Position;
 use crate::util::counter::Counter;
 use crate::{Lsn, StreamRange};
 

@@ -1,5 +1,6 @@
 //! The in-memory table of all groups.
 
+pub(super) mod entry_waiters;
 mod key_totals;
 pub(super) mod keys;
 pub(super) mod known_corruption;
@@ -15,11 +16,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use crate::groups::codec::tombstone::TombstoneRecord;
-use crate::groups::error::{ContentProblem, Error};
-use crate::groups::id_map::ById;
-use crate::groups::raft_signature::{is_of_openraft, is_of_raft};
-use crate::groups::stream_tag::{self, Role};
 use crate::groups::summary::change_cache::ChangeCache;
+use crate::groups::types::error::{ContentProblem, Error};
+use crate::groups::types::id_map::ById;
+use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
+use crate::groups::types::stream_tag::{self, Role};
 use crate::util::yielding::yielding;
 use crate::{Lsn, StreamRange};
 use keys::KeyTable;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::shared_group::SharedGroup;
-use crate::groups::stream_tag::{Role, Tag};
+use crate::groups::types::stream_tag::{Role, Tag};
 
 /// The groups registered under one key, by ascending id. There is only one, except that streams
 /// from a release without stream tags may share a name.

@@ -1,0 +1,125 @@
+//! `Shared`: the state common to all handles, namely the store and its threads.
+
+use std::sync::{Arc, OnceLock};
+
+use super::scrubber::Scrubber;
+use crate::groups::purge::purger::{Purger, WriteKind};
+use crate::groups::purge::{Purged, purge};
+use crate::groups::store::Store;
+use crate::groups::store::batch::WriteBatch;
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::state::State;
+use crate::{Flush, SubmitOptions, Ticket, Wait, Wal};
+
+/// Owned by every public handle. Clones refer to the same log.
+#[derive(Clone)]
+pub(in crate::groups) struct Shared {
+    /// Declared first, so that the scrubber stops before the other fields are dropped. `None` in a
+    /// log without threads, and in the handles that the background threads hold.
+    scrubber: Option<Arc<Scrubber>>,
+    /// Dropping this joins the purge thread, so it is dropped before `store`. `None` in a log
+    /// without threads, and in that thread's own handle.
+    purger: Option<Arc<OnceLock<Purger>>>,
+    store: Arc<Store>,
+    after_purge: Option<AfterPurge>,
+}
+
+impl std::fmt::Debug for Shared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Shared").field(&self.store).finish()
+    }
+}
+
+/// A protocol's hook that runs after each purge, for example to delete its unreferenced files.
+pub(crate) type AfterPurge = Arc<dyn Fn(&Wal) + Send + Sync>;
+
+impl Shared {
+    /// Wraps an open store, and starts the purge thread if one is configured.
+    pub(in crate::groups) fn of(
+        store: Arc<Store>,
+        has_threads: bool,
+        after_purge: Option<AfterPurge>,
+    ) -> Result<Shared> {
+        let scrubber = has_threads.then(|| Arc::new(Scrubber::new(store.wal.opener().clone())));
+        let purger = has_threads.then(Arc::default);
+        let shared = Shared { scrubber, purger, store, after_purge };
+        if let Some(step) = shared.store.limits.every {
+            shared.start_purger(step)?;
+        }
+        Ok(shared)
+    }
+
+    /// Starts the purge thread, unless it is running or the log has no threads.
+    pub(in crate::groups) fn start_purger(&self, step: u64) -> Result<()> {
+        let Some(slot) = self.purger.as_deref().filter(|slot| slot.get().is_none()) else { return Ok(()) };
+        let of_thread = Shared { scrubber: None, purger: None, ..self.clone() };
+        let purge = move || of_thread.purge()?.unreadable.map_or(Ok(()), |e| Err(e.into()));
+        // If another caller was faster, dropping this thread's handle stops it.
+        drop(slot.set(Purger::start(&self.store.wal, step, purge)?));
+        Ok(())
+    }
+
+    pub(in crate::groups) fn scrubber(&self) -> Option<&Scrubber> {
+        self.scrubber.as_deref()
+    }
+
+    /// A handle for the scrubber's thread, which must not own that thread.
+    pub(in crate::groups) fn without_scrubber(&self) -> Shared {
+        Shared { scrubber: None, ..self.clone() }
+    }
+
+    pub(in crate::groups) fn purge(&self) -> Result<Purged> {
+        let purged = purge(&self.store)?;
+        if let Some(after) = &self.after_purge {
+            after(&self.store.wal);
+        }
+        Ok(purged)
+    }
+
+    /// Submits a batch. Returns `None` under backpressure if `wait` does not allow blocking.
+    pub(in crate::groups) fn submit(
+        &self,
+        batch: &WriteBatch,
+        flush: Flush,
+        wait: Wait<'_, '_>,
+    ) -> Result<Option<Ticket>> {
+        self.submit_noting(batch, SubmitOptions::new().flush(flush), wait, &mut |_, _| {})
+    }
+
+    /// Like [`Shared::submit`]. `lost` is called under the commit lock with each state that a reset
+    /// or removal discards.
+    pub(in crate::groups) fn submit_noting(
+        &self,
+        batch: &WriteBatch,
+        how: SubmitOptions,
+        wait: Wait<'_, '_>,
+        lost: &mut dyn FnMut(u64, &State),
+    ) -> Result<Option<Ticket>> {
+        self.store.check_opener()?;
+        if !Arc::ptr_eq(&self.store, batch.store()) {
+            return Err(Error::ForeignBatch);
+        }
+        let submitted = batch.submit(how, wait, lost);
+        if let (Err(e), Some(purger)) = (&submitted, self.purger())
+            && e.is_full()
+            && batch.frees_space()
+        {
+            // A purge may refill the reserve for the next attempt.
+            purger.submitted(self.store.wal.next_lsn(), WriteKind::FreesSpace);
+        }
+        let ticket = submitted?;
+        if let (Some(ticket), Some(purger)) = (&ticket, self.purger()) {
+            let write = if batch.frees_space() { WriteKind::FreesSpace } else { WriteKind::Ordinary };
+            purger.submitted(ticket.end(), write);
+        }
+        Ok(ticket)
+    }
+
+    pub(in crate::groups) fn store(&self) -> &Arc<Store> {
+        &self.store
+    }
+
+    pub(in crate::groups) fn purger(&self) -> Option<&Purger> {
+        self.purger.as_deref()?.get()
+    }
+}

@@ -1,0 +1,217 @@
+//! Applies [the rule of the reserve](super::rule) to the writes of a log.
+//!
+//! Most decisions need only running totals, because the reserve stays above its floor. Below the
+//! floor, the rule needs a [`LiveBound`]. The ledger keeps that up to date, so a decision visits
+//! only the groups that have changed.
+
+use std::io;
+
+use super::ledger::{Claim, ReserveLedger};
+use super::live_bound::{LiveBound, replaced_keys};
+use super::request::{ReserveUse, purpose_of_drop};
+use super::rule::{Contents, Outlook, Purpose, Reserve, Segment, Write, block_of, blocks_of};
+use crate::groups::staged::Staged;
+use crate::groups::table::GroupTable;
+use crate::groups::types::options::PurgeLimits;
+use crate::util::mutant::mutant;
+use crate::{Error as LogError, Lsn, Wal};
+
+/// The size up to which a snapshot can count on a loan from the reserve, in bytes.
+pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
+
+/// The answer to a batch.
+pub(in crate::groups) enum Decision<'a> {
+    /// The batch does not ask for the reserve.
+    Ordinary,
+    /// Keep the claim until the batch is submitted.
+    Admitted(Option<Claim<'a>>),
+    /// The batch may use ordinary space only.
+    Refused,
+}
+
+/// The totals that decide how much of the reserve a full disk must keep.
+pub(in crate::groups) fn contents_of(groups: &GroupTable) -> Contents {
+    Contents {
+        groups: groups.count(),
+        state_bytes: groups.state_bytes(),
+        key_bytes: mutant!(groups.key_bytes(), KeyHeadroom => 0),
+        are_of_raft: groups.has_raft_groups(),
+    }
+}
+
+/// The parts of a log on which a decision depends.
+#[derive(Clone, Copy)]
+pub(in crate::groups) struct Admission<'a> {
+    wal: &'a Wal,
+    groups: &'a GroupTable,
+    ledger: &'a ReserveLedger,
+    may_relocate: bool,
+}
+
+impl<'a> Admission<'a> {
+    pub(in crate::groups) fn new(
+        wal: &'a Wal,
+        groups: &'a GroupTable,
+        ledger: &'a ReserveLedger,
+        limits: &PurgeLimits,
+    ) -> Self {
+        Admission { wal, groups, ledger, may_relocate: limits.relocate > 0 }
+    }
+
+    #[inline]
+    pub(in crate::groups) fn decide_for_batch(self, request: ReserveUse, staged: &Staged) -> Decision<'a> {
+        if request == ReserveUse::Admitted {
+            return Decision::Admitted(None);
+        }
+        let Some(purpose) = request.purpose(staged) else { return Decision::Ordinary };
+        let block = block_of(staged.records.size_in_log());
+        self.decide(Write { purpose, bytes: block, block }, Some(staged))
+    }
+
+    /// Decides on a batch that may be too large for the log, and will be submitted in parts.
+    pub(in crate::groups) fn decide_for_parts(self, staged: &Staged) -> Decision<'a> {
+        let size = staged.records.size_in_log();
+        let write = Write { purpose: purpose_of_drop(staged), bytes: blocks_of(size), block: block_of(size) };
+        self.decide(write, Some(staged))
+    }
+
+    /// Decides on a write that applies `staged`, or that drops nothing.
+    pub(in crate::groups) fn decide(self, write: Write, staged: Option<&Staged>) -> Decision<'a> {
+        // A whole reserve pays for the first write that finds the disk full.
+        if mutant!(!self.wal.may_be_full(), ReserveHeadroom => true) {
+            self.wal.size_next_piece(0);
+            return Decision::Admitted(None);
+        }
+        let claim = self.ledger.claim(write.bytes);
+        let reserve = self.state().without(claim.earlier);
+        let contents = self.contents();
+        let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
+        // Unless the disk is known to be full, the batch tries ordinary space before the costly part.
+        if let Some(staged) = staged
+            && self.wal.is_disk_full()
+        {
+            if piece.is_none() {
+                piece = self.admits_below_floor(reserve, write, staged);
+            }
+            self.ledger.set_refused(if piece.is_some() { 0 } else { write.bytes });
+        }
+        let Some(capacity) = piece else { return Decision::Refused };
+        self.wal.size_next_piece(capacity);
+        Decision::Admitted(Some(claim))
+    }
+
+    fn admits_below_floor(self, reserve: Reserve, write: Write, staged: &Staged) -> Option<u64> {
+        let wal = self.wal;
+        let (mut before, mut after) = self.with_bound(|bound| {
+            let after = mutant!(bound.after(wal, self.groups, staged), BatchUncounted => bound.before(wal));
+            (bound.before(wal), after)
+        });
+        self.keep_relocatable(&mut before);
+        self.keep_relocatable(&mut after);
+        let before = Outlook { contents: self.contents(), segments: &before };
+        reserve.admits(
+            write,
+            Some(before),
+            Outlook { contents: self.contents_after(staged), segments: &after },
+        )
+    }
+
+    fn with_bound<T>(self, read: impl FnOnce(&LiveBound) -> T) -> T {
+        self.ledger.with_bound(self.wal, self.groups, read)
+    }
+
+    /// Computes the bound ahead of the commits that free space, if the disk is full.
+    pub(in crate::groups) fn prepare_bound(self) {
+        if self.wal.is_disk_full() && !self.ledger.has_bound() {
+            self.with_bound(|_| ());
+        }
+    }
+
+    /// If relocation is turned off, a purge stops at the first segment with a live record.
+    pub(in crate::groups) fn keep_relocatable(self, segments: &mut Vec<Segment>) {
+        if !self.may_relocate {
+            segments.truncate(segments.iter().take_while(|segment| segment.live == 0).count());
+        }
+    }
+
+    /// The log's totals without the groups and keys that the batch removes.
+    fn contents_after(self, staged: &Staged) -> Contents {
+        let mut after = self.contents();
+        let mut keys =
+            replaced_keys(&self.groups.log_keys().contents.read(), staged.log_key_changes(Lsn::ZERO));
+        for in_batch in staged.groups().iter().filter(|in_batch| in_batch.created.is_none()) {
+            let group = in_batch.draft.group.contents.read();
+            if in_batch.draft.is_removed() {
+                after.groups = after.groups.saturating_sub(1);
+                after.state_bytes = after.state_bytes.saturating_sub(group.state_bytes());
+                after.key_bytes = after.key_bytes.saturating_sub(group.keys.size());
+            } else {
+                keys.extend(replaced_keys(&group, staged.changes_of(in_batch)));
+            }
+        }
+        let replaced: u64 = keys.iter().map(|record| u64::from(record.bytes)).sum();
+        after.key_bytes = after.key_bytes.saturating_sub(replaced) + staged.put_bytes();
+        after
+    }
+
+    pub(in crate::groups) fn contents(self) -> Contents {
+        contents_of(self.groups)
+    }
+
+    pub(in crate::groups) fn state(self) -> Reserve {
+        let space = self.wal.reserve_space();
+        let segment = self.wal.segments().iter().map(|segment| segment.file_bytes).max().unwrap_or(0);
+        let log_len = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
+        let target = space.target.max(space.file);
+        Reserve { level: space.file, target, in_piece: space.in_segment, segment, log_len }
+    }
+
+    /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's spare
+    /// files, or from the reserve if the rule admits the file. Returns `None` if there is none.
+    ///
+    /// `write` must not submit a batch or wait for one.
+    pub(in crate::groups) fn with_loan<T>(
+        self,
+        purpose: Purpose,
+        file_bytes: u64,
+        write: impl FnOnce() -> T,
+    ) -> Result<Option<T>, LogError> {
+        self.wal.refill_reserve();
+        let kept = self.state().lends(self.contents(), purpose, file_bytes);
+        // Concurrent decisions count the lent space as part of the reserve.
+        let _claim = kept.map(|_| self.ledger.claim(file_bytes));
+        self.wal.lend(kept.unwrap_or(u64::MAX), write)
+    }
+
+    /// Calls `write`, and again with a loan if the disk is full.
+    pub(in crate::groups) fn write_snapshot_file<T>(
+        self,
+        purpose: Purpose,
+        data_len: usize,
+        mut write: impl FnMut() -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
+        /// The header of a file, with the members of a large group.
+        const HEADER: u64 = 256;
+        let mut written = write();
+        if written.as_ref().is_err_and(LogError::is_full) {
+            let purpose = mutant!(purpose, LoansSpendShare => Purpose::Final);
+            written = self.with_loan(purpose, block_of(HEADER + data_len as u64), write)?.unwrap_or(written);
+        }
+        match written {
+            // No purge makes the reserve large enough for a large file.
+            Err(e) if e.is_full() && data_len <= SMALL_SNAPSHOT => Err(self.explain(e)),
+            written => written,
+        }
+    }
+
+    /// Adds to the error of a write that was refused on a full disk what the application must do.
+    pub(in crate::groups) fn explain(self, error: LogError) -> LogError {
+        let LogError::Io { op, path, source } = &error else { return error };
+        let holders = self.with_bound(LiveBound::describe_holders);
+        let message = format!(
+            "{source}, and the rest of the reserve is needed to free a segment. Purge, and repeat the write. If it is \
+         refused again, drop more in the same commit: the oldest segment is held by {holders}"
+        );
+        LogError::io(op, path, io::Error::new(source.kind(), message))
+    }
+}

@@ -1,0 +1,391 @@
+//! The rule that decides whether a write may use the reserve on a full disk. It does no I/O.
+//!
+//! The reserve is a file that sets disk space aside. On a full disk, the log cuts *pieces* off it,
+//! which become segments. The space returns only when a purge frees the oldest segments, and the
+//! purge needs a piece itself, for the live records that it relocates. All amounts here are bytes
+//! of files. The unused end of a piece does not count, because a restart cannot append to it.
+//!
+//! | term | meaning |
+//! |---|---|
+//! | *level* | the size of the reserve file |
+//! | *floor* | the cost of one commit that drops everything, a restart, and the purge after it |
+//! | *reach* | the highest level to which a purge can bring the reserve after a restart |
+//!
+//! **The rule.** A write may use the reserve if, with the write applied, the reach is at least the
+//! floor. See [`Reserve::admits`].
+//!
+//! **Why there is always a way out.** Appends never use the reserve, and get a new segment only
+//! when it has its full size, which exceeds the floor ([`Contents::headroom`]). So the reach is at
+//! least the floor when the disk fills up, and the rule keeps it there. A purge carries out the
+//! steps from which the reach was computed ([`Reserve::prefixes`]), with live bytes that are no
+//! larger, so after a purge the level itself is at least the floor. That pays for a commit that
+//! drops everything. Then only States and keys are live, and the rest of the floor pays for
+//! relocating them, which frees every segment. The rule therefore admits that commit. It also
+//! admits any smaller commit after which the oldest segments are cheap enough to free.
+//!
+//! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
+//! of a purge may leave less than a piece for that block.
+//!
+//! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
+//! consumer must store its position. A driver of one group cannot drop everything in one commit
+//! either. Each group needs such writes only once, because a full disk takes no new entries. All
+//! other writes leave a *share* above the floor for them ([`Purpose`]). A snapshot's file is such a
+//! write too, and gets its space as a loan ([`Reserve::lends`]).
+//!
+//! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
+//! small for the groups and keys of the newest segments. A write is then admitted if it does not
+//! widen the gap between the reach and the floor.
+
+use crate::Batch;
+use crate::format::block::BLOCK_HEADER;
+use crate::format::{self, DATA_START};
+
+const PAGE: u64 = format::PAGE as u64;
+
+/// The bytes that a restart takes from the reserve: recovery's copy of a small last block.
+const RESTART: u64 = DATA_START + PAGE;
+
+/// The size of a relocation's blocks in the reserve. Padding wastes at most an eighth of them.
+pub(in crate::groups) const RELOCATION_BLOCK: u64 = 32 << 10;
+
+/// The space that a batch of this size takes as a block of its own.
+pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
+    (batch_bytes + BLOCK_HEADER as u64).next_multiple_of(PAGE)
+}
+
+/// The space that records of this size take in several blocks. A relocated entry also gains its
+/// append time.
+pub(in crate::groups) fn blocks_of(record_bytes: u64) -> u64 {
+    block_of(record_bytes + record_bytes / 4)
+}
+
+/// The bytes that relocating this many live bytes takes from the reserve.
+fn relocation_cost(live: u64) -> u64 {
+    if live == 0 { 0 } else { DATA_START + blocks_of(live) }
+}
+
+/// The level from which on this many live bytes can be relocated: the cost, and a piece in which
+/// recovery can copy the last block.
+pub(in crate::groups) fn relocation_level(live: u64) -> u64 {
+    if live == 0 {
+        return 0;
+    }
+    relocation_cost(live) + DATA_START + blocks_of(live).min(RELOCATION_BLOCK)
+}
+
+/// The data that stays live when an application has dropped all its entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::groups) struct Contents {
+    pub(in crate::groups) groups: u64,
+    pub(in crate::groups) state_bytes: u64,
+    pub(in crate::groups) key_bytes: u64,
+    /// Raft groups save their snapshots and compact one by one, each with writes of its own.
+    pub(in crate::groups) are_of_raft: bool,
+}
+
+impl Contents {
+    /// The floor of a log whose segments have at most `segment` bytes.
+    fn floor(&self, segment: u64) -> u64 {
+        // A purge record, and a field in which the application notes it.
+        let per_group = 2 * Batch::record_size(0, true) + 32;
+        let drop_all = DATA_START + block_of(self.groups * per_group);
+        // Each freed segment pays for relocating the next one, except for the added padding.
+        let lasting = self.state_bytes + self.key_bytes;
+        let at_once = lasting.min(segment).max(1);
+        let purge = relocation_level(at_once) + lasting.saturating_sub(at_once) / 4;
+        // Recovery's copy of the commit takes as much as the commit, but only for a moment.
+        drop_all + drop_all.max(RESTART + purge)
+    }
+
+    /// The space for one last checkpoint of each Raft group, in a log of `log_len` bytes: a page for
+    /// its file, and one for each of the commits that store the applied index, the snapshot and the
+    /// compaction. Checkpoints that write much more than the log holds would free nothing, so a
+    /// small log with thousands of groups keeps less.
+    fn snapshots(&self, log_len: u64) -> u64 {
+        const BEYOND_LOG: u64 = 4 << 20;
+        if self.are_of_raft { (self.groups * 4 * PAGE).min(log_len + BEYOND_LOG) } else { 0 }
+    }
+
+    /// The bytes by which the reserve should exceed the size that it has without groups.
+    pub(in crate::groups) fn headroom(&self, log_len: u64) -> u64 {
+        /// The snapshots of a few groups fit into the smallest reserve.
+        const WITHOUT_HEADROOM: u64 = 12 * PAGE;
+        // A purge that relocates all keys should regain more than its padding costs.
+        let for_deletes = self.key_bytes / 8 * 5;
+        let for_snapshots = self.snapshots(log_len).saturating_sub(WITHOUT_HEADROOM);
+        // Rounding makes resizing rare.
+        (RESTART + self.floor(u64::MAX) + for_deletes + for_snapshots).next_multiple_of(64 << 10)
+    }
+}
+
+/// A sealed segment that a purge may free.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Segment {
+    pub(in crate::groups) file_bytes: u64,
+    /// An upper bound on the bytes that must be relocated first.
+    pub(in crate::groups) live: u64,
+}
+
+/// The outcome of freeing the oldest segments.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::groups) struct Prefix {
+    pub(in crate::groups) segments: usize,
+    pub(in crate::groups) file_bytes: u64,
+    pub(in crate::groups) live: u64,
+    /// The bytes that relocation takes from the reserve.
+    pub(in crate::groups) cost: u64,
+    /// The level afterwards.
+    pub(in crate::groups) level: u64,
+}
+
+/// The role of a write in freeing space, which decides the share that it must leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It drops nothing, and may be repeated without end. It leaves the largest share.
+    Repeats,
+    /// It drops data, but perhaps too little, and may be repeated without end.
+    Drops,
+    /// A group needs it once in order to drop all its data. It leaves no share.
+    Final,
+}
+
+impl Purpose {
+    /// The purpose of a write that raises a position, such as a snapshot's index, to `reached`. A
+    /// full disk keeps the `end` from moving, so a position gets there only once.
+    pub(crate) fn of_step(reached: u64, end: u64) -> Purpose {
+        if reached >= end { Purpose::Final } else { Purpose::Repeats }
+    }
+}
+
+/// A write that asks for the reserve.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Write {
+    pub(in crate::groups) purpose: Purpose,
+    /// The space that all its blocks take.
+    pub(in crate::groups) bytes: u64,
+    /// The space that the largest of them takes.
+    pub(in crate::groups) block: u64,
+}
+
+/// A log, with or without a write. Leaving out segments only lowers the reach.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Outlook<'a> {
+    pub(in crate::groups) contents: Contents,
+    /// Oldest first.
+    pub(in crate::groups) segments: &'a [Segment],
+}
+
+/// The state of the reserve.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Reserve {
+    pub(in crate::groups) level: u64,
+    /// The level of a whole reserve.
+    pub(in crate::groups) target: u64,
+    /// The unused space in the newest piece.
+    pub(in crate::groups) in_piece: u64,
+    /// The size of the log's largest segment.
+    pub(in crate::groups) segment: u64,
+    /// The distance between the log's ends.
+    pub(in crate::groups) log_len: u64,
+}
+
+impl Reserve {
+    /// The reserve that is left if writes of this many bytes come first.
+    pub(in crate::groups) fn without(self, bytes: u64) -> Reserve {
+        if bytes <= self.in_piece {
+            return Reserve { in_piece: self.in_piece - bytes, ..self };
+        }
+        let level = self.level.saturating_sub(DATA_START + bytes - self.in_piece);
+        Reserve { level, in_piece: 0, ..self }
+    }
+
+    /// The bytes above the floor that a write of this purpose must leave.
+    fn share(&self, contents: Contents, purpose: Purpose) -> u64 {
+        let segment = self.segment.min(self.target);
+        match purpose {
+            Purpose::Repeats => contents.snapshots(self.log_len).max(segment / 2),
+            Purpose::Drops => contents.snapshots(self.log_len).max(segment / 4),
+            Purpose::Final => 0,
+        }
+    }
+
+    /// The floor, with the share that a write of this purpose must leave.
+    fn floor(&self, contents: Contents, purpose: Purpose) -> u64 {
+        contents.floor(self.segment) + self.share(contents, purpose)
+    }
+
+    /// Applies the rule to a file outside the log. Such a file drops nothing yet, so the level
+    /// itself must stay at the floor.
+    ///
+    /// Returns the level to which the reserve is cut while the file is written, or `None` to refuse
+    /// it. A file system needs spare blocks to create a file, but another program may take what is
+    /// lent, so the loan is half of the reserve if the rule allows that.
+    pub(in crate::groups) fn lends(
+        &self,
+        contents: Contents,
+        purpose: Purpose,
+        file_bytes: u64,
+    ) -> Option<u64> {
+        // Of a restart's cost, only the header is lost: the footer cuts off the copied block.
+        let lowest = (DATA_START + self.floor(contents, purpose)).next_multiple_of(PAGE);
+        let rest = self.level.checked_sub(file_bytes)?;
+        if rest < lowest {
+            return None;
+        }
+        Some(lowest.max(rest.min(self.level / 2) / PAGE * PAGE))
+    }
+
+    /// The level at which a block of this size is admitted, whatever it drops.
+    pub(in crate::groups) fn level_for(&self, contents: Contents, block: u64) -> u64 {
+        let piece = DATA_START + block;
+        piece + piece.max(RESTART + self.floor(contents, Purpose::Drops))
+    }
+
+    /// How many of these segments a purge can free at once, without the space of any of them.
+    pub(in crate::groups) fn step(&self, segments: &[Segment]) -> usize {
+        let mut live = 0;
+        let fits = |segment: &&Segment| {
+            live += segment.live;
+            relocation_level(live) <= self.level
+        };
+        segments.iter().take_while(fits).count()
+    }
+
+    /// The prefixes of these segments that a purge can free, shortest first. The purge works in
+    /// steps, and each step pays for the next.
+    pub(in crate::groups) fn prefixes(mut self, mut segments: &[Segment]) -> Vec<Prefix> {
+        let highest = self.target.max(self.level);
+        let mut prefixes = Vec::new();
+        let mut prefix = Prefix::default();
+        loop {
+            let (step, rest) = segments.split_at(self.step(segments));
+            if step.is_empty() {
+                return prefixes;
+            }
+            let start = prefix;
+            for segment in step {
+                prefix.segments += 1;
+                prefix.file_bytes += segment.file_bytes;
+                prefix.live += segment.live;
+                let cost = relocation_cost(prefix.live - start.live);
+                debug_assert!(cost <= self.level, "a step is paid for in advance");
+                prefix.cost = start.cost + cost;
+                prefix.level = (self.level - cost + prefix.file_bytes - start.file_bytes).min(highest);
+                prefixes.push(prefix);
+            }
+            self.level = prefix.level;
+            segments = rest;
+        }
+    }
+
+    /// By how much the reach falls short of the floor.
+    fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
+        let level = self.level.saturating_sub(RESTART);
+        let floor = log.contents.floor(self.segment);
+        // Final writes spend their share before any purge, so a purge cannot count on it.
+        let spent = match purpose {
+            Purpose::Repeats => level.min(self.share(log.contents, purpose)),
+            Purpose::Drops => level.saturating_sub(floor).min(log.contents.snapshots(self.log_len)),
+            Purpose::Final => 0,
+        };
+        let restarted = Reserve { level: level - spent, ..self };
+        let prefixes = restarted.prefixes(log.segments);
+        let reach = prefixes.iter().map(|prefix| prefix.level).fold(restarted.level, u64::max);
+        self.floor(log.contents, purpose).saturating_sub(reach + spent)
+    }
+
+    /// Applies the rule to a write that turns the log `before` into `after`. Without `before`,
+    /// no gap to the floor is excused.
+    ///
+    /// Returns the capacity of the piece to cut for the write, or `None` to refuse it. A piece is
+    /// as large as the rule allows, up to a segment or a quarter of the reserve, so that many
+    /// commits share its header.
+    pub(in crate::groups) fn admits(
+        self,
+        write: Write,
+        before: Option<Outlook<'_>>,
+        after: Outlook<'_>,
+    ) -> Option<u64> {
+        let tail_copy = DATA_START + write.block;
+        // Using the newest piece leaves the reach as it is. But a final write may have cut that
+        // piece from the share, so the rest of the piece must hold what the share lacks.
+        if write.bytes <= self.in_piece && tail_copy <= self.level {
+            let lacking = self.shortfall(after, write.purpose).min(self.share(after.contents, write.purpose));
+            if lacking <= self.in_piece - write.bytes {
+                return Some(write.bytes);
+            }
+        }
+        let allowed = before.map_or(0, |before| self.shortfall(before, write.purpose));
+        let mut capacity = (self.target / 4).min(self.segment.saturating_sub(DATA_START)) / PAGE * PAGE;
+        loop {
+            capacity = capacity.max(write.bytes);
+            let level = self.level.saturating_sub(DATA_START + capacity);
+            let is_safe = Reserve { level, ..self }.shortfall(after, write.purpose) <= allowed;
+            if is_safe && tail_copy <= level {
+                return Some(match write.purpose {
+                    Purpose::Repeats | Purpose::Drops => capacity,
+                    // The files of later snapshots need the share too, and cannot use a piece.
+                    Purpose::Final => (capacity / 2 / PAGE * PAGE).max(write.bytes),
+                });
+            }
+            if capacity == write.bytes {
+                return None;
+            }
+            capacity = capacity / 4 * 3 / PAGE * PAGE;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
+        let contents = Contents { groups: 100, state_bytes: 10_000, key_bytes: 0, are_of_raft: true };
+        let target = (1 << 20) + contents.headroom(0);
+        let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment: 1 << 20, log_len: 0 };
+        let is_admitted = |level, purpose| {
+            let log = Outlook { contents, segments: &[] };
+            let write = Write { purpose, bytes: PAGE, block: PAGE };
+            Reserve { level, ..whole }.admits(write, Some(log), log).is_some()
+        };
+        for purpose in [Purpose::Repeats, Purpose::Drops] {
+            let level = whole.floor(contents, purpose) + RESTART;
+            assert!(is_admitted(level - 9 * PAGE, purpose));
+            assert!(!is_admitted(level - 10 * PAGE, purpose));
+            assert!(is_admitted(level - 10 * PAGE, Purpose::Final));
+        }
+    }
+
+    proptest! {
+        /// The step of the proof that depends on the formula of the floor.
+        #[test]
+        fn the_floor_pays_for_dropping_everything(
+            groups in 1..20_000u64,
+            state in 40..300u64,
+            key_bytes in prop_oneof![Just(0), 0..(8u64 << 20)],
+            segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(64 << 20)],
+        ) {
+            let contents = Contents { groups, state_bytes: groups * state, key_bytes, are_of_raft: false };
+            let target = segment.min(16 << 20) + contents.headroom(0);
+            let whole = Reserve { level: target, target, in_piece: 0, segment, log_len: 0 };
+            let reserve = Reserve { level: whole.floor(contents, Purpose::Final), ..whole };
+            // The States and keys fill the oldest segments. The spent reserve follows them.
+            let mut segments = Vec::new();
+            let mut lasting = contents.state_bytes + key_bytes;
+            while lasting > 0 {
+                let live = lasting.min(segment - DATA_START);
+                segments.push(Segment { file_bytes: live + DATA_START + live / 4, live });
+                lasting -= live;
+            }
+            segments.push(Segment { file_bytes: 2 * target, live: 0 });
+            let block = block_of(groups * Batch::record_size(0, true));
+            let write = Write { purpose: Purpose::Drops, bytes: block, block };
+            let after = Outlook { contents, segments: &segments };
+            prop_assert!(reserve.admits(write, None, after).is_some());
+        }
+    }
+}
