@@ -192,14 +192,17 @@ impl<'a> Admission<'a> {
     ) -> Result<T, LogError> {
         /// The header of a file, with the members of a large group.
         const HEADER: u64 = 256;
+        let is_small = data_len <= SMALL_SNAPSHOT;
         let mut written = write();
         if written.as_ref().is_err_and(LogError::is_full) {
+            // A large file would take the share of many groups.
+            let purpose = if is_small { purpose } else { Purpose::Repeats };
             let purpose = mutant!(purpose, LoansSpendShare => Purpose::Final);
             written = self.with_loan(purpose, block_of(HEADER + data_len as u64), write)?.unwrap_or(written);
         }
         match written {
-            // No purge makes the reserve large enough for a large file.
-            Err(e) if e.is_full() && data_len <= SMALL_SNAPSHOT => Err(self.explain(e)),
+            // A purge need not make the reserve large enough for a large file.
+            Err(e) if e.is_full() && is_small => Err(self.explain(e)),
             written => written,
         }
     }

@@ -97,19 +97,26 @@ impl Contents {
         drop_all + drop_all.max(RESTART + purge)
     }
 
-    /// The space for one last checkpoint of each Raft group, in a log of `log_len` bytes: a page for
-    /// its file, and one for each of the commits that store the applied index, the snapshot and the
-    /// compaction. Checkpoints that write much more than the log holds would free nothing, so a
-    /// small log with thousands of groups keeps less.
+    /// The space for one last checkpoint of each Raft group, in a log of `log_len` bytes.
     fn snapshots(&self, log_len: u64) -> u64 {
+        /// A file, and the commits of the applied index, the snapshot and the compaction.
+        const CHECKPOINT: u64 = 4 * PAGE;
+        /// A restart between two checkpoints also ends their piece.
+        const INTERRUPTION: u64 = RESTART + DATA_START + PAGE;
+        const MAX_INTERRUPTIONS: u64 = 16;
+        /// Checkpoints that write much more than the log holds would free nothing.
         const BEYOND_LOG: u64 = 4 << 20;
-        if self.are_of_raft { (self.groups * 4 * PAGE).min(log_len + BEYOND_LOG) } else { 0 }
+        if !self.are_of_raft {
+            return 0;
+        }
+        let all = self.groups * CHECKPOINT + self.groups.min(MAX_INTERRUPTIONS) * INTERRUPTION;
+        all.min(log_len + BEYOND_LOG)
     }
 
     /// The bytes by which the reserve should exceed the size that it has without groups.
     pub(in crate::groups) fn headroom(&self, log_len: u64) -> u64 {
-        /// The snapshots of a few groups fit into the smallest reserve.
-        const WITHOUT_HEADROOM: u64 = 12 * PAGE;
+        /// The checkpoint of one group fits into the reserve of a log with small segments.
+        const WITHOUT_HEADROOM: u64 = 14 * PAGE;
         // A purge that relocates all keys should regain more than its padding costs.
         let for_deletes = self.key_bytes / 8 * 5;
         let for_snapshots = self.snapshots(log_len).saturating_sub(WITHOUT_HEADROOM);
