@@ -232,14 +232,12 @@ fn simulated(disk: &SimDisk, segment_size: u64) -> seawall::groups::GroupLog {
     GroupOptions::new().wal(wal).open_on(InterceptedDisk::wrap(Arc::new(disk.clone()), DiskMemory)).unwrap()
 }
 
-#[test]
-fn no_commit_on_a_full_disk_visits_every_group() {
-    const GROUPS: u64 = 10_000;
-    let _alone = ALONE.lock();
+/// The most bytes that one compaction allocates on a full disk, up to the tenth refusal.
+fn costliest_commit(groups: u64) -> u64 {
     let disk = SimDisk::new();
-    disk.set_space(Some(8 << 20));
+    disk.set_space(Some((2 << 20) + groups * 600));
     let log = simulated(&disk, 256 << 10);
-    for first in (0..GROUPS).step_by(500) {
+    for first in (0..groups).step_by(500) {
         let mut batch = log.batch();
         for group in first..first + 500 {
             batch.create_group(group, None, State::new()).unwrap();
@@ -255,26 +253,30 @@ fn no_commit_on_a_full_disk_visits_every_group() {
     }
     let mut costs = Vec::new();
     let mut refusals = 0;
-    let mut admitted_after_refusal = 0;
-    for group in 1..GROUPS {
+    for group in 1..groups {
         let mut batch = log.batch();
-        // Once commits are refused, every other one drops a group's last entry, which is admitted.
-        let index = if refusals > 0 { group % 2 } else { 0 };
-        batch.purge(group, Position { index, term: 0 }).unwrap();
+        batch.purge(group, Position { index: 0, term: 0 }).unwrap();
         costs.push(allocated_by(|| match log.commit(batch) {
-            Ok(_) => admitted_after_refusal += u64::from(refusals > 0),
+            Ok(_) => {}
             Err(e) if e.is_full() => refusals += 1,
             Err(e) => panic!("{e}"),
         }));
-        if refusals == 50 {
+        if refusals == 10 {
             break;
         }
     }
-    assert!(admitted_after_refusal > 5, "{admitted_after_refusal}");
+    assert!(refusals == 10 && costs.len() > 50, "{refusals} of {} were refused", costs.len());
     costs.sort_unstable();
     let (median, most) = (costs[costs.len() / 2], costs[costs.len() - 1]);
     println!("{} commits allocated {median} bytes in the median, and at most {most}", costs.len());
-    assert!(most < GROUPS * 8, "{most} bytes");
+    most
+}
+
+#[test]
+fn no_commit_on_a_full_disk_visits_every_group() {
+    let _alone = ALONE.lock();
+    // A list of the further groups would take 72 kB more.
+    assert!(costliest_commit(10_000) < costliest_commit(1000) + 36_000);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft::Config;
 use seawall::Options;
-use seawall::groups::{Error, GroupLog, GroupOptions, Position};
+use seawall::groups::{Error, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftOptions, ReadyLoop, Work};
@@ -82,17 +82,21 @@ fn a_queue_can_be_removed_after_its_commits_were_refused() {
 #[test]
 fn a_purge_relocates_live_segments_to_refill_the_reserve() {
     let disk = SimDisk::new();
-    disk.set_space(Some(2 << 20));
-    let wal = Options::new().segment_size(64 << 10).threads(false);
+    disk.set_space(Some(6 << 20));
+    let wal = Options::new().segment_size(256 << 10).threads(false);
     let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
     let queues: Vec<_> = (0..3).map(|group| log.create_group(group, None).unwrap()).collect();
+    // These raise the floor above the cost of relocating a segment.
+    let mut batch = log.batch();
+    (3..2000).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+    log.commit(batch).unwrap();
     for queue in queues.iter().cycle() {
-        let Ok((_, ticket)) = queue.append(&[[7; 368]; 10]) else { break };
+        let Ok((_, ticket)) = queue.append(&[[7; 1000]; 19]) else { break };
         ticket.wait().unwrap();
     }
     log.remove_group(2).unwrap();
     let mut refusals = 0;
-    for index in 0..100 {
+    for index in 0..200 {
         if compact(&log, index).is_err() {
             refusals += 1;
             log.purge().unwrap();

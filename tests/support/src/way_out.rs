@@ -406,6 +406,8 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     // The neighbour returns what it took, and the log has no more space than at the start.
     run.set_space(space);
     let appended = run.append(0);
-    assert!(appended.is_ok(), "{appended:?}: {:?}", run.case);
+    let size_of = |name: String| (run.disk.contents(&name).map(|contents| contents.len()), name);
+    let files = || run.disk.files().into_iter().map(size_of).collect::<Vec<_>>();
+    assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {:?}", run.case, files());
     refusals
 }

@@ -101,7 +101,12 @@ impl Application for Stores {
         for id in 0..groups {
             runtime.block_on(self.group(id));
         }
-        self.log.group_log().sync().unwrap();
+        // The reserve is sized when a segment is prepared, and the search measures it next.
+        let wal = self.log.group_log().wal().clone();
+        let segments = wal.segments().len();
+        while wal.segments().len() < segments + 2 {
+            wal.append(&[0; 30_000]).unwrap();
+        }
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
