@@ -186,7 +186,8 @@ impl SegmentManager {
         // made from the reserve. Return that space to the reserve first.
         self.try_refill_reserve(first_lsn)?;
         self.unshare_superblock()?;
-        self.reserve.consume(block, &self.monitor.background, |disk, bytes| {
+        let ordinary = self.largest_capacity(self.next_capacity(first_lsn));
+        self.reserve.consume(block, ordinary, &self.monitor.background, |disk, bytes| {
             let plan = self.plan((bytes - DATA_START) & !(align - 1), SpacePool::Reserve);
             self.reserve.note_segment(first_lsn, plan.capacity);
             self.create_in(disk, &Plan { id, first_lsn, ..plan }, Some(RESERVE_FILE))
@@ -263,13 +264,18 @@ impl SegmentManager {
         self.preallocator.next_capacity(&demand, &self.options)
     }
 
+    /// The larger capacity of the current segment and the next ordinary one.
+    fn largest_capacity(&self, next_capacity: u64) -> u64 {
+        // A piece of a large reserve can exceed the size of a segment, but its batches cannot.
+        self.preallocator.current_capacity().min(self.options.capacity).max(next_capacity)
+    }
+
     /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
     /// the reserve to rewrite the tail of the newest segment, so the largest possible tail
     /// determines the reserve's size.
     pub(super) fn replenish_reserve(&self, next_start: Lsn, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
-        // A piece of a large reserve can exceed the size of a segment, but its batches cannot.
-        let largest = self.preallocator.current_capacity().min(self.options.capacity).max(next_capacity);
+        let largest = self.largest_capacity(next_capacity);
         let log_len = self.log_len(next_start) + next_capacity;
         let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom(log_len));
         let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;

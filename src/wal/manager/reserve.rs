@@ -127,13 +127,14 @@ impl Reserve {
 
     /// The file size of the next segment from a reserve of `bytes`, for a block of `block` bytes.
     /// If possible, the remaining reserve is at least as large as that segment, so that recovery
-    /// can copy that segment's tail.
-    fn piece_of(&self, bytes: u64, block: u64) -> u64 {
+    /// can copy that segment's tail. Appends can neither use nor free the newest piece, so it is no
+    /// larger than an ordinary segment of capacity `ordinary`.
+    fn piece_of(&self, bytes: u64, block: u64, ordinary: u64) -> u64 {
         let chosen = self.next_piece.load(Ordering::Relaxed);
         if chosen > 0 {
             return bytes.min(DATA_START + chosen.max(block));
         }
-        let usual = (self.target().max(bytes) / 4).min(bytes / 2) / PAGE as u64 * PAGE as u64;
+        let usual = (self.target().max(bytes) / 4).min(bytes / 2).min(ordinary) / PAGE as u64 * PAGE as u64;
         let piece = usual.max(MIN_PIECE).max(DATA_START + block);
         if piece + MIN_PIECE > bytes { bytes } else { piece }
     }
@@ -196,6 +197,7 @@ impl Reserve {
     pub(super) fn consume<T>(
         &self,
         block: u64,
+        ordinary: u64,
         tracker: &CallTracker,
         convert: impl FnOnce(&Arc<dyn Disk>, u64) -> Result<T>,
     ) -> Result<T> {
@@ -207,7 +209,7 @@ impl Reserve {
             let path = disk.path().join(RESERVE_FILE);
             return Err(Error::io("use the reserve, which is used up:", path, ErrorKind::StorageFull.into()));
         }
-        let piece = mutant!(self.piece_of(had, block), WholeReserve => had);
+        let piece = mutant!(self.piece_of(had, block, ordinary), WholeReserve => had);
         let converted = convert(&disk, piece);
         // If the remaining reserve cannot be recreated, the request for the next segment tries
         // again, and reports the error.

@@ -55,7 +55,8 @@ impl way_out::Layer for Layer {
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    // In the last one, restarts come between the last checkpoints of two groups.
-    let refusals: u64 = seeds((0..18).chain([100_717])).map(|seed| run_seed(&LAYERS, seed)).sum();
+    // In the first of these, restarts come between the last checkpoints of two groups. In the second,
+    // a large reserve is whole when its first piece is cut.
+    let refusals: u64 = seeds((0..18).chain([100_717, 101_283])).map(|seed| run_seed(&LAYERS, seed)).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }
