@@ -6,7 +6,7 @@
 //! | read a group under its lock | `Group::{read, read_last, read_each}`, `GroupContents` |
 //! | validate an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
 //! | merge two batches | `WriteBatch::{merge_slots, id_at, staged_state}` |
-//! | write to a full disk in order to free space | `WriteBatch::allow_reserve` |
+//! | write to a full disk in order to free space | `WriteBatch::{allow_reserve, allow_reserve_up_to}`, `GroupLog::write_snapshot_file` |
 //! | learn which states a batch discarded | `GroupLog::submit_noting` |
 //! | read a log that is not open | `GroupView::{contents, get, remove}`, a record's `Kind`, `field_positions` |
 //! | extend verification and repair | `verify_for`, `Front`, `Protocol` with its `Draft` |
@@ -17,23 +17,24 @@
 //! | report an unreadable record, an incomplete group, or a failed re-encryption | `content`, `incomplete`, `not_reencrypted` |
 
 pub(crate) use super::codec::Kind;
-pub(crate) use super::error::{content, incomplete, not_reencrypted};
-pub(crate) use super::field_positions::field_positions;
+pub(crate) use super::handles::scrub::ScrubFiles;
+pub(crate) use super::handles::shared::AfterPurge;
 pub(crate) use super::index::terms::Terms;
-pub(crate) use super::options::ScrubSchedule;
-pub(crate) use super::primitives::{Cursor, Put};
-pub(crate) use super::problem::Problem;
+pub(crate) use super::offline::verify::{Verified, verify_for};
+pub(crate) use super::open::field_positions::field_positions;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
-pub(crate) use super::read::is_unreadable;
 pub(crate) use super::repair::draft::{Context, Draft};
 pub(crate) use super::repair::front::Front;
 pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
-pub(crate) use super::scrub::ScrubFiles;
-pub(crate) use super::shared::AfterPurge;
+pub(crate) use super::reserve::admission::SMALL_SNAPSHOT;
 pub(crate) use super::store::Accept;
+pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{GroupContents, Versions};
-pub(crate) use super::verify::{Verified, verify_for};
+pub(crate) use super::types::error::{content, incomplete, not_reencrypted};
+pub(crate) use super::types::options::ScrubSchedule;
+pub(crate) use super::types::primitives::{Cursor, Put};
+pub(crate) use super::types::problem::Problem;
 pub(crate) use super::worker::{Stop, Worker};

@@ -42,11 +42,15 @@
 mod disk_full;
 mod disk_usage;
 pub(super) mod erase;
+#[cfg(feature = "metrics")]
+pub(super) mod largest_groups;
 pub(super) mod purger;
 pub(super) mod recount;
 pub(super) mod reencrypt;
 pub(super) mod relocate;
+mod relocate_entries;
 mod relocate_keys;
+mod relocate_states;
 pub(super) mod replace_corrupt_entry;
 mod salvage;
 mod shrink;
@@ -57,10 +61,10 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::error::Result;
 use super::index::Accuracy;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
+use super::types::error::Result;
 use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::util::yielding::yielding;
@@ -167,7 +171,8 @@ pub(super) fn purge(store: &Store) -> Result<Purged> {
     let appended = store.appended();
     let purged = relocate_and_describe(store);
     // The purge has measured sizes that the bound had to overstate.
-    store.reserve.set_bound(None);
+    store.reserve.forget_bound();
+    store.admission().prepare_bound();
     // Appended bytes earn later purges their budget. If a purge's own padding counted, a log that
     // cannot be stored more densely would be rewritten for ever.
     if store.groups.applied() == batches {
@@ -296,7 +301,7 @@ fn release(store: &Store) -> Result<Lsn> {
     mutant!(everything.wait()?, RelocationOrder => everything.lsn());
     store.wal.release(to)?;
     unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
-    store.wal.refill_reserve_if_full()?;
+    store.wal.refill_reserve_if_full();
     Ok(to)
 }
 

@@ -7,10 +7,10 @@
 //!
 //! # Why replay has the same result
 //!
-//! [`relocate`](super::relocate) shows that replay is correct if every entry that it holds is true,
-//! and it finds the newest record of every live one. Dropping a dead entry cannot break the second
-//! condition. But an entry also truncates its group, and the other records act on older segments
-//! too, so their net effect is kept:
+//! [`relocate_entries`](super::relocate_entries) shows that replay is correct if every entry that
+//! it holds is true, and it finds the newest record of every live one. Dropping a dead entry cannot
+//! break the second condition. But an entry also truncates its group, and the other records act on
+//! older segments too, so their net effect is kept:
 //!
 //! * States, removals and the deletes of keys stay, in their order. So do the last purge of each
 //!   group, the last value of each field, the live keys, and the live relocated entries.
@@ -32,13 +32,14 @@ use super::relocate::earlier_times;
 use super::space::span;
 use crate::groups::codec::key_record::KeyAction;
 use crate::groups::codec::{Kind, label};
-use crate::groups::error::{Error, Result};
 use crate::groups::index::SegmentPositions;
-use crate::groups::position::Position;
+use crate::groups::reserve::rule::Purpose;
 use crate::groups::store::Store;
 use crate::groups::summary::keys::{KeyChange, KeyEffect};
 use crate::groups::summary::{Effect, SegmentSummary, Suffix, builder};
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
+use crate::groups::types::error::{Error, Result};
+use crate::groups::types::position::Position;
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::{BlockTimes, ShrunkFile, TOMBSTONE};
@@ -106,7 +107,13 @@ pub(super) fn shrink_segment(
         check_effects(&original, &shrunk, &live.indexes)?;
         Ok::<_, Error>(Some(shrunk.encode()))
     };
-    if !wal.shrink(segment.id, write, |summary| update_lsns(store, &original.positions, summary))? {
+    let shrink = || wal.shrink(segment.id, write, |summary| update_lsns(store, &original.positions, summary));
+    let mut is_shrunk = shrink();
+    if is_shrunk.as_ref().is_err_and(Error::is_full) {
+        // The original returns more than the loan, so the file need not leave a share.
+        is_shrunk = store.admission().with_loan(Purpose::Final, live_bytes, shrink)?.unwrap_or(is_shrunk);
+    }
+    if !is_shrunk? {
         return Ok(None);
     }
     let bytes_written = wal.segments().iter().find(|s| s.id == segment.id).map_or(0, |s| s.file_bytes);

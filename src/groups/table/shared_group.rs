@@ -14,17 +14,17 @@ use super::keys::KeyTable;
 use super::tombstones::Tombstones;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
 use crate::groups::codec::{Kind, StateKind};
-use crate::groups::entry_waiters::EntryWaiters;
-use crate::groups::error::{Error, Missing, Result};
-use crate::groups::field::Field;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::index::terms::Terms;
 use crate::groups::index::{Adjacent, Positions, SegmentPositions, Slice, Written};
-use crate::groups::position::Position;
-use crate::groups::state::{Root, Start, State};
-use crate::groups::stream_tag::end_offset;
 use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
+use crate::groups::table::entry_waiters::EntryWaiters;
+use crate::groups::types::error::{Error, Missing, Result};
+use crate::groups::types::field::Field;
+use crate::groups::types::position::Position;
+use crate::groups::types::state::{Root, Start, State};
+use crate::groups::types::stream_tag::end_offset;
 use crate::util::mutant::mutant;
 use crate::util::prefetch::{LINE, prefetch};
 use crate::{Lsn, RecordHead};
@@ -87,13 +87,8 @@ impl SharedGroup {
     pub(in crate::groups) fn lowest_lsn(&self) -> Option<Lsn> {
         let contents = self.contents.read();
         let state = contents.record.map(|record| record.lsn);
-        let mut lowest = state.into_iter().chain(contents.positions.lowest()).min();
-        let has_keys = contents.keys.size() > 0;
-        drop(contents);
-        if mutant!(has_keys, KeyReleased => false) {
-            self.for_each_key(|_, record| lowest = lowest.into_iter().chain([record.lsn]).min());
-        }
-        lowest
+        let keys = mutant!(contents.keys.totals().map(|(lsn, _)| lsn).min(), KeyReleased => None);
+        state.into_iter().chain(contents.positions.lowest()).chain(keys).min()
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft::Config;
 use seawall::Options;
-use seawall::groups::{Error, GroupLog, GroupOptions, Position};
+use seawall::groups::{Error, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftOptions, ReadyLoop, Work};
@@ -67,6 +67,43 @@ fn seventy_compactions_need_no_purge_between_them() {
         log.purge().unwrap();
         log.group(0).unwrap().append(&entries).unwrap().1.wait().unwrap();
     }
+}
+
+#[test]
+fn a_queue_can_be_removed_after_its_commits_were_refused() {
+    let log = full_queue(Options::new().segment_size(256 << 10), 1500 << 10, &vec![vec![7; 40]; 100]);
+    assert!((0..200).any(|index| compact(&log, index).is_err()));
+    log.remove_group(0).unwrap();
+    assert!(log.purge().unwrap().segments_freed > 0);
+    log.create_group(1, None).unwrap().append(&["there is space again"]).unwrap().1.wait().unwrap();
+}
+
+/// Two thirds of each segment stay live, so only the reserve's need makes a purge relocate them.
+#[test]
+fn a_purge_relocates_live_segments_to_refill_the_reserve() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(6 << 20));
+    let wal = Options::new().segment_size(256 << 10).threads(false);
+    let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
+    let queues: Vec<_> = (0..3).map(|group| log.create_group(group, None).unwrap()).collect();
+    // These raise the floor above the cost of relocating a segment.
+    let mut batch = log.batch();
+    (3..2000).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+    log.commit(batch).unwrap();
+    for queue in queues.iter().cycle() {
+        let Ok((_, ticket)) = queue.append(&[[7; 1000]; 19]) else { break };
+        ticket.wait().unwrap();
+    }
+    log.remove_group(2).unwrap();
+    let mut refusals = 0;
+    for index in 0..200 {
+        if compact(&log, index).is_err() {
+            refusals += 1;
+            log.purge().unwrap();
+            compact(&log, index).unwrap();
+        }
+    }
+    assert!(refusals > 0);
 }
 
 #[test]
