@@ -32,7 +32,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for group in chosen(args, &surveys) {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
-    restored_voters::check(args, &decisions)?;
+    restored_voters::check(args, &surveys, &decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {
         say!("{:#}", print::document(args, &decisions, &done));

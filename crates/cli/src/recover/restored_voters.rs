@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use seawall::raft::lost_quorum::Survey;
+
 use super::args::Args;
 use super::choose_replica::{Decision, Outcome};
 use super::replica_origins::{Origin, Origins};
 use crate::failure::Failure;
 use crate::repair::log_and_undo_dirs::open;
 
-pub(super) fn check(args: &Args, decisions: &[Decision<'_>]) -> Result<(), Failure> {
+pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>]) -> Result<(), Failure> {
     // A sole voter needs no vote, and is what the refusal advises.
     if !args.restored || args.voters.len() == 1 {
         return Ok(());
@@ -20,7 +22,9 @@ pub(super) fn check(args: &Args, decisions: &[Decision<'_>]) -> Result<(), Failu
     }
     for Decision { group, replicas, outcome, .. } in decisions {
         let Outcome::Recover { recovery, .. } = outcome else { continue };
-        let mut origins = BTreeMap::new();
+        // A directory that lacks the group starts an empty replica, which votes for nobody.
+        let mut origins: BTreeMap<u64, Origin> =
+            surveys.iter().filter_map(Survey::node).map(|node| (node, Origin::Unregistered)).collect();
         for found in replicas {
             if let (Some(node), Some(of_dir)) = (found.replica.node, origins_by_dir.get(found.dir)) {
                 origins.insert(node, of_dir.of(*group));

@@ -389,3 +389,12 @@ fn a_restore_is_refused_unless_a_majority_can_elect_the_recovered_replica() {
     std::fs::write(dirs[1].path().join("replica/truncated"), "").unwrap();
     assert!(text(&recover("1,2,3")).contains("nodes [2, 3] would not elect node 1"));
 }
+
+#[test]
+fn a_restore_is_refused_if_the_other_backups_lack_the_group() {
+    let dirs = [(1, 7), (2, 8), (3, 8)].map(|(id, group)| node(id, &[(group, &[1, 2, 3])], 20, 2));
+    let paths = dirs.each_ref().map(at);
+    let flags = ["--group", "7", "--restored", "--voters", "1,2,3"];
+    let output = seawall(&[&["recover", &paths[0], &paths[1], &paths[2]], &flags[..]].concat());
+    assert!(text(&output).contains("nodes [2, 3] would not elect node 1"), "{}", text(&output));
+}

@@ -60,10 +60,11 @@ impl Suspect {
         let context = host.context();
         let storage = host.log(group).ok()?.group(group)?;
         let record = context.incarnations.record(group);
-        // A sole voter gets that record even if it has acknowledged commands of its own, in terms
-        // that may not show it.
-        let is_disowned =
-            record.is_some_and(|record| record.is_removed) && storage.conf_state().voters != [context.id];
+        // A sole voter may have acknowledged commands of its own, in terms that do not show it.
+        if storage.conf_state().voters == [context.id] {
+            return None;
+        }
+        let is_disowned = record.is_some_and(|record| record.is_removed);
         let has_failed = match host.running(group).and_then(|handle| handle.view()) {
             Ok(view) if !is_disowned && view.members().any(|member| member == context.id) => return None,
             Ok(_) => false,

@@ -23,6 +23,7 @@ mod partitions;
 mod placement;
 mod quiescence;
 mod rebuild;
+mod recovery_mistakes;
 mod restores;
 mod settings;
 mod shortages;

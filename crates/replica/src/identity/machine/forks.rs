@@ -32,7 +32,10 @@ impl Identity {
         }
         // A restored host without `require_init` campaigns although no operator has chosen it. It
         // must then skip to another fork than that of its last entry, which a recovered one has.
-        let is_recovered = fork_of(log.last_term) > 0 && fork_of(log.last_term) == fork_of(log.term);
+        // A recovered candidate may also have adopted a term that another host has skipped to.
+        let its_fork = fork_of(log.last_term);
+        let is_of_later_fork = step.raft.fork_term.is_some_and(|own| its_fork > fork_of(own));
+        let is_recovered = is_of_later_fork || (its_fork > 0 && its_fork == fork_of(log.term));
         let is_unrecovered = sender.stamp.to == Addressee::Restored && !is_recovered;
         (is_unrecovered && self.credentials.needs_recovery()) || self.has_outgrown(log, step)
     }
