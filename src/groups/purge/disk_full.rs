@@ -35,15 +35,6 @@ fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
     reserve.level_for(store.admission().contents(), block).min(reserve.target)
 }
 
-/// Whether the disk is full, and the reserve may refuse a batch that frees space.
-pub(super) fn is_reserve_low(store: &Store) -> bool {
-    if !store.wal.is_disk_full() {
-        return false;
-    }
-    let reserve = store.admission().state();
-    reserve.level < wanted_level(store, reserve)
-}
-
 /// Frees the segments below `end` that are worth it. `release` frees those without a live record.
 /// `limit` is the budget of the whole relocation, which only a refill of the reserve may exceed.
 pub(super) fn free_with_reserve(

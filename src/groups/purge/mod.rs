@@ -69,7 +69,7 @@ use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::util::yielding::yielding;
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};
-use disk_full::{free_with_reserve, frees_enough, is_reserve_low};
+use disk_full::{free_with_reserve, frees_enough};
 use disk_usage::DiskUsage;
 use relocate::{Policy, Relocation, earlier_times};
 use shrink::{ShrinkPass, held_bytes, shrink_segments, small_amount};
@@ -242,7 +242,7 @@ fn free_segments(store: &Store, relocation: &mut Relocation<'_>, report: &mut Pu
         }
         let has_failed = is_full(relocate_and_release(store, &account, budget, relocation, report))?;
         report.no_room = has_failed || no_room;
-        if !has_failed && !is_reserve_low(store) {
+        if !has_failed && !wal.is_disk_full() {
             return Ok(());
         }
         let mut release = || release(store).map(|to| report.released_to = to);

@@ -249,11 +249,16 @@ impl Reserve {
     }
 
     /// How many of these segments a purge can free at once, without the space of any of them.
+    ///
+    /// A step's piece may remain the newest segment, which appends can neither use nor free. So
+    /// segments share a step only as long as that piece is smaller than a segment.
     pub(in crate::groups) fn step(&self, segments: &[Segment]) -> usize {
         let mut live = 0;
         let fits = |segment: &&Segment| {
+            let is_first = live == 0;
             live += segment.live;
-            relocation_level(live) <= self.level
+            let is_small = is_first || segment.live == 0 || live <= self.segment / 2;
+            is_small && relocation_level(live) <= self.level
         };
         segments.iter().take_while(fits).count()
     }

@@ -106,7 +106,8 @@ fn settle_node(node: &mut Node) -> Result<(), Refused> {
     }
 }
 
-/// The groups of one log. A driver is started when its group is used, and again after it has failed.
+/// The groups of one log. A driver is started when its group is used, and again after it has
+/// failed.
 pub struct Members {
     loops: HashMap<u64, Loop>,
     nodes: HashMap<u64, Node>,
@@ -206,7 +207,8 @@ impl Members {
         Ok(())
     }
 
-    /// Saves the snapshots together. Each loop then compacts in its own turn, and reports no refusal.
+    /// Saves the snapshots together. Each loop then compacts in its own turn, and reports no
+    /// refusal.
     fn save_in_batch(&mut self, dropped: &[Range<u64>]) {
         let changed = || dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty());
         let mut batch = CheckpointBatch::new();

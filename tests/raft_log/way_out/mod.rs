@@ -1,5 +1,5 @@
-//! A full disk always has a way out. `seawall_test_support::way_out` has the search, which the tests
-//! of `seawall-openraft` run too.
+//! A full disk always has a way out. `seawall_test_support::way_out` has the search, which the
+//! tests of `seawall-openraft` run too.
 
 mod drivers;
 mod groups;
@@ -55,8 +55,9 @@ impl way_out::Layer for Layer {
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    // In the first of these, restarts come between the last checkpoints of two groups. In the second,
-    // a large reserve is whole when its first piece is cut.
-    let refusals: u64 = seeds((0..18).chain([100_717, 101_283])).map(|seed| run_seed(&LAYERS, seed)).sum();
+    // In the first of the last three, restarts come between the last checkpoints of two groups. The
+    // others could end with a piece that is much larger than a segment.
+    let refusals: u64 =
+        seeds((0..18).chain([100_717, 101_283, 103_362])).map(|seed| run_seed(&LAYERS, seed)).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }

@@ -96,14 +96,14 @@ fn a_purge_relocates_live_segments_to_refill_the_reserve() {
     }
     log.remove_group(2).unwrap();
     let mut refusals = 0;
-    for index in 0..200 {
-        if compact(&log, index).is_err() {
+    for index in 0..500 {
+        if refusals < 3 && compact(&log, index).is_err() {
             refusals += 1;
             log.purge().unwrap();
             compact(&log, index).unwrap();
         }
     }
-    assert!(refusals > 0);
+    assert!(refusals > 1, "{refusals}");
 }
 
 #[test]

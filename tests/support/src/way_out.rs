@@ -5,8 +5,8 @@
 //! with all that it has dropped since. The search checks that
 //!
 //! * the commit that drops the rest is accepted after at most one purge, and the space returns;
-//! * a commit that is refused after a purge is refused after another, and its error names the groups
-//!   that hold the oldest segment;
+//! * a commit that is refused after a purge is refused after another, and its error names the
+//!   groups that hold the oldest segment;
 //! * the log opens at every point, with exactly the data that was acknowledged.
 
 use std::fmt::Debug;
@@ -405,7 +405,12 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     run.purge_with_crashes();
     // The neighbour returns what it took, and the log has no more space than at the start.
     run.set_space(space);
-    let appended = run.append(0);
+    let mut appended = run.append(0);
+    if appended.is_err() {
+        // The last purge may not have known that the disk is still full.
+        run.application.purge();
+        appended = run.append(0);
+    }
     let size_of = |name: String| (run.disk.contents(&name).map(|contents| contents.len()), name);
     let files = || run.disk.files().into_iter().map(size_of).collect::<Vec<_>>();
     assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {:?}", run.case, files());
