@@ -275,8 +275,9 @@ fn costliest_commit(groups: u64) -> u64 {
 #[test]
 fn no_commit_on_a_full_disk_visits_every_group() {
     let _alone = ALONE.lock();
-    // A list of the further groups would take 72 kB more.
-    assert!(costliest_commit(10_000) < costliest_commit(1000) + 36_000);
+    // The costliest commit writes the footer of a piece, with 180 kB. A table of all groups alone
+    // would take twice the limit.
+    assert!(costliest_commit(10_000) < 300_000);
 }
 
 #[test]

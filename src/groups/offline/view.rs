@@ -2,8 +2,8 @@
 //!
 //! The groups of a [`LogView`] are replayed segment by segment as at open, but from the records
 //! themselves, so no footer is needed or trusted. Liveness is defined as in
-//! [`GroupLog::space`](crate::groups::GroupLog::space): the newest record of each entry and key, and one
-//! State record per group.
+//! [`GroupLog::space`](crate::groups::GroupLog::space): the newest record of each entry and key,
+//! and one State record per group.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;

@@ -40,9 +40,9 @@ impl LargestGroups {
         LargestGroups { most, exported: BTreeSet::new() }
     }
 
-    /// Sets the gauges from the result of [`GroupLog::space`](crate::groups::GroupLog::space) or its
-    /// equivalent in a higher layer. `name` maps a group id to its label value, such as a stream
-    /// name.
+    /// Sets the gauges from the result of [`GroupLog::space`](crate::groups::GroupLog::space) or
+    /// its equivalent in a higher layer. `name` maps a group id to its label value, such as a
+    /// stream name.
     #[allow(clippy::cast_precision_loss)] // the facade's gauges are of f64
     pub fn export(&mut self, space: &Space, name: impl Fn(u64) -> String) {
         let (largest, others) = space.groups.split_at(self.most.min(space.groups.len()));

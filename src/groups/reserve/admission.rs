@@ -86,7 +86,8 @@ impl<'a> Admission<'a> {
         let reserve = self.state().without(claim.earlier);
         let contents = self.contents();
         let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
-        // Unless the disk is known to be full, the batch tries ordinary space before the costly part.
+        // Unless the disk is known to be full, the batch tries ordinary space before the costly
+        // part.
         if let Some(staged) = staged
             && self.wal.is_disk_full()
         {
@@ -166,8 +167,9 @@ impl<'a> Admission<'a> {
         Reserve { level: space.file, target, in_piece: space.in_segment, segment, log_len }
     }
 
-    /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's spare
-    /// files, or from the reserve if the rule admits the file. Returns `None` if there is none.
+    /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's
+    /// spare files, or from the reserve if the rule admits the file. Returns `None` if there is
+    /// none.
     ///
     /// `write` must not submit a batch or wait for one.
     pub(in crate::groups) fn with_loan<T>(
@@ -196,8 +198,8 @@ impl<'a> Admission<'a> {
         let mut written = write();
         if written.as_ref().is_err_and(LogError::is_full) {
             // A large file would take the share of many groups.
-            let purpose = if is_small { purpose } else { Purpose::Repeats };
-            let purpose = mutant!(purpose, LoansSpendShare => Purpose::Final);
+            let purpose =
+                if is_small { mutant!(purpose, LoansSpendShare => Purpose::Final) } else { Purpose::Repeats };
             written = self.with_loan(purpose, block_of(HEADER + data_len as u64), write)?.unwrap_or(written);
         }
         match written {

@@ -17,7 +17,7 @@ pub(crate) enum ReserveUse {
     Never,
     /// Only if the batch drops entries, keys or groups.
     IfFreeing,
-    /// Also if it only stores small values that let the application drop data.
+    /// The same, or if it only stores small values that let the application drop data.
     Bookkeeping(Purpose),
     /// The batch appends a snapshot, which lets the application drop data.
     Snapshot(Purpose),

@@ -33,8 +33,8 @@ use crate::{Placement, SubmitOptions, Ticket, Wait};
 ///
 /// Each call is validated against the group's current state plus the batch's earlier operations. A
 /// call that returns an error stages nothing, and the batch stays usable. Nothing is visible before
-/// [`GroupLog::submit`](crate::groups::GroupLog::submit) or [`GroupLog::commit`](crate::groups::GroupLog::commit);
-/// a dropped batch has no effect.
+/// [`GroupLog::submit`](crate::groups::GroupLog::submit) or
+/// [`GroupLog::commit`](crate::groups::GroupLog::commit); a dropped batch has no effect.
 ///
 /// Batches may be built concurrently. If two write to the same conflict set of a group (see
 /// [`Field`]), the one submitted second fails with [`Error::BatchConflict`].

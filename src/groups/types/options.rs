@@ -87,19 +87,19 @@ impl GroupOptions {
         &self.wal
     }
 
-    /// The maximum number of bytes that one [`GroupLog::purge`](crate::groups::GroupLog::purge) relocates
-    /// (default 8 MiB). To keep disk usage bounded, the limit rises to four times the bytes
-    /// appended since the previous call if that is larger. 0 disables relocation: a lagging group
-    /// then pins segments, and is reported. On a full disk, a purge exceeds any other limit if the
-    /// log could otherwise take no more commits that free space.
+    /// The maximum number of bytes that one [`GroupLog::purge`](crate::groups::GroupLog::purge)
+    /// relocates (default 8 MiB). To keep disk usage bounded, the limit rises to four times the
+    /// bytes appended since the previous call if that is larger. 0 disables relocation: a lagging
+    /// group then pins segments, and is reported. On a full disk, a purge exceeds any other limit
+    /// if the log could otherwise take no more commits that free space.
     #[must_use]
     pub fn max_relocated_size(mut self, bytes: u64) -> Self {
         self.purge.relocate = bytes;
         self
     }
 
-    /// [`GroupLog::purge`](crate::groups::GroupLog::purge) reports groups with more live bytes than this.
-    /// By default there is no limit.
+    /// [`GroupLog::purge`](crate::groups::GroupLog::purge) reports groups with more live bytes than
+    /// this. By default there is no limit.
     #[must_use]
     pub fn group_limit(mut self, bytes: u64) -> Self {
         self.purge.group = bytes;
@@ -108,10 +108,10 @@ impl GroupOptions {
 
     /// Starts a thread that purges each time `bytes` have been appended, and half a second after
     /// entries are purged or groups removed. The segment size is a good value; a larger one raises
-    /// disk usage by the difference. By default only [`GroupLog::purge`](crate::groups::GroupLog::purge)
-    /// frees segments. Errors are available from
-    /// [`GroupLog::background_purge_error`](crate::groups::GroupLog::background_purge_error). The option
-    /// has no effect on a log that runs without threads.
+    /// disk usage by the difference. By default only
+    /// [`GroupLog::purge`](crate::groups::GroupLog::purge) frees segments. Errors are available
+    /// from [`GroupLog::background_purge_error`](crate::groups::GroupLog::background_purge_error).
+    /// The option has no effect on a log that runs without threads.
     #[must_use]
     pub fn purge_in_background(mut self, bytes: u64) -> Self {
         self.purge.every = Some(bytes);

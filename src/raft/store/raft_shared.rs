@@ -225,8 +225,8 @@ impl RaftShared {
         self.wal().refill_reserve_if_full();
     }
 
-    /// Calls `write`, which writes the file of the group's snapshot at `index`. On a full disk, calls
-    /// it again with a loan from the reserve.
+    /// Calls `write`, which writes the file of the group's snapshot at `index`. On a full disk,
+    /// calls it again with a loan from the reserve.
     pub(super) fn write_snapshot_file(
         &self,
         group: &Group,

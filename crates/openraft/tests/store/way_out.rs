@@ -1,5 +1,5 @@
-//! A full disk always has a way out: the search of `seawall_test_support::way_out` on the log store,
-//! and one case that openraft itself drives.
+//! A full disk always has a way out: the search of `seawall_test_support::way_out` on the log
+//! store, and one case that openraft itself drives.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
