@@ -105,7 +105,7 @@ impl Application for Stores {
         let wal = self.log.group_log().wal().clone();
         let segments = wal.segments().len();
         while wal.segments().len() < segments + 2 {
-            wal.append(&[0; 30_000]).unwrap();
+            wal.append([0; 30_000]).unwrap();
         }
     }
 
