@@ -1,5 +1,5 @@
-//! A full disk always has a way out: the search of `seawall_test_support::way_out` on the log store,
-//! and one case that openraft itself drives.
+//! A full disk always has a way out: the search of `seawall_test_support::way_out` on the log
+//! store, and one case that openraft itself drives.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -105,7 +105,7 @@ impl Application for Stores {
         let wal = self.log.group_log().wal().clone();
         let segments = wal.segments().len();
         while wal.segments().len() < segments + 2 {
-            wal.append(&[0; 30_000]).unwrap();
+            wal.append([0; 30_000]).unwrap();
         }
     }
 
