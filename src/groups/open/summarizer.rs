@@ -63,8 +63,10 @@ impl Summarizer for GroupSummarizer {
         self.groups.recent.forget(segment);
     }
 
-    fn reserve_headroom(&self, log_len: u64) -> u64 {
-        contents_of(&self.groups).headroom(log_len)
+    fn reserve_headroom(&self, log_len: Option<u64>) -> u64 {
+        let mut contents = contents_of(&self.groups);
+        contents.are_of_raft &= log_len.is_some();
+        contents.headroom(log_len.unwrap_or(0))
     }
 
     fn replaceable(&self) -> Option<fn(Label) -> bool> {

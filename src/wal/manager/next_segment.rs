@@ -276,7 +276,9 @@ impl SegmentManager {
     pub(super) fn replenish_reserve(&self, next_start: Lsn, next_capacity: u64) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.largest_capacity(next_capacity);
-        let log_len = self.log_len(next_start) + next_capacity;
+        // Otherwise the space for freeing a long log could keep a small disk from holding any log.
+        let is_short = self.preallocator.was_disk_full() && self.log_len(next_start) <= 2 * largest;
+        let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
         let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom(log_len));
         let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.

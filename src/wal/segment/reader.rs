@@ -48,8 +48,9 @@ pub trait Summarizer: Send + Sync + 'static {
 
     /// The bytes by which the reserve (the disk space set aside for a full disk) should exceed its
     /// basic size, so that the higher layer can free a segment on a full disk. Called whenever a
-    /// segment is created, with the length that the log will have at that segment's end.
-    fn reserve_headroom(&self, log_len: u64) -> u64 {
+    /// segment is created, with the length that the log will have at that segment's end, or
+    /// `None` if the disk is full although the log has only its first segments.
+    fn reserve_headroom(&self, log_len: Option<u64>) -> u64 {
         let _ = log_len;
         0
     }

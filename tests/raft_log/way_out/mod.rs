@@ -4,6 +4,7 @@
 mod drivers;
 mod groups;
 mod loans;
+mod many_groups;
 mod recipes;
 
 use std::sync::Arc;

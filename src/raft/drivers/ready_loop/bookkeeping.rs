@@ -90,6 +90,8 @@ pub(super) struct Positions {
     pub(super) commit: u64,
     pub(super) durably_applied: Position,
     pub(super) compact_to: u64,
+    /// The checkpoint that `compact_to` completes, if its snapshot may have used the reserve.
+    pub(super) checkpoint: u64,
 }
 
 impl Positions {
@@ -117,7 +119,7 @@ impl Positions {
         let group = storage.id();
         self.stage_commit(batch, storage)?;
         let Position { index, term } = self.durably_applied;
-        let mut reached = self.commit.max(self.compact_to);
+        let mut reached = self.commit.max(self.compact_to).max(self.checkpoint);
         if storage.durably_applied().is_some_and(|(stored, _)| stored < index) {
             batch.set_durably_applied(group, index, term)?;
             reached = reached.max(index);

@@ -174,7 +174,7 @@ impl ReadyLoop {
         }
         self.requests.measure_snapshot_file(&storage);
         let compact_to = self.plan_compaction(raw, index, keep);
-        self.writer.record_checkpoint(is_database.then_some(at), compact_to)?;
+        self.writer.record_checkpoint(is_database.then_some(at), 0, compact_to)?;
         self.requests.note_checkpoint(index);
         Ok(())
     }
@@ -247,7 +247,7 @@ impl ReadyLoop {
         let Some(compaction) = newly_saved.or(released) else { return Ok(()) };
         self.requests.note_checkpoint(compaction.index);
         let compact_to = self.compaction_point(raw, compaction);
-        match self.writer.record_checkpoint(None, compact_to) {
+        match self.writer.record_checkpoint(None, compaction.index, compact_to) {
             // A refused compaction is no reason to stop: the next checkpoint includes it.
             Err(e) if e.is_full() => Ok(()),
             recorded => recorded,

@@ -352,13 +352,17 @@ impl ReadyWriter {
     pub(super) fn record_checkpoint(
         &mut self,
         durably_applied: Option<Position>,
+        checkpoint: u64,
         compact_to: u64,
     ) -> Result<()> {
         let before = self.positions;
         if let Some(at) = durably_applied.filter(|at| at.index > before.durably_applied.index) {
             self.positions.durably_applied = at;
         }
-        self.positions.compact_to = before.compact_to.max(compact_to);
+        if compact_to > before.compact_to {
+            self.positions.compact_to = compact_to;
+            self.positions.checkpoint = checkpoint;
+        }
         let may_block = !self.persists.is_async(self.storage.shared());
         self.write_bookkeeping(may_block).map(drop).inspect_err(|_| self.positions = before)
     }
