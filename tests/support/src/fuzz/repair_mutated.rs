@@ -49,7 +49,7 @@ pub fn run(input: &[u8]) {
     let mut plan = match diagnosis.and_then(|diagnosis| RepairPlan::of(diagnosis, rules)) {
         Ok(plan) => plan,
         Err(e) => {
-            let has_no_log = before.values().all(|bytes| bytes.iter().all(|byte| *byte == 0))
+            let has_no_log = !before.keys().any(|name| name.ends_with(".seg"))
                 && e.to_string().contains("this directory holds no log");
             assert!(has_no_log || is_beyond_repair(&e), "{done:?}: {e}");
             assert!(log_files(&disk) == before, "{done:?}: refused and changed");
