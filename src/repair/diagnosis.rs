@@ -100,8 +100,8 @@ pub struct Diagnosis {
 enum Origin {
     /// It is intact, and says that the log begins with this segment.
     Found { oldest: SegmentId },
-    /// It is rebuilt from the segments. If one is missing between the others, it was lost, or it was
-    /// released together with the files before it. The log then begins with `newest_chain`.
+    /// It is rebuilt from the segments. If one is missing between the others, it was lost, or it
+    /// was released together with the files before it. The log then begins with `newest_chain`.
     Rebuilt { newest_chain: Option<SegmentId> },
 }
 

@@ -170,8 +170,8 @@ impl Repairing<'_> {
         }
         sync_names(&**disk)?;
         for (name, patches) in overlay.patches() {
-            // A power failure can destroy the sector that is being written, with its intact records.
-            // So a patched copy replaces the file, unless there is no space for one.
+            // A power failure can destroy the sector that is being written, with its intact
+            // records. So a patched copy replaces the file, unless there is no space for one.
             let side = match self.dirs.standby() {
                 Some(standby) if names(&*standby)?.contains(name) => standby,
                 _ => self.dirs.at(Side::Primary),

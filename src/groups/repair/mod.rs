@@ -73,8 +73,8 @@ pub struct CopyPlan(Front);
 impl CopyPlan {
     /// Finds the unreadable entries of the log in `disk`, and looks for each in `source`: another
     /// member's directory, which may be in use or corrupt elsewhere, or a backup. Takes no lock.
-    /// Uses the owner and the codecs of `options`. The plan keeps the copies, so `source` may change
-    /// afterwards.
+    /// Uses the owner and the codecs of `options`. The plan keeps the copies, so `source` may
+    /// change afterwards.
     ///
     /// # Errors
     /// As [`DropPlan::of`] if the log does not open, or if `source` has no log.

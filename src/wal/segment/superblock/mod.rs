@@ -405,7 +405,7 @@ impl SuperblockFile {
         Self::create_as(FILE_NAME, &dirs.at(Side::Primary), content)
     }
 
-    /// Replaces both superblocks of a log that has lost one of them. Each records the other directory
+    /// Replaces both superblocks of a log that has lost one of them. Each records its counterpart
     /// from the start, so that a crash cannot leave a log that has forgotten its standby.
     pub(crate) fn create_in_both(pair: &Pair, mut content: Superblock) -> Result<()> {
         for side in Side::BOTH {
