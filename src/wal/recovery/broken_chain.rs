@@ -16,7 +16,7 @@ use crate::format::segment::{Predecessor, SegmentHeader, parse_file_name};
 use crate::format::superblock::{self, Superblock};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::segment::{Segment, last_block_end, search_from};
+use crate::wal::segment::{Landmark, Segment, last_block_end, search_from};
 
 /// A segment with a valid generation page (the first page of its file).
 #[derive(Clone, Debug)]
@@ -46,12 +46,22 @@ impl LooseFile {
 
     /// Whether the file has a header, a block or a footer. Otherwise it was only preallocated.
     pub(super) fn was_written(&self) -> Result<bool> {
-        let mut was_written = self.has_header;
-        if let Some(segment) = &self.segment {
-            search_from(&*segment.file, &segment.generation, segment.first_lsn(), |_| was_written = true)
-                .map_err(Error::at("read", &segment.path))?;
-        }
-        Ok(was_written)
+        Ok(self.has_header || self.proven()?.is_some())
+    }
+
+    /// The highest LSN that a block or a footer in the file proves durable; `None` if it has none.
+    pub(super) fn proven(&self) -> Result<Option<Lsn>> {
+        let Some(segment) = &self.segment else { return Ok(None) };
+        let mut proven = None;
+        search_from(&*segment.file, &segment.generation, segment.first_lsn(), |landmark| {
+            let durable = match landmark {
+                Landmark::Block(header) => header.durable,
+                Landmark::Footer(end) => end,
+            };
+            proven = proven.max(Some(durable));
+        })
+        .map_err(Error::at("read", &segment.path))?;
+        Ok(proven)
     }
 }
 

@@ -67,11 +67,11 @@ impl SalvagedChain {
     pub(crate) fn read(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<SalvagedChain> {
         let files = Unchained::read(disk, sb)?;
         let mut found: Vec<UnchainedSegment> = files.chain().into_iter().cloned().collect();
-        let mut ends_in_gap = lacks_newest_files(&files, &found, sb)?;
-        match found.last_mut() {
-            Some(newest) => ends_in_gap |= settle_end(newest, sb)?,
-            None => ends_in_gap |= sb.durable > Lsn::ZERO,
-        }
+        let lacks_blocks = match found.last_mut() {
+            Some(newest) => settle_end(newest, sb)?,
+            None => sb.durable > Lsn::ZERO,
+        };
+        let ends_in_gap = lacks_blocks || lacks_newest_files(&files, &found, sb)?;
         let mut segments = Vec::new();
         let mut earlier = None;
         for one in &found {
@@ -97,8 +97,10 @@ impl SalvagedChain {
 /// Whether a file that is no part of the chain may have held the log's last records.
 fn lacks_newest_files(files: &Unchained, chain: &[UnchainedSegment], sb: &Superblock) -> Result<bool> {
     let newest = chain.last().map(|newest| newest.segment.id());
+    let end = chain.last().map(|newest| newest.end);
     for file in files.loose.iter().filter(|file| file.id() > newest) {
-        if file.was_written()? {
+        // A crash can keep a first block and lose its header. That is only a torn tail.
+        if file.has_header || file.proven()? > end {
             return Ok(true);
         }
     }

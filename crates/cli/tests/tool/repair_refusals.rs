@@ -323,3 +323,20 @@ fn the_files_of_a_diverged_copy_replace_nothing_without_consent() {
         assert!(contents(dir.path()) == before, "{written}");
     }
 }
+
+#[test]
+fn a_torn_first_block_without_its_header_is_no_loss() {
+    let dir = member(1);
+    let superblock = std::fs::read(dir.path().join("superblock")).unwrap();
+    let log = open_as(1, dir.path());
+    append(&log, SHARED, 11, "torn");
+    let written = contents(dir.path());
+    log.close().unwrap();
+    drop(log);
+    written.iter().for_each(|(name, bytes)| std::fs::write(dir.path().join(name), bytes).unwrap());
+    std::fs::write(dir.path().join("superblock"), superblock).unwrap();
+    edit(&segments(dir.path()).pop().unwrap(), |bytes| bytes[4096..8192].fill(0));
+    corrupt(&dir, "alone 5.");
+    run(0, "repair", &dir, &["--yes", "--accept-loss"]);
+    assert_eq!(refused(&dir), [0; 0]);
+}
