@@ -158,14 +158,17 @@ impl Process {
         }
     }
 
-    /// The guide's remedy for a database that has applied entries of a corrupt last block.
+    /// The guide's remedy for a database that has applied entries of a corrupt last block, or of a
+    /// replica whose cancelled deletion has finished during the start. With `require_init`, that
+    /// start creates an empty replica.
     fn empty_database_if_ahead(&self, group: u64, error: &Error) {
         let Error::Storage(NodeError::Storage(StoreError::AppliedOutOfRange { index, highest, .. })) = error
         else {
             return;
         };
         let mut volume = self.boot.volume.lock();
-        if index > highest && volume.has_rotten_tail {
+        let is_deleted = *highest == 0 && volume.being_deleted.remove(&group);
+        if index > highest && (volume.has_rotten_tail || is_deleted) {
             volume.databases.remove(&group);
         }
     }
@@ -254,6 +257,7 @@ impl Process {
         volume.incarnations.insert(incarnation.group, incarnation.number);
         if !has_data {
             volume.databases.remove(&incarnation.group);
+            volume.being_deleted.remove(&incarnation.group);
         }
         // A clone runs beside its member, which keeps its own volume.
         if !matches!(self.boot.site, Site::Clone(_)) {
@@ -350,6 +354,7 @@ impl Process {
         if self.boot.has_groups_from_init() && is_empty && matches!(self.boot.site, Site::Host(_)) {
             stored.membership().start(self.id(), self.boot.volume.lock().id, false);
         }
+        self.boot.volume.lock().being_deleted.insert(group);
         let Err(e) = self.delete_group(service, group).await else {
             self.boot.volume.lock().impersonates.remove(&group);
             return true;

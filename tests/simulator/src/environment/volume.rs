@@ -46,6 +46,8 @@ pub struct Volume {
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
     /// The partitions that the application has deleted here, which do not return by themselves.
     pub deleted: BTreeSet<u64>,
+    /// The groups whose deletion the application has begun, and whose databases it still has.
+    pub being_deleted: BTreeSet<u64>,
     /// The outcome of the last call that drained or resumed the host; `None` if it is not known.
     pub is_drained: Option<bool>,
     pub has_bit_rot: bool,
@@ -69,6 +71,7 @@ impl Volume {
             impersonates: BTreeSet::new(),
             neglected_addresses: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            being_deleted: BTreeSet::new(),
             is_drained: Some(false),
             has_bit_rot: false,
             has_rotten_tail: false,
