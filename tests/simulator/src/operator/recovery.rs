@@ -68,14 +68,19 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
         note("ALL HOSTS ARE HEALTHY");
         heal(world, &all, random).await;
     }
+    recover_lost_groups(world, &all, random).await;
+}
+
+/// Waits until all groups serve. One without a quorum must say so, and gets a forced recovery.
+pub(super) async fn recover_lost_groups(world: &'static World, all: &BTreeSet<u64>, random: &mut Random) {
     for _ in 0..3 {
-        let lost = converge(world, &all, random).await;
+        let lost = converge(world, all, random).await;
         if lost.is_empty() {
             return;
         }
         for group in lost {
-            check_loss_is_reported(world, group, &all).await;
-            runbooks::force_recovery(world, group, &all).await;
+            check_loss_is_reported(world, group, all).await;
+            runbooks::force_recovery(world, group, all).await;
         }
     }
     fail(Property::ElectsLeader, "a group has no quorum after a forced recovery");
