@@ -1,6 +1,7 @@
 //! The events that connections and handles send to the driver of a group.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -29,6 +30,8 @@ struct Destination {
     slot: usize,
     /// The stamp of a frame to no replica in particular, for connections and handles.
     stamp: Mutex<Stamp>,
+    /// The last change of the registry that the replica has applied. It outlives a failed replica.
+    registry_index: AtomicU64,
 }
 
 pub(crate) struct Event {
@@ -164,7 +167,12 @@ pub(crate) struct Report {
 
 impl Route {
     pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
-        Route(Arc::new(Destination { driver, slot, stamp: Mutex::default() }))
+        Route(Arc::new(Destination {
+            driver,
+            slot,
+            stamp: Mutex::default(),
+            registry_index: AtomicU64::new(0),
+        }))
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
@@ -173,6 +181,14 @@ impl Route {
 
     pub(crate) fn set_stamp(&self, stamp: Stamp) {
         *self.0.stamp.lock() = stamp;
+    }
+
+    pub(crate) fn registry_index(&self) -> u64 {
+        self.0.registry_index.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_registry_index(&self, index: u64) {
+        self.0.registry_index.store(index, Ordering::Relaxed);
     }
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.

@@ -157,6 +157,7 @@ impl Member {
         let stamps = self.identity.stamps();
         self.update_inventory();
         self.route.set_stamp(stamps.unaddressed());
+        self.route.set_registry_index(self.identity.registry_index());
         self.outbox.set_stamps(stamps);
         self.update_bar();
     }

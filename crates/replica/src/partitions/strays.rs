@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::identity::{Containment, DisownedReplica, ReplicaRecord};
 use crate::reason::FailureReason;
 use crate::util::fork::last_term;
+use crate::wire::registration::Progress;
 use crate::wire::stamp::Addressee;
 
 /// Ticks between two rounds of questions.
@@ -100,11 +101,16 @@ impl Suspect {
     pub(super) fn ask(self, host: &RunningHost, round: usize) -> impl Future<Output = bool> + use<> {
         let network = host.network();
         let storage = host.log(self.group).ok().and_then(|log| log.group(self.group));
-        let of_last_run = network.route(self.group).and_then(|route| route.stamp().cluster_id);
+        let last_run = network.route(self.group);
+        let of_last_run = last_run.as_ref().and_then(|route| route.stamp().cluster_id);
         let cluster_id = of_last_run.or(self.record.and_then(|record| record.cluster_id));
         let replica = DisownedReplica {
             is_empty: self.last_index == 0,
             fork_term: storage.as_ref().and_then(last_term),
+            progress: Progress {
+                committed: storage.as_ref().map_or(0, |storage| storage.hard_state().commit),
+                registry: last_run.map_or(0, |route| route.registry_index()),
+            },
             has_cluster_id: cluster_id.is_some(),
         };
         let conf = storage.map(|storage| storage.conf_state()).unwrap_or_default();

@@ -346,6 +346,7 @@ mod tests {
     use crate::wire::host_report::Availability;
     use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
     use crate::wire::registration::Announcement;
+    use crate::wire::registration::Progress;
     use crate::wire::registry::HistoryId;
     use crate::wire::stamp::{Addressee, ReplicaId};
 
@@ -435,9 +436,13 @@ mod tests {
         [
             frame(InitMessage::Request { number: 8, request }),
             frame(InitMessage::Answer { number: 8, answer: InitAnswer::Exists(known) }),
-            disowning(ForkEvidence::Term(0)),
-            disowning(ForkEvidence::Term((2 << 32) + 7)),
+            disowning(evidence_of(0)),
+            disowning(evidence_of((2 << 32) + 7)),
         ]
+    }
+
+    fn evidence_of(term: u64) -> ForkEvidence {
+        ForkEvidence::Term { term, progress: Progress { committed: 12, registry: 5 } }
     }
 
     fn disowning(evidence: ForkEvidence) -> Frame {
@@ -455,9 +460,9 @@ mod tests {
             [(Protocol::V3, ForkEvidence::None), (Protocol::V5, ForkEvidence::Count(2))]
         {
             let mut bytes = Vec::new();
-            disowning(ForkEvidence::Term(term)).encode(protocol, &mut bytes).unwrap();
-            assert_eq!(Frame::decode(protocol, &bytes[4..]).unwrap(), disowning(ForkEvidence::Term(term)));
-            assert_eq!(Frame::decode(protocol, &bytes[4..bytes.len() - 8]).unwrap(), disowning(earlier));
+            disowning(evidence_of(term)).encode(protocol, &mut bytes).unwrap();
+            assert_eq!(Frame::decode(protocol, &bytes[4..]).unwrap(), disowning(evidence_of(term)));
+            assert_eq!(Frame::decode(protocol, &bytes[4..bytes.len() - 24]).unwrap(), disowning(earlier));
         }
     }
 

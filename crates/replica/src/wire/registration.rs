@@ -15,20 +15,29 @@ pub(crate) struct Announcement {
     pub(crate) restored_index: Option<u64>,
 }
 
-/// The fork of the group that disowns a member.
+/// How far a replica has come in its group's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// An index up to which the replica has the committed entries.
+    pub(crate) committed: u64,
+    /// The index of the last change of the registry that it has applied, or 0.
+    pub(crate) registry: u64,
+}
+
+/// The history of the group that disowns a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForkEvidence {
     /// The sender is of an earlier release, or cannot read its last entry.
     None,
     /// The [`fork_of`] the sender's last entry, which an earlier release sends in protocol 5.
     Count(u64),
-    /// The sender's [`fork_term`](crate::util::fork::fork_term).
-    Term(u64),
+    /// The sender's [`fork_term`](crate::util::fork::fork_term), and its progress in that fork.
+    Term { term: u64, progress: Progress },
 }
 
 impl ForkEvidence {
-    /// The term comes last, where earlier releases ignore it. Hosts without `require_init` need it
-    /// too, and never negotiate more than protocol 4.
+    /// The term and the progress come last, where earlier releases ignore them. Hosts without
+    /// `require_init` need them too, and never negotiate more than protocol 4.
     fn encode(self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
             ForkEvidence::None => to.push(3),
@@ -36,18 +45,25 @@ impl ForkEvidence {
                 to.push(7);
                 put_u64(to, forks);
             }
-            ForkEvidence::Term(term) => {
+            ForkEvidence::Term { term, progress } => {
                 let has_count = fork_of(term) > 0 && protocol.includes(Protocol::V5);
                 let head = if has_count { ForkEvidence::Count(fork_of(term)) } else { ForkEvidence::None };
                 head.encode(protocol, to);
                 put_u64(to, term);
+                put_u64(to, progress.committed);
+                put_u64(to, progress.registry);
             }
         }
     }
 
-    /// Reads the term that may follow this evidence.
+    /// Reads the term and the progress that may follow this evidence.
     fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
-        from.u64().map_or(self, ForkEvidence::Term)
+        match [from.u64(), from.u64(), from.u64()] {
+            [Some(term), Some(committed), Some(registry)] => {
+                ForkEvidence::Term { term, progress: Progress { committed, registry } }
+            }
+            _ => self,
+        }
     }
 }
 

@@ -215,6 +215,25 @@ async fn is_deleted(cluster: &Cluster, id: u64, disk: &SimDisk) -> bool {
     host.log().unwrap().group(GROUP).is_none()
 }
 
+/// The image is of a running host, so no peer has met a later start of its member.
+#[tokio::test(start_paused = true)]
+async fn an_only_copy_is_kept_beside_an_image_from_before_its_member_was_added() {
+    for commands_on_image in [0, 50] {
+        let mut cluster = founded(1).await;
+        cluster.settle().await;
+        let image = cluster.servers[&1].disk.crash(CrashStyle::KeepAll);
+        grow(&mut cluster, 3).await;
+        once(cluster.replica(2).clone(), 2).await.unwrap();
+        let [_, only_copy, _] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+
+        cluster.start(1, image, How::Open).await;
+        for command in 0..commands_on_image {
+            once(cluster.replica(1).clone(), 100 + command).await.unwrap();
+        }
+        assert!(!is_deleted(&cluster, 2, &only_copy).await, "{commands_on_image}");
+    }
+}
+
 /// The first group has no cluster id, because its third founder has never started.
 #[tokio::test(start_paused = true)]
 async fn an_only_copy_is_kept_beside_a_group_that_was_created_again() {

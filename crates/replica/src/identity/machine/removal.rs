@@ -10,7 +10,7 @@ use crate::identity::containment::{Containment, DisownedReplica};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
 use crate::util::mutant::mutant;
-use crate::wire::registration::{ForkEvidence, Registration};
+use crate::wire::registration::{ForkEvidence, Progress, Registration};
 use crate::wire::stamp::{Addressee, FrameSender};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -107,6 +107,7 @@ impl Identity {
         let replica = DisownedReplica {
             is_empty: step.is_log_empty(),
             fork_term: step.raft.fork_term,
+            progress: self.progress(step),
             has_cluster_id: self.stamp().cluster_id.is_some(),
         };
         let containment = mutant!(replica.containment(evidence), AnyRemoval => Containment::Proven);
@@ -121,6 +122,9 @@ impl Identity {
         if self.leads(step) || (!self.is_peer(host) && self.has_leader_besides(host, step)) {
             return;
         }
+        if containment == Containment::Outdated {
+            return;
+        }
         // Programs with neither `Partitions` nor the option rely on `Error::Removed`.
         if containment == Containment::Refuted && (needs_proof || self.credentials.requires_init) {
             return self.stop_as_left_behind(host, step);
@@ -131,6 +135,10 @@ impl Identity {
         }
         self.set_removed(!self.removal.is_unconfirmed, step);
         step.push(Action::EndAsRemoved);
+    }
+
+    fn progress(&self, step: &StepContext<'_>) -> Progress {
+        Progress { committed: step.raft.applied, registry: self.registry_index() }
     }
 
     /// Fails a replica that may have the only copy of commands which a recovery has discarded.
@@ -172,7 +180,10 @@ impl Identity {
         // asker that knows this very replica shares its history.
         let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
         if is_credible && !self.is_peer(asker.member) {
-            let evidence = step.raft.fork_term.map_or(ForkEvidence::None, ForkEvidence::Term);
+            let evidence = match step.raft.fork_term {
+                Some(term) => ForkEvidence::Term { term, progress: self.progress(step) },
+                None => ForkEvidence::None,
+            };
             step.push(Action::Answer { to: asker, message: Registration::NotAMember(evidence) });
         }
     }
