@@ -28,9 +28,9 @@
 //!
 //! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
 //! consumer must store its position. A driver of one group cannot drop everything in one commit
-//! either. Each group needs such writes only once, because a full disk takes no new entries. All
-//! other writes leave a *share* above the floor for them ([`Purpose`]). A snapshot's file is such a
-//! write too, and gets its space as a loan ([`Reserve::lends`]).
+//! either. A full disk takes no new entries, so each group needs such writes only at its ends
+//! ([`Purpose::of_step`]). All other writes leave a *share* above the floor for them. A snapshot's
+//! file is such a write too, and gets its space as a loan ([`Reserve::lends`]).
 //!
 //! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
 //! small for the groups and keys of the newest segments. A write is then admitted if it does not
@@ -157,10 +157,14 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    /// The purpose of a write that raises a position, such as a snapshot's index, to `reached`. A
-    /// full disk keeps the `end` from moving, so a position gets there only once.
-    pub(crate) fn of_step(reached: u64, end: u64) -> Purpose {
-        if reached >= end { Purpose::Final } else { Purpose::Repeats }
+    /// The purpose of a write that raises a position of a Raft group, such as its snapshot's index,
+    /// to `reached`. `commit` is the commit index that was stored before the write.
+    ///
+    /// A full disk keeps the `last` index from moving, so a position gets there only once. The last
+    /// entries may never be committed, so the commit index is an end too. It does not move once the
+    /// share is in use, except to `last`: a write that raises it any less is not final itself.
+    pub(crate) fn of_step(reached: u64, commit: u64, last: u64) -> Purpose {
+        if reached == commit || reached >= last { Purpose::Final } else { Purpose::Repeats }
     }
 }
 

@@ -524,17 +524,17 @@ impl WriteBatch {
     }
 
     /// On a full disk, lets a small batch use the reserve, because it raises a Raft group's
-    /// compaction, or a position that must precede it, to `index`. `commit` is the group's commit
-    /// index.
+    /// compaction, or a position that must precede it, to `index`. `commit` and `last` are the
+    /// group's commit index and last index without the batch.
     #[doc(hidden)]
-    pub fn allow_reserve_up_to(&mut self, index: u64, commit: u64) {
-        self.reserve = ReserveUse::Bookkeeping(Purpose::of_step(index, commit));
+    pub fn allow_reserve_up_to(&mut self, index: u64, commit: u64, last: u64) {
+        self.reserve = ReserveUse::Bookkeeping(Purpose::of_step(index, commit, last));
     }
 
     /// Like [`WriteBatch::allow_reserve_up_to`], for a batch whose entries are a whole snapshot.
     #[doc(hidden)]
-    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64) {
-        self.reserve = ReserveUse::Snapshot(Purpose::of_step(index, commit));
+    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64, last: u64) {
+        self.reserve = ReserveUse::Snapshot(Purpose::of_step(index, commit, last));
     }
 
     pub(crate) fn set_reserve_use(&mut self, reserve: ReserveUse) {

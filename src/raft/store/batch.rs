@@ -243,10 +243,12 @@ impl WriteBatch {
     }
 
     /// Like [`WriteBatch::allow_reserve`], for a batch that raises the group's compaction, or a
-    /// position that must precede it, to `index`. Below the commit index it gets less of the space.
+    /// position that must precede it, to `index`. It gets all of the space only at the last entry,
+    /// or at the stored commit index, so call this before the batch raises that.
     pub(crate) fn allow_reserve_up_to(&mut self, group: u64, index: u64) -> Result<()> {
-        let (_, view) = self.view(group)?;
-        self.groups.allow_reserve_up_to(index, view.fixed().hard.commit);
+        let (nth, view) = self.view(group)?;
+        let last = self.groups.ends(nth)?.last.unwrap_or_default();
+        self.groups.allow_reserve_up_to(index, view.fixed().hard.commit, last.index);
         Ok(())
     }
 

@@ -87,9 +87,9 @@ impl Written<'_> {
         let group = storage.id();
         let mut is_referenced = false;
         let submitted = storage.submit_until_admitted(Flush::ByCaller, |batch| {
+            batch.allow_reserve_up_to(group, if self.file.is_some() { self.at.index } else { compact_to })?;
             batch.note_applied(group, self.at, members)?;
             is_referenced = self.file.map_or(Ok(false), |file| batch.refer_to_file(group, file))?;
-            batch.allow_reserve_up_to(group, if is_referenced { self.at.index } else { compact_to })?;
             batch.compact(group, compact_to)
         });
         if submitted.is_err() || !is_referenced {

@@ -14,6 +14,7 @@ use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
 use super::snapshot::{FileWriter, Meta, SnapshotDir};
 use super::state::SnapshotRef;
+use super::storage::last;
 use super::validate_batch;
 use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT};
 use crate::groups::{self, Group, GroupLog, Purpose};
@@ -234,9 +235,15 @@ impl RaftShared {
         data_len: usize,
         write: impl FnMut() -> Result<SnapshotRef, crate::Error>,
     ) -> Result<SnapshotRef> {
-        // A group that was removed meanwhile fails when the file is referred to.
-        let commit = group.read().map_or(u64::MAX, |now| state_fields::fixed_of(now.state()).hard.commit);
-        Ok(self.log.write_snapshot_file(Purpose::of_step(index, commit), data_len, write)?)
+        let purpose = match group.read() {
+            Ok(now) => {
+                let commit = state_fields::fixed_of(now.state()).hard.commit;
+                Purpose::of_step(index, commit, last(&now).index)
+            }
+            // A group that was removed meanwhile fails when the file is referred to.
+            Err(_) => Purpose::Repeats,
+        };
+        Ok(self.log.write_snapshot_file(purpose, data_len, write)?)
     }
 
     /// Completes a streamed file. A small one is still in memory, so it can be written again with a
@@ -307,6 +314,7 @@ impl RaftShared {
                     return Err(Error::SnapshotNotNewer { group: id, index: file.at.index, current });
                 }
             }
+            let last_index = last(&now).index;
             drop(now);
             if old.is_some_and(|old| old.at.index > file.at.index) {
                 // This snapshot replaces one at a higher index. Rewrite the applied index
@@ -315,7 +323,7 @@ impl RaftShared {
                 batch.set(id, state_fields::APPLIED, fixed.applied, &[])?;
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
-            batch.allow_reserve_up_to(file.at.index, fixed.hard.commit);
+            batch.allow_reserve_up_to(file.at.index, fixed.hard.commit, last_index);
             match Wait::block(|wait| batch.submit(SubmitOptions::new(), wait, &mut |_, _| {})) {
                 Ok(ticket) => {
                     if let Some(old) = old {

@@ -89,9 +89,10 @@ impl NewEntries {
 /// A snapshot that fits into one batch.
 pub(crate) struct SmallSnapshot<'a> {
     pub(crate) entries: &'a [&'a [u8]],
-    /// The last Raft entry that it covers, and the commit index of its Raft group.
+    /// The last Raft entry that it covers, and the commit index and last index of its Raft group.
     pub(crate) index: u64,
     pub(crate) commit: u64,
+    pub(crate) last: u64,
 }
 
 /// One group's log, with openraft's values as encoded bytes. See the module's documentation.
@@ -166,8 +167,13 @@ impl RawLog {
     pub(crate) fn commit_index(&self) -> Result<u64> {
         match self.saved(COMMITTED)?.filter(|committed| !committed.bytes.is_empty()) {
             Some(committed) => Ok(committed.at.index),
-            None => Ok(self.group.indexes()?.end.saturating_sub(1)),
+            None => self.last_index(),
         }
+    }
+
+    /// The index of the last entry, durable or not.
+    pub(crate) fn last_index(&self) -> Result<u64> {
+        Ok(self.group.indexes()?.end.saturating_sub(1))
     }
 
     /// Atomically and durably sets [`COMMITTED`] and removes the entries before `first`, which must
@@ -190,7 +196,7 @@ impl RawLog {
         for bytes in snapshot.entries {
             appender.push(0, EntryKind::ZERO, &[bytes])?;
         }
-        batch.allow_reserve_for_snapshot(snapshot.index, snapshot.commit);
+        batch.allow_reserve_for_snapshot(snapshot.index, snapshot.commit, snapshot.last);
         self.submit_durably(batch).await
     }
 
@@ -211,7 +217,7 @@ impl RawLog {
         let mut batch = self.log.batch();
         batch.purge(self.id(), upto.at)?;
         batch.set(self.id(), PURGED, upto.at, &upto.bytes)?;
-        batch.allow_reserve_up_to(upto.at.index, self.commit_index()?);
+        batch.allow_reserve_up_to(upto.at.index, self.commit_index()?, self.last_index()?);
         self.submit_lazily(batch).await
     }
 

@@ -117,14 +117,17 @@ impl Positions {
     /// reserved for a full disk, because they let a purge free space.
     pub(super) fn stage(&self, batch: &mut WriteBatch, storage: &GroupStorage) -> Result<()> {
         let group = storage.id();
-        self.stage_commit(batch, storage)?;
         let Position { index, term } = self.durably_applied;
+        let is_newly_durable = storage.durably_applied().is_some_and(|(stored, _)| stored < index);
         let mut reached = self.commit.max(self.compact_to).max(self.checkpoint);
-        if storage.durably_applied().is_some_and(|(stored, _)| stored < index) {
-            batch.set_durably_applied(group, index, term)?;
+        if is_newly_durable {
             reached = reached.max(index);
         }
         batch.allow_reserve_up_to(group, reached)?;
+        self.stage_commit(batch, storage)?;
+        if is_newly_durable {
+            batch.set_durably_applied(group, index, term)?;
+        }
         batch.compact(group, self.compact_to)
     }
 }

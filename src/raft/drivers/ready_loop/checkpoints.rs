@@ -247,7 +247,9 @@ impl ReadyLoop {
         let Some(compaction) = newly_saved.or(released) else { return Ok(()) };
         self.requests.note_checkpoint(compaction.index);
         let compact_to = self.compaction_point(raw, compaction);
-        match self.writer.record_checkpoint(None, compaction.index, compact_to) {
+        // A repeated checkpoint has saved no snapshot, so its compaction completes nothing.
+        let completed = if compaction.previous < compaction.index { compaction.index } else { 0 };
+        match self.writer.record_checkpoint(None, completed, compact_to) {
             // A refused compaction is no reason to stop: the next checkpoint includes it.
             Err(e) if e.is_full() => Ok(()),
             recorded => recorded,
