@@ -236,6 +236,11 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// Whether the log has found its disk full.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.shared.wal().is_disk_full()
+    }
+
     /// Lets the batch use all of the disk space that is reserved for a full disk. For rare batches
     /// that must be durable before a snapshot or compaction can free space.
     pub(crate) fn allow_reserve(&mut self) {

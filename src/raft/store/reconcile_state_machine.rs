@@ -96,6 +96,8 @@ impl GroupStorage {
         let mut commit = None;
         if index > recovered.commit {
             let mut batch = self.log().batch();
+            // A member that cannot start cannot compact either.
+            batch.allow_reserve_up_to(group, index)?;
             batch.set_commit(group, index)?;
             commit = Some(self.log().submit_with(batch, Flush::WithNext)?);
         }

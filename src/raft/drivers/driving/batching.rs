@@ -9,7 +9,7 @@ use crate::{Flush, SubmitOptions};
 /// Target size of a batch in bytes of entries. Readys of further groups go into another batch.
 const BATCH_TARGET: u64 = 16 << 20;
 
-/// Maximum number of attempts to build and submit a batch. An attempt is repeated only if another
+/// Maximum number of attempts to build and submit a batch. An attempt is repeated if another
 /// thread wrote to one of the batch's groups between those two steps (for example, saved a
 /// snapshot).
 pub(in crate::raft) const CONFLICT_ATTEMPTS: usize = 64;
@@ -43,6 +43,7 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let log = first.storage().log();
         let mut batch = log.batch();
         batch.share_file_syncs();
+        let was_full = batch.is_disk_full();
         writes.retain_mut(|write| write.stage(&mut batch).map_err(|e| write.fail(e)).is_ok());
         if batch.is_empty() {
             return writes.into_iter().for_each(|write| write.submitted(None));
@@ -66,6 +67,10 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
                 return writes.into_iter().for_each(|write| write.submitted(Some(&ticket)));
             }
             Err(Error::BatchConflict { .. }) => {}
+            // A commit index asks for the reserve only once the disk is known to be full.
+            Err(e)
+                if e.is_full() && !was_full && batch.is_disk_full() && writes.iter().all(has_only_commit) => {
+            }
             // A single group's Ready may have caused the error. Retry each group in its own batch,
             // so that the others do not fail with it.
             Err(_) if writes.len() > 1 => {
@@ -82,6 +87,10 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let group = write.storage().id();
         write.fail(Error::BatchConflict { group });
     }
+}
+
+fn has_only_commit<W: GroupWrite>(write: &W) -> bool {
+    write.ready().is_some_and(|ready| !ready.must_sync())
 }
 
 /// Whether a write that was just submitted has left no commit index behind its entries.

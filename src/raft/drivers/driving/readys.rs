@@ -78,8 +78,13 @@ pub(in crate::raft) fn stage(
     ready: &Ready,
     received: Option<&ReceivedSnapshot>,
 ) -> Result<bool> {
-    if ready.hs().is_none() && !ready.must_sync() {
-        return Ok(false);
+    if !ready.must_sync() {
+        let Some(hard_state) = ready.hs() else { return Ok(false) };
+        // Only committed entries can be compacted, so a full disk must take the commit index. On
+        // any other disk, the right to use the reserve would only exempt it from backpressure.
+        if batch.is_disk_full() {
+            batch.allow_reserve_up_to(group, hard_state.commit)?;
+        }
     }
     match received {
         Some(received) => batch.ready_received(group, ready, received.clone())?,
