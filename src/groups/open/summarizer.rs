@@ -65,7 +65,10 @@ impl Summarizer for GroupSummarizer {
 
     fn reserve_headroom(&self, log_len: Option<u64>) -> u64 {
         let mut contents = contents_of(&self.groups);
-        contents.are_of_raft &= log_len.is_some();
+        if log_len.is_none() {
+            // A group with entries keeps its share, or it could never drop them.
+            contents.raft_groups = contents.raft_groups.min(self.groups.with_entries());
+        }
         contents.headroom(log_len.unwrap_or(0))
     }
 

@@ -31,11 +31,12 @@ pub(in crate::groups) enum Decision<'a> {
 
 /// The totals that decide how much of the reserve a full disk must keep.
 pub(in crate::groups) fn contents_of(groups: &GroupTable) -> Contents {
+    let count = groups.count();
     Contents {
-        groups: groups.count(),
+        groups: count,
         state_bytes: groups.state_bytes(),
         key_bytes: mutant!(groups.key_bytes(), KeyHeadroom => 0),
-        are_of_raft: groups.has_raft_groups(),
+        raft_groups: if groups.has_raft_groups() { count } else { 0 },
     }
 }
 
@@ -144,6 +145,7 @@ impl<'a> Admission<'a> {
             let group = in_batch.draft.group.contents.read();
             if in_batch.draft.is_removed() {
                 after.groups = after.groups.saturating_sub(1);
+                after.raft_groups = after.raft_groups.saturating_sub(1);
                 after.state_bytes = after.state_bytes.saturating_sub(group.state_bytes());
                 after.key_bytes = after.key_bytes.saturating_sub(group.keys.size());
             } else {

@@ -46,12 +46,8 @@ impl ReserveUse {
 pub(in crate::groups) fn purpose_of_drop(staged: &Staged) -> Purpose {
     let is_emptied = |in_batch: &InBatch| {
         let draft = &in_batch.draft;
-        let had_entries = || {
-            let contents = draft.group.contents.read();
-            contents.end_index() > contents.first_index()
-        };
         let ends = draft.ends();
-        draft.is_removed() || (ends.last == ends.purged && had_entries())
+        draft.is_removed() || (ends.last == ends.purged && draft.group.contents.read().has_entries())
     };
     let mut changed = staged.groups().iter().filter(|in_batch| in_batch.is_changed());
     if changed.any(is_emptied) { Purpose::Final } else { Purpose::Drops }

@@ -79,8 +79,8 @@ pub(in crate::groups) struct Contents {
     pub(in crate::groups) groups: u64,
     pub(in crate::groups) state_bytes: u64,
     pub(in crate::groups) key_bytes: u64,
-    /// Raft groups save their snapshots and compact one by one, each with writes of its own.
-    pub(in crate::groups) are_of_raft: bool,
+    /// The groups that save their snapshots and compact one by one, each with writes of its own.
+    pub(in crate::groups) raft_groups: u64,
 }
 
 impl Contents {
@@ -97,25 +97,23 @@ impl Contents {
         drop_all + drop_all.max(RESTART + purge)
     }
 
-    /// The space for one last checkpoint of each Raft group, in a log of `log_len` bytes.
+    /// The space for the last checkpoints of each Raft group, in a log of `log_len` bytes.
     fn snapshots(&self, log_len: u64) -> u64 {
-        /// A file, and the commits of the applied index, the snapshot and the compaction.
-        const CHECKPOINT: u64 = 4 * PAGE;
+        /// A file, the commits of a snapshot and of a compaction at each of a group's two ends, and
+        /// that of the commit index between them. The second file replaces the first.
+        const CHECKPOINTS: u64 = 6 * PAGE;
         /// A restart between two checkpoints also ends their piece.
         const INTERRUPTION: u64 = RESTART + DATA_START + PAGE;
         const MAX_INTERRUPTIONS: u64 = 16;
         /// Checkpoints that write much more than the log holds would free nothing.
         const BEYOND_LOG: u64 = 4 << 20;
-        if !self.are_of_raft {
-            return 0;
-        }
-        let all = self.groups * CHECKPOINT + self.groups.min(MAX_INTERRUPTIONS) * INTERRUPTION;
+        let all = self.raft_groups * CHECKPOINTS + self.raft_groups.min(MAX_INTERRUPTIONS) * INTERRUPTION;
         all.min(log_len + BEYOND_LOG)
     }
 
     /// The bytes by which the reserve should exceed the size that it has without groups.
     pub(in crate::groups) fn headroom(&self, log_len: u64) -> u64 {
-        /// The checkpoint of one group fits into the reserve of a log with small segments.
+        /// The checkpoints of one group fit into the reserve of a log with small segments.
         const WITHOUT_HEADROOM: u64 = 14 * PAGE;
         // A purge that relocates all keys should regain more than its padding costs.
         let for_deletes = self.key_bytes / 8 * 5;
@@ -360,7 +358,7 @@ mod tests {
 
     #[test]
     fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
-        let contents = Contents { groups: 100, state_bytes: 10_000, key_bytes: 0, are_of_raft: true };
+        let contents = Contents { groups: 100, state_bytes: 10_000, key_bytes: 0, raft_groups: 100 };
         let target = (1 << 20) + contents.headroom(0);
         let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment: 1 << 20, log_len: 0 };
         let is_admitted = |level, purpose| {
@@ -385,7 +383,7 @@ mod tests {
             key_bytes in prop_oneof![Just(0), 0..(8u64 << 20)],
             segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(64 << 20)],
         ) {
-            let contents = Contents { groups, state_bytes: groups * state, key_bytes, are_of_raft: false };
+            let contents = Contents { groups, state_bytes: groups * state, key_bytes, raft_groups: 0 };
             let target = segment.min(16 << 20) + contents.headroom(0);
             let whole = Reserve { level: target, target, in_piece: 0, segment, log_len: 0 };
             let reserve = Reserve { level: whole.floor(contents, Purpose::Final), ..whole };

@@ -696,8 +696,10 @@ impl WriteBatch {
                 group.waiters.count_rewind(contents.offsets().end);
             }
             let key_bytes = contents.keys.size();
+            let had_entries = contents.has_entries();
             contents.keys.enter_segment(at.segment_start());
             self.staged.apply(in_batch, &mut contents, at, lost);
+            self.store.groups.note_entries(had_entries, contents.has_entries());
             self.store.groups.resize_keys(key_bytes, contents.keys.size());
             let gone = contents.gone;
             if let Some(key) =

@@ -36,6 +36,8 @@ pub(crate) struct GroupTable {
     log_keys: Arc<SharedGroup>,
     /// The size of all keys, as they count against their limit. It changes under the commit lock.
     key_bytes: AtomicU64,
+    /// The number of groups that have entries. It changes under the commit lock.
+    with_entries: AtomicU64,
     pub(in crate::groups) recent: ChangeCache,
     /// The number of batches that have been applied to groups.
     applied: AtomicU64,
@@ -84,7 +86,9 @@ impl GroupTable {
     pub(in crate::groups) fn put_all(&self, groups: impl Iterator<Item = Arc<SharedGroup>>) {
         let groups = groups.inspect(|group| {
             self.register(group);
-            self.resize_keys(0, group.contents.read().keys.size());
+            let contents = group.contents.read();
+            self.resize_keys(0, contents.keys.size());
+            self.note_entries(false, contents.has_entries());
         });
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
@@ -122,6 +126,21 @@ impl GroupTable {
     pub(in crate::groups) fn resize_keys(&self, before: u64, after: u64) {
         if before != after {
             self.key_bytes.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    pub(in crate::groups) fn with_entries(&self) -> u64 {
+        self.with_entries.load(Ordering::Relaxed)
+    }
+
+    /// Records whether a group had entries before a change, and whether it has any after it.
+    #[inline]
+    pub(in crate::groups) fn note_entries(&self, before: bool, after: bool) {
+        if after && !before {
+            self.with_entries.fetch_add(1, Ordering::Relaxed);
+        } else if before && !after {
+            let counted = self.with_entries.fetch_sub(1, Ordering::Relaxed);
+            debug_assert!(counted > 0, "every group with entries is counted");
         }
     }
 

@@ -449,6 +449,10 @@ impl GroupContents {
         self.positions.end().unwrap_or(self.root.start.first)
     }
 
+    pub(in crate::groups) fn has_entries(&self) -> bool {
+        !self.gone && self.end_index() > self.first_index()
+    }
+
     /// The last entry, or the last removed one if there are no entries; `None` in an empty log that
     /// begins at index 0.
     pub(crate) fn last(&self) -> Option<Position> {
