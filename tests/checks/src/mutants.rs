@@ -138,7 +138,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("RefillUnprotected", "a purge relocates no live segment to refill the reserve", at("raft_log", &["way_out::recipes::a_purge_relocates"])),
     ("LoansSpendShare", "the files of repeated snapshots use up the share of the last ones", at("raft_log", &["way_out::loans::repeated_"])),
     ("BatchUncounted", "a batch is judged without the data that it drops", at("raft_log", &["way_out::recipes::a_queue"])),
-    ("KeyHeadroom", "the reserve is too small to relocate the keys", KEYS),
+    ("KeyHeadroom", "the reserve is too small to relocate the keys", at("raft_log", &["way_out::recipes::the_reserve_can_relocate"])),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),
     ("VoteCheck", "a vote may change within a term", at("raft_log", &["validation::"])),
     ("CompactBeforeDurable", "entries are compacted before they are durably applied", at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])),

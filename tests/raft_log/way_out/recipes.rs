@@ -106,6 +106,34 @@ fn a_purge_relocates_live_segments_to_refill_the_reserve() {
     assert!(refusals > 1, "{refusals}");
 }
 
+/// A segment that is full of keys takes more than its own size to relocate.
+#[test]
+fn the_reserve_can_relocate_a_segment_of_live_keys() {
+    const SPACE: u64 = 28 << 20;
+    let disk = SimDisk::new();
+    disk.set_space(Some(SPACE));
+    let wal = Options::new().segment_size(1 << 20).threads(false);
+    let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let queue = log.create_group(0, None).unwrap();
+    let append = || queue.append(&[[7; 1000]; 19]).map(|(_, ticket)| ticket.wait().unwrap());
+    // The first segments of a log are small.
+    assert!((0..500).all(|_| append().is_ok()));
+    let before_keys = queue.last().unwrap().unwrap().index;
+    for first in (0..4000u64).step_by(20) {
+        let mut batch = log.batch();
+        (first..first + 20).for_each(|key| batch.put(0, &key.to_be_bytes(), &[7; 1000]).unwrap());
+        log.commit(batch).unwrap();
+    }
+    while append().is_ok() {}
+    compact(&log, before_keys).unwrap();
+    log.purge().unwrap();
+    while append().is_ok() {}
+    disk.set_space(Some(SPACE - disk.free_space().unwrap()));
+    compact(&log, queue.last().unwrap().unwrap().index).unwrap();
+    log.purge().unwrap();
+    assert!((0..200).all(|_| append().is_ok()));
+}
+
 #[test]
 fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
     let disk = SimDisk::new();
