@@ -1,5 +1,5 @@
-//! The applications of Raft. Each group is a follower, which gets its items as committed entries,
-//! and needs writes of its own to drop them.
+//! The applications of Raft. Each group is a follower, which gets its items as entries, and needs
+//! writes of its own to drop them.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -9,15 +9,15 @@ use raft::eraftpb::{Entry, Message, MessageType, SnapshotMetadata};
 use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk;
+use seawall::io::sim::Rng;
 use seawall::raft::{
     CheckpointBatch, Error, GroupStorage, Node, NodeConfig, NodeError, Provided, RaftLog, RaftOptions,
-    ReadyLoop, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
+    ReadyLoop, Recovered, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
 };
 use seawall_test_support::raft::{conf, entry, hard};
-use seawall_test_support::way_out::{Application, Refused, drop_one_by_one, refused};
+use seawall_test_support::way_out::{Application, Refused, drop_one_by_one, pick, refused};
 
 const VOTERS: [u64; 2] = [1, 2];
-const STATE: [u8; 100] = [1; 100];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Driver {
@@ -27,6 +27,46 @@ pub enum Driver {
     /// The groups share a `CheckpointBatch`.
     ReadyLoopWithBatches,
     Node,
+}
+
+/// The commit index that is stored with new entries. A heartbeat or a checkpoint raises it later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commit {
+    AtOnce,
+    OneAppendLater,
+    Never,
+}
+
+/// How an application commits and takes checkpoints.
+#[derive(Clone, Copy, Debug)]
+pub struct Habits {
+    pub commit: Commit,
+    /// A checkpoint is this far ahead of its compaction, as far as entries are applied.
+    pub keep: u64,
+    /// The size of a snapshot at the commit index or the last entry. The reserve keeps one page.
+    pub last_state: usize,
+    /// The size of any other snapshot.
+    pub earlier_state: usize,
+}
+
+impl Habits {
+    pub const PLAIN: Habits = Habits { commit: Commit::AtOnce, keep: 0, last_state: 100, earlier_state: 100 };
+
+    pub fn draw(rng: &mut Rng) -> Habits {
+        Habits {
+            commit: pick(rng, &[Commit::AtOnce, Commit::OneAppendLater, Commit::Never]),
+            keep: pick(rng, &[0, 0, 3, u64::MAX]),
+            last_state: pick(rng, &[1, 100, 3800]),
+            earlier_state: pick(rng, &[100, 3800, 10_000, 60_000]),
+        }
+    }
+}
+
+/// The arguments of a checkpoint.
+struct Checkpoint {
+    index: u64,
+    state: Vec<u8>,
+    keep: u64,
 }
 
 /// A follower sends no snapshot.
@@ -114,6 +154,7 @@ pub struct Members {
     log: RaftLog,
     driver: Driver,
     policy: SnapshotPolicy,
+    habits: Habits,
 }
 
 impl Members {
@@ -122,6 +163,7 @@ impl Members {
         wal: Options,
         driver: Driver,
         policy: SnapshotPolicy,
+        habits: Habits,
     ) -> Result<Members, Error> {
         let mut options = RaftOptions::new().node_id(1).wal(wal);
         if policy == SnapshotPolicy::OnDemand {
@@ -133,6 +175,7 @@ impl Members {
             log: options.open_on(disk)?,
             driver,
             policy,
+            habits,
         })
     }
 
@@ -144,49 +187,76 @@ impl Members {
         self.nodes.entry(group).or_insert_with(|| start_node(self.log.group(group).unwrap()))
     }
 
-    fn replicate(&mut self, group: u64, entries: Vec<Entry>) -> Result<(), Refused> {
-        let mut message = Message { from: 2, to: 1, term: 1, ..Message::default() };
-        message.set_msg_type(MessageType::MsgAppend);
-        message.index = entries[0].index - 1;
-        message.log_term = message.index.min(1);
-        message.commit = entries.last().unwrap().index;
-        match self.driver {
-            Driver::None => {
-                let mut batch = self.log.batch();
-                batch.append(group, &entries).unwrap();
-                batch.set_hard_state(group, &hard(1, 0, message.commit)).unwrap();
-                self.log.commit(batch).map(drop).map_err(of_store)
-            }
-            Driver::ReadyLoop | Driver::ReadyLoopWithBatches => {
-                message.set_entries(entries.into());
-                let member = self.ready_loop(group);
-                member.driver.step(&mut member.raw, message).unwrap();
-                member.settle()
-            }
-            Driver::Node => {
-                message.set_entries(entries.into());
-                let node = self.node(group);
-                node.step(message).unwrap();
-                settle_node(node)
-            }
-        }
+    fn recovered(&self, group: u64) -> Recovered {
+        self.log.group(group).unwrap().recovered()
     }
 
-    fn compact(&mut self, group: u64, index: u64) -> Result<(), Refused> {
+    /// Gives a message of the leader to the group's driver.
+    fn step(&mut self, group: u64, kind: MessageType, mut message: Message) -> Result<(), Refused> {
+        (message.from, message.to, message.term) = (2, 1, 1);
+        message.set_msg_type(kind);
+        let stepped = if self.driver == Driver::Node {
+            let node = self.node(group);
+            node.step(message).unwrap();
+            settle_node(node)
+        } else {
+            let member = self.ready_loop(group);
+            member.driver.step(&mut member.raw, message).unwrap();
+            member.settle()
+        };
+        if stepped.is_err() {
+            self.loops.remove(&group);
+            self.nodes.remove(&group);
+        }
+        stepped
+    }
+
+    fn replicate(&mut self, group: u64, entries: Vec<Entry>) -> Result<(), Refused> {
+        let index = entries[0].index - 1;
+        let commit = match self.habits.commit {
+            Commit::AtOnce => entries.last().unwrap().index,
+            Commit::OneAppendLater => index,
+            Commit::Never => 0,
+        };
+        let commit = commit.max(self.recovered(group).commit);
+        if self.driver == Driver::None {
+            let mut batch = self.log.batch();
+            batch.append(group, &entries).unwrap();
+            batch.set_hard_state(group, &hard(1, 0, commit)).unwrap();
+            return self.log.commit(batch).map(drop).map_err(of_store);
+        }
+        let mut message = Message { index, log_term: index.min(1), commit, ..Message::default() };
+        message.set_entries(entries.into());
+        self.step(group, MessageType::MsgAppend, message)
+    }
+
+    /// Applies the entries up to `end`, and returns the checkpoint that drops them.
+    fn apply(&mut self, group: u64, end: u64) -> Result<Checkpoint, Refused> {
+        if self.driver != Driver::None && self.recovered(group).commit < end {
+            self.step(group, MessageType::MsgHeartbeat, Message { commit: end, ..Message::default() })?;
+            self.log.sync().unwrap();
+        }
+        let Recovered { commit, last_index, .. } = self.recovered(group);
+        let applied = if self.driver == Driver::None { last_index } else { commit };
+        let Habits { keep, last_state, earlier_state, .. } = self.habits;
+        let index = end.saturating_add(keep).min(applied);
+        let size = if index == commit || index == last_index { last_state } else { earlier_state };
+        Ok(Checkpoint { index, state: vec![1; size], keep: index - end })
+    }
+
+    fn compact(&mut self, group: u64, end: u64) -> Result<(), Refused> {
+        let Checkpoint { index, state, keep } = self.apply(group, end)?;
         let has_files = self.policy == SnapshotPolicy::Kept;
         match self.driver {
             Driver::None => {
-                self.log
-                    .group(group)
-                    .unwrap()
-                    .checkpoint(index, &conf(&VOTERS), STATE, 0)
-                    .map_err(of_store)?;
+                let storage = self.log.group(group).unwrap();
+                storage.checkpoint(index, &conf(&VOTERS), state, keep).map_err(of_store)?;
             }
             Driver::ReadyLoop | Driver::ReadyLoopWithBatches => {
                 let Loop { raw, driver } = self.ready_loop(group);
                 let saved = match has_files {
-                    true => driver.checkpoint(raw, index, STATE, 0),
-                    false => driver.checkpoint_durable(raw, index, 0),
+                    true => driver.checkpoint(raw, index, state, keep),
+                    false => driver.checkpoint_durable(raw, index, keep),
                 };
                 saved.map_err(of_store)?;
             }
@@ -195,11 +265,11 @@ impl Members {
                 if !has_files {
                     node.report_durably_applied(index).unwrap();
                 } else if node.storage().recovered().snapshot.is_none_or(|(saved, _)| saved < index) {
-                    let saved = node.save_snapshot(index, STATE);
+                    let saved = node.save_snapshot(index, state);
                     settle_node(node).unwrap();
                     saved.map_err(of_node)?;
                 }
-                node.compact(index).map_err(of_node)?;
+                node.compact(end).map_err(of_node)?;
                 settle_node(node).unwrap();
             }
         }
@@ -215,10 +285,12 @@ impl Members {
         // Each refusal writes a file, so the number of those that are likely is limited.
         let mut unlikely = 0;
         for (items, group) in changed() {
-            let driver = &mut self.ready_loop(group).driver;
-            unlikely += u64::from(items.end < driver.applied());
-            if unlikely <= 3 || items.end == driver.applied() {
-                driver.checkpoint_in(&mut batch, items.end, STATE.to_vec(), 0).unwrap();
+            let is_last = items.end == self.recovered(group).last_index;
+            unlikely += u64::from(!is_last);
+            if (unlikely <= 3 || is_last)
+                && let Ok(Checkpoint { index, state, keep }) = self.apply(group, items.end)
+            {
+                self.ready_loop(group).driver.checkpoint_in(&mut batch, index, state, keep).unwrap();
             }
         }
         drop(batch.commit().map_err(of_store));
@@ -239,15 +311,17 @@ impl Application for Members {
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
         let mut entries: Vec<_> = items.map(|item| entry(item + 1, 1)).collect();
         entries.iter_mut().for_each(|entry| entry.data = vec![7; size].into());
-        let replicated = self.replicate(group, entries);
-        if replicated.is_err() {
-            self.loops.remove(&group);
-            self.nodes.remove(&group);
-        }
-        replicated
+        self.replicate(group, entries)
     }
 
     fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
+        // The costliest order: each group drops what it knows to be committed before it learns more.
+        for (items, group) in dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty()) {
+            let Recovered { first_index, commit, last_index, .. } = self.recovered(group);
+            if items.end == last_index && (first_index..last_index).contains(&commit) {
+                drop(self.compact(group, commit));
+            }
+        }
         if self.driver == Driver::ReadyLoopWithBatches {
             self.save_in_batch(dropped);
         }
@@ -263,7 +337,7 @@ impl Application for Members {
     fn prepared(&self) -> u64 {
         let of_group = |group| {
             let recovered = self.log.group(group).unwrap().recovered();
-            recovered.applied + recovered.snapshot.map_or(0, |(index, _)| index)
+            recovered.commit + recovered.applied + recovered.snapshot.map_or(0, |(index, _)| index)
         };
         self.log.groups().into_iter().map(of_group).sum()
     }

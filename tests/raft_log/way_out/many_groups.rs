@@ -2,12 +2,16 @@
 
 use std::sync::Arc;
 
-use raft::Config;
+use raft::eraftpb::{Message, MessageType};
+use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
-use seawall::raft::{CheckpointBatch, RaftLog, RaftOptions, ReadyLoop, Result};
+use seawall::raft::{CheckpointBatch, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy};
 use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::way_out::Application as _;
+
+use super::drivers::{Commit, Driver, Habits, Members};
 
 fn create(disk: &SimDisk, space: u64, groups: u64) -> RaftLog {
     disk.set_space(Some(space));
@@ -24,30 +28,135 @@ fn last(log: &RaftLog, group: u64) -> u64 {
 }
 
 fn append(log: &RaftLog, group: u64) -> Result<()> {
+    append_with_lag(log, group, 0)
+}
+
+/// Appends ten entries, and stores a commit index that is `lag` entries before the last.
+fn append_with_lag(log: &RaftLog, group: u64, lag: u64) -> Result<()> {
     let first = last(log, group) + 1;
     let mut entries: Vec<_> = (first..first + 10).map(|index| entry(index, 1)).collect();
     entries.iter_mut().for_each(|entry| entry.data = vec![7; 700].into());
     let mut batch = log.batch();
     batch.append(group, &entries)?;
-    batch.set_hard_state(group, &hard(1, 0, first + 9))?;
+    batch.set_hard_state(group, &hard(1, 0, (first + 9).saturating_sub(lag)))?;
     log.commit(batch).map(drop)
+}
+
+/// A log whose groups have left no byte of the disk free.
+fn full_log(groups: u64, space: u64, lag: u64) -> RaftLog {
+    let disk = SimDisk::new();
+    let log = create(&disk, space, groups);
+    (0..groups).cycle().find(|group| append_with_lag(&log, *group, lag).is_err());
+    disk.set_space(Some(space - disk.free_space().unwrap()));
+    log
+}
+
+fn checkpoint(log: &RaftLog, group: u64, index: u64) -> Result<()> {
+    log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), [1; 100], 0)
+}
+
+fn start(log: &RaftLog, group: u64) -> (RawNode<SafeStorage>, ReadyLoop) {
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let (mut raw, mut ready_loop) =
+        ReadyLoop::start(&Config::new(1), log.group(group).unwrap(), &logger).unwrap();
+    while ready_loop.next(&mut raw).unwrap().is_some() {}
+    (raw, ready_loop)
+}
+
+/// Checks that a checkpoint of each group, `lag` entries before its last, frees the disk.
+fn assert_way_out(log: &RaftLog, lag: u64) {
+    for group in log.groups() {
+        checkpoint(log, group, last(log, group) - lag).unwrap_or_else(|e| panic!("group {group}: {e}"));
+    }
+    log.purge().unwrap();
+    append(log, 0).unwrap();
+}
+
+#[test]
+fn checkpoints_above_the_stored_commit_index_leave_a_way_out() {
+    let log = full_log(10, 3 << 20, u64::MAX);
+    assert!((1..last(&log, 0)).any(|index| checkpoint(&log, 0, index).is_err()));
+    assert_way_out(&log, 0);
+}
+
+#[test]
+fn groups_whose_last_entry_is_never_committed_have_a_way_out() {
+    let log = full_log(40, 8 << 20, 1);
+    assert!((1..last(&log, 0)).any(|index| checkpoint(&log, 0, index).is_err()));
+    assert_way_out(&log, 1);
+}
+
+#[test]
+fn checkpoints_that_keep_fewer_and_fewer_entries_leave_a_way_out() {
+    let log = full_log(10, 3 << 20, 0);
+    let (mut raw, mut ready_loop) = start(&log, 0);
+    let index = ready_loop.applied();
+    for keep in (1..index).rev() {
+        let mut batch = CheckpointBatch::new();
+        ready_loop.checkpoint_in(&mut batch, index, vec![1; 100], keep).unwrap();
+        batch.commit().unwrap();
+        while ready_loop.next(&mut raw).unwrap().is_some() {}
+    }
+    assert_way_out(&log, 0);
+}
+
+#[test]
+fn a_follower_learns_its_commit_index_on_a_full_disk() {
+    let log = full_log(1, 1 << 20, u64::MAX);
+    let (mut raw, mut ready_loop) = start(&log, 0);
+    for commit in [1, 2, last(&log, 0)] {
+        let mut heartbeat = Message { from: 2, to: 1, term: 1, commit, ..Message::default() };
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        ready_loop.step(&mut raw, heartbeat).unwrap();
+        while ready_loop.next(&mut raw).unwrap().is_some() {}
+        log.sync().unwrap();
+        assert_eq!(ready_loop.applied(), commit);
+    }
+    assert_way_out(&log, 0);
+}
+
+#[test]
+fn a_database_that_is_ahead_of_the_commit_index_starts_on_a_full_disk() {
+    let log = full_log(1, 1 << 20, u64::MAX);
+    // The first of these may still fit into the last segment.
+    for index in [1, 2, 3, last(&log, 0)] {
+        log.group(0).unwrap().start_from(index, 1).unwrap();
+    }
+    assert_way_out(&log, 0);
+}
+
+/// Each group drops its first append, which frees nothing, and then learns that the second is
+/// committed too.
+#[test]
+fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_entry() {
+    const GROUPS: u64 = 150;
+    for driver in [Driver::None, Driver::ReadyLoop, Driver::ReadyLoopWithBatches, Driver::Node] {
+        let disk = SimDisk::new();
+        let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
+        let habits = Habits { commit: Commit::OneAppendLater, ..Habits::PLAIN };
+        let mut members =
+            Members::open(Arc::new(disk.clone()), wal, driver, SnapshotPolicy::Kept, habits).unwrap();
+        members.create(GROUPS);
+        for group in 0..GROUPS {
+            members.append(group, 0..1, 100).unwrap();
+            members.append(group, 1..2, 20_000).unwrap();
+        }
+        disk.set_space(Some(u64::MAX / 2));
+        disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
+        (2..).find(|item| members.append(0, *item..item + 1, 100).is_err());
+        let all: Vec<_> = (0..GROUPS).map(|group| 0..members.count(group)).collect();
+        members.drop_items(&all, 0).unwrap_or_else(|e| panic!("{driver:?}: {e:?}"));
+    }
 }
 
 #[test]
 fn a_batch_of_checkpoints_that_keep_entries_frees_a_full_disk() {
     const GROUPS: u64 = 100;
-    const SPACE: u64 = 12 << 20;
-    let disk = SimDisk::new();
-    let log = create(&disk, SPACE, GROUPS);
-    (0..GROUPS).cycle().find(|group| append(&log, *group).is_err());
-    disk.set_space(Some(SPACE - disk.free_space().unwrap()));
-    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let log = full_log(GROUPS, 12 << 20, 0);
     let mut batch = CheckpointBatch::new();
     let mut members = Vec::new();
     for group in 0..GROUPS {
-        let (mut raw, mut ready_loop) =
-            ReadyLoop::start(&Config::new(1), log.group(group).unwrap(), &logger).unwrap();
-        while ready_loop.next(&mut raw).unwrap().is_some() {}
+        let (raw, mut ready_loop) = start(&log, group);
         ready_loop.checkpoint_in(&mut batch, ready_loop.applied(), vec![1; 3800], 1).unwrap();
         members.push((raw, ready_loop));
     }

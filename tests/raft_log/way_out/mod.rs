@@ -11,33 +11,35 @@ use std::sync::Arc;
 
 use seawall::Options;
 use seawall::groups::GroupOptions;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{Rng, SimDisk};
 use seawall::raft::SnapshotPolicy;
 use seawall::streams::Streams;
 use seawall_test_support::search::seeds;
 use seawall_test_support::way_out::{self, Opened, run_seed};
 
-use drivers::{Driver, Members};
+use drivers::{Driver, Habits, Members};
 use groups::{Items, OfGroups, OfStreams};
 
 #[derive(Clone, Copy, Debug)]
 enum Layer {
     Groups(Items),
     Streams,
-    Raft(Driver, SnapshotPolicy),
+    Raft(Driver, SnapshotPolicy, Habits),
 }
 
-const LAYERS: [Layer; 9] = [
-    Layer::Groups(Items::Entries),
-    Layer::Groups(Items::Keys),
-    Layer::Streams,
-    Layer::Raft(Driver::None, SnapshotPolicy::Kept),
-    Layer::Raft(Driver::ReadyLoop, SnapshotPolicy::Kept),
-    Layer::Raft(Driver::ReadyLoop, SnapshotPolicy::OnDemand),
-    Layer::Raft(Driver::ReadyLoopWithBatches, SnapshotPolicy::Kept),
-    Layer::Raft(Driver::Node, SnapshotPolicy::Kept),
-    Layer::Raft(Driver::Node, SnapshotPolicy::OnDemand),
-];
+fn layers(habits: Habits) -> [Layer; 9] {
+    [
+        Layer::Groups(Items::Entries),
+        Layer::Groups(Items::Keys),
+        Layer::Streams,
+        Layer::Raft(Driver::None, SnapshotPolicy::Kept, habits),
+        Layer::Raft(Driver::ReadyLoop, SnapshotPolicy::Kept, habits),
+        Layer::Raft(Driver::ReadyLoop, SnapshotPolicy::OnDemand, habits),
+        Layer::Raft(Driver::ReadyLoopWithBatches, SnapshotPolicy::Kept, habits),
+        Layer::Raft(Driver::Node, SnapshotPolicy::Kept, habits),
+        Layer::Raft(Driver::Node, SnapshotPolicy::OnDemand, habits),
+    ]
+}
 
 impl way_out::Layer for Layer {
     fn open(self, disk: &SimDisk, wal: Options) -> Opened {
@@ -49,16 +51,26 @@ impl way_out::Layer for Layer {
             Layer::Streams => {
                 Box::new(OfStreams::new(Streams::of(GroupOptions::new().wal(wal).open_on(disk)?)?))
             }
-            Layer::Raft(driver, policy) => Box::new(Members::open(disk, wal, driver, policy)?),
+            Layer::Raft(driver, policy, habits) => {
+                Box::new(Members::open(disk, wal, driver, policy, habits)?)
+            }
         })
     }
 }
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    // In the first of the last three, restarts come between the last checkpoints of two groups. The
-    // others could end with a piece that is much larger than a segment.
-    let refusals: u64 =
-        seeds((0..18).chain([100_717, 101_283, 103_362])).map(|seed| run_seed(&LAYERS, seed)).sum();
+    let run = |seed: u64| run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
+    // In the last seed, the log shrinks to two segments while many groups still have entries.
+    let refusals: u64 = seeds((0..18).chain([1084])).map(run).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
+}
+
+/// In the first seed, restarts come between the last checkpoints of two groups. The others could
+/// end with a piece that is much larger than a segment.
+#[test]
+fn rare_seeds_have_a_way_out() {
+    for seed in [100_717, 101_283, 103_362] {
+        run_seed(&layers(Habits::PLAIN), seed);
+    }
 }
