@@ -291,7 +291,7 @@ fn failed_snapshot_write_can_be_retried() {
         let log = after_steps(&disk, 5);
         let before = see(&log);
         let fault = Fault::Error(std::io::ErrorKind::StorageFull);
-        // The write is repeated with space from the reserve, so a single failure would go unnoticed.
+        // The write is repeated with space from the reserve, so the fault must persist.
         disk.plan(FaultPlan::none().with(Trigger::From(call, 0), fault));
         let error = step(&log, 5).unwrap_err();
         assert!(matches!(&error, Error::Log(seawall::Error::Io { .. })), "{call:?}: {error}");

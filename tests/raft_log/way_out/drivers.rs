@@ -315,7 +315,7 @@ impl Application for Members {
     }
 
     fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
-        // The costliest order: each group drops what it knows to be committed before it learns more.
+        // The costliest order: each group drops its committed entries before it learns of more.
         for (items, group) in dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty()) {
             let Recovered { first_index, commit, last_index, .. } = self.recovered(group);
             if items.end == last_index && (first_index..last_index).contains(&commit) {
