@@ -70,22 +70,31 @@ async fn reserve(
     // The coordinator's id differs for other voters, and in another directory.
     let mut question = InitQuestion::new(host.network(), group, InitRequest::Reserve { key: own.number() });
     let deadline = after(context.settings.ticks(STEP_TICKS));
-    while let Some(&silent) = voters.iter().find(|voter| !replicas.contains_key(voter)) {
+    let mut awaited = voters.clone();
+    awaited.remove(&context.id);
+    while let Some(&silent) = awaited.first() {
         if Instant::now() >= deadline {
+            if replicas.len() >= founding.needed_voters() {
+                break;
+            }
             return Break(InitAnswer::Failed(Obstacle::of_unanswered(host.network(), silent).to_string()));
         }
-        voters
-            .iter()
-            .filter(|voter| !replicas.contains_key(voter))
-            .for_each(|voter| question.send_to(*voter));
+        awaited.iter().for_each(|voter| question.send_to(*voter));
         let resend_at = after(context.settings.ticks(INIT_RESEND_TICKS));
-        while replicas.len() < voters.len()
+        while !awaited.is_empty()
             && let Some((voter, answer)) = question.next_answer(resend_at).await
         {
+            if !awaited.contains(&voter) {
+                continue;
+            }
+            // A voter that cannot take part counts as one that is down.
+            let is_spare = replicas.len() + awaited.len() > founding.needed_voters();
             match answer {
-                InitAnswer::Reserved(replica) if voters.contains(&voter) => {
-                    _ = replicas.insert(voter, replica)
+                InitAnswer::Reserved(replica) => {
+                    replicas.insert(voter, replica);
+                    awaited.remove(&voter);
                 }
+                InitAnswer::Failed(_) if is_spare => _ = awaited.remove(&voter),
                 InitAnswer::Exists(_) | InitAnswer::Busy | InitAnswer::Failed(_) => return Break(answer),
                 _ => {}
             }

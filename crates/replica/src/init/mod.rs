@@ -81,9 +81,7 @@ pub(crate) async fn init(network: &Network, founding: &InitCall, timeout: Durati
     check_arguments(network, founding)?;
     let is_founded = match Survey::of_caller(network, founding).run(deadline).await {
         SurveyResult::Unknown { ready } => {
-            let no_voter = || Error::invalid(format!("group {group} needs at least one voter"));
-            let coordinator = ready.first().ok_or_else(no_voter)?;
-            ask_coordinator(network, founding, *coordinator, deadline).await.map_err(undecided)?
+            ask_voters(network, founding, &ready, deadline).await.map_err(undecided)?
         }
         SurveyResult::Exists(KnownGroup { awaits_first_leader: false, .. }) => return Ok(false),
         SurveyResult::Exists(_) => false,
@@ -116,7 +114,27 @@ fn poll_all_hosts(network: &Network, group: u64) -> GroupPoll<'_> {
     GroupPoll::new(network, group, network.peer_ids().into_iter().chain([network.context().id]))
 }
 
-/// Returns whether the group is this call's.
+/// Asks the first of the ready voters to coordinate. If that one cannot, as on a full disk, and the
+/// founding can do without it, the next one is asked. Returns whether the group is this call's.
+async fn ask_voters(
+    network: &Network,
+    founding: &InitCall,
+    ready: &BTreeSet<u64>,
+    deadline: Instant,
+) -> Result<bool, Unfinished> {
+    let spare = ready.len().saturating_sub(founding.needed_voters());
+    let mut first_failure = None;
+    for coordinator in ready.iter().take(1 + spare) {
+        match ask_coordinator(network, founding, *coordinator, deadline).await {
+            Ok(true) => return Ok(true),
+            Err(failure @ Unfinished::Failed(_)) => _ = first_failure.get_or_insert(failure),
+            // The coordinator that has failed may have founded the group all the same.
+            outcome => return first_failure.map_or(outcome, Err),
+        }
+    }
+    Err(first_failure.unwrap_or(Unfinished::UnknownFounder))
+}
+
 async fn ask_coordinator(
     network: &Network,
     founding: &InitCall,

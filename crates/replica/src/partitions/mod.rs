@@ -137,9 +137,13 @@ impl<M: StateMachine> Partitions<M> {
     }
 
     /// Founds a partition whose id the application knows to be new. Unlike [`Host::init`], the call
-    /// asks only the voters, and succeeds while a minority of them is down. Those join when they
-    /// return. Returns whether this call has founded the partition, in which case a majority of the
-    /// voters has it by then. Any host may make the call, and several may at once.
+    /// asks only the voters, and succeeds while a minority of them is down or cannot store it.
+    /// Returns whether this call has founded the partition, in which case a majority of the voters
+    /// has it by then. Any host may make the call, and several may at once.
+    ///
+    /// The other voters join when they return, and vote once the partition's leader has registered
+    /// them. Until then they cannot tell the new partition from one that they have lost, so they
+    /// do not make up for a founder that fails.
     ///
     /// The hosts that are not asked cannot object, so the knowledge must come from a replicated
     /// record, such as a metadata group's list of partitions:
