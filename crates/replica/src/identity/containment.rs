@@ -5,8 +5,8 @@
 //! the only copy. Nothing but [`Containment::Proven`] therefore lets a host delete a replica on
 //! another host's word.
 //!
-//! A recovery and a restore begin a fork. An image does not, but its group lacks the change of the
-//! registry that has added the member, however many commands it has taken since.
+//! A recovery and a restore begin a fork. An image does not, but its group lacks the configuration
+//! change that has added the member, however many commands it has taken since.
 
 use crate::util::fork::{are_of_one_fork, fork_of};
 use crate::wire::registration::{ForkEvidence, Progress};
@@ -44,8 +44,7 @@ impl DisownedReplica {
             ForkEvidence::Term { term, .. } if !are_of_one_fork(term, own) => Containment::Refuted,
             ForkEvidence::Count(forks) if forks != fork_of(own) => Containment::Refuted,
             ForkEvidence::Term { progress, .. } if self.has_cluster_id => {
-                if progress.committed < self.progress.committed || progress.registry < self.progress.registry
-                {
+                if progress.committed < self.progress.committed || progress.members < self.progress.members {
                     return Containment::Outdated;
                 }
                 Containment::Proven
@@ -61,7 +60,7 @@ mod tests {
 
     const RECOVERED: u64 = (1 << 32) + 0x1234_5678;
     const RECOVERED_ELSEWHERE: u64 = (1 << 32) + 0x7654_3210;
-    const PROGRESS: Progress = Progress { committed: 20, registry: 10 };
+    const PROGRESS: Progress = Progress { committed: 20, members: 10 };
 
     fn term(term: u64) -> ForkEvidence {
         ForkEvidence::Term { term, progress: PROGRESS }
@@ -73,10 +72,10 @@ mod tests {
 
     #[test]
     fn a_group_that_is_behind_the_replica_proves_nothing() {
-        for (committed, registry, expected) in
+        for (committed, members, expected) in
             [(19, 10, Containment::Outdated), (99, 9, Containment::Outdated), (99, 30, Containment::Proven)]
         {
-            let evidence = ForkEvidence::Term { term: 0, progress: Progress { committed, registry } };
+            let evidence = ForkEvidence::Term { term: 0, progress: Progress { committed, members } };
             assert_eq!(replica(Some(0)).containment(evidence), expected, "{evidence:?}");
         }
     }

@@ -34,6 +34,7 @@ impl LedGroup<'_> {
         let facts = RaftFacts {
             last_index: self.node.last_index(),
             applied: self.applied,
+            members_index: self.node.conf_state_index(),
             has_entries_to_apply: self.node.has_entries_to_apply(),
             leader: self.node.leader(),
             is_quiescent: false,

@@ -1,7 +1,6 @@
 //! The events that connections and handles send to the driver of a group.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -30,8 +29,6 @@ struct Destination {
     slot: usize,
     /// The stamp of a frame to no replica in particular, for connections and handles.
     stamp: Mutex<Stamp>,
-    /// The last change of the registry that the replica has applied. It outlives a failed replica.
-    registry_index: AtomicU64,
 }
 
 pub(crate) struct Event {
@@ -167,12 +164,7 @@ pub(crate) struct Report {
 
 impl Route {
     pub(crate) fn new(driver: mpsc::Sender<Event>, slot: usize) -> Route {
-        Route(Arc::new(Destination {
-            driver,
-            slot,
-            stamp: Mutex::default(),
-            registry_index: AtomicU64::new(0),
-        }))
+        Route(Arc::new(Destination { driver, slot, stamp: Mutex::default() }))
     }
 
     pub(crate) fn stamp(&self) -> Stamp {
@@ -181,14 +173,6 @@ impl Route {
 
     pub(crate) fn set_stamp(&self, stamp: Stamp) {
         *self.0.stamp.lock() = stamp;
-    }
-
-    pub(crate) fn registry_index(&self) -> u64 {
-        self.0.registry_index.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_registry_index(&self, index: u64) {
-        self.0.registry_index.store(index, Ordering::Relaxed);
     }
 
     /// Waits for space in the driver's inbox. The event is dropped if the driver has stopped.

@@ -44,6 +44,7 @@ impl Member {
         RaftFacts {
             last_index: self.node.last_index(),
             applied: self.queue.applied(),
+            members_index: self.node.conf_state_index(),
             has_entries_to_apply: self.node.has_entries_to_apply(),
             // A node that has failed may still name itself.
             leader: self.node.leader().filter(|id| *id != self.node.id() || self.node.is_leader()),
@@ -157,7 +158,6 @@ impl Member {
         let stamps = self.identity.stamps();
         self.update_inventory();
         self.route.set_stamp(stamps.unaddressed());
-        self.route.set_registry_index(self.identity.registry_index());
         self.outbox.set_stamps(stamps);
         self.update_bar();
     }

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
+use seawall::raft::GroupStorage;
 use seawall::raft::raft::Storage as _;
 use tokio::time::timeout;
 
@@ -17,7 +18,6 @@ use crate::api::running_host::RunningHost;
 use crate::error::Error;
 use crate::identity::{Containment, DisownedReplica, ReplicaRecord};
 use crate::reason::FailureReason;
-use crate::util::fork::last_term;
 use crate::wire::registration::Progress;
 use crate::wire::stamp::Addressee;
 
@@ -101,26 +101,26 @@ impl Suspect {
     pub(super) fn ask(self, host: &RunningHost, round: usize) -> impl Future<Output = bool> + use<> {
         let network = host.network();
         let storage = host.log(self.group).ok().and_then(|log| log.group(self.group));
-        let last_run = network.route(self.group);
-        let of_last_run = last_run.as_ref().and_then(|route| route.stamp().cluster_id);
+        let of_last_run = network.route(self.group).and_then(|route| route.stamp().cluster_id);
         let cluster_id = of_last_run.or(self.record.and_then(|record| record.cluster_id));
-        let replica = DisownedReplica {
-            is_empty: self.last_index == 0,
-            fork_term: storage.as_ref().and_then(last_term),
-            progress: Progress {
-                committed: storage.as_ref().map_or(0, |storage| storage.hard_state().commit),
-                registry: last_run.map_or(0, |route| route.registry_index()),
-            },
+        let stored = storage.as_ref().map(GroupStorage::recovered);
+        // A rebuilt log is empty, but its state machine may have data.
+        let is_rebuilt = host.context().inventory.is_rebuilt(self.group);
+        let replica = stored.as_ref().map(|stored| DisownedReplica {
+            is_empty: stored.last_index == 0 && !is_rebuilt,
+            fork_term: Some(stored.last_term),
+            progress: Progress { committed: stored.commit, members: stored.conf_state_index },
             has_cluster_id: cluster_id.is_some(),
-        };
-        let conf = storage.map(|storage| storage.conf_state()).unwrap_or_default();
+        });
+        let conf = stored.map(|stored| stored.conf_state).unwrap_or_default();
         let is_member = |id: &u64| conf.voters.contains(id) || conf.learners.contains(id);
         let (mut asked, others): (Vec<_>, Vec<_>) = network.peer_ids().into_iter().partition(is_member);
         asked.extend(round.checked_rem(others.len()).and_then(|turn| others.get(turn)));
         let answer = network.ask_membership(&asked, self.group, cluster_id, Addressee::Nobody);
         let answer = timeout(host.context().settings.ticks(ANSWER_TICKS), answer);
         async move {
-            matches!(answer.await, Ok(Ok(evidence)) if replica.containment(evidence) == Containment::Proven)
+            let (Some(replica), Ok(Ok(evidence))) = (replica, answer.await) else { return false };
+            replica.containment(evidence) == Containment::Proven
         }
     }
 }

@@ -20,8 +20,8 @@ pub(crate) struct Announcement {
 pub(crate) struct Progress {
     /// An index up to which the replica has the committed entries.
     pub(crate) committed: u64,
-    /// The index of the last change of the registry that it has applied, or 0.
-    pub(crate) registry: u64,
+    /// The index from which its members hold: that of a configuration change, or of a snapshot.
+    pub(crate) members: u64,
 }
 
 /// The history of the group that disowns a member.
@@ -51,7 +51,7 @@ impl ForkEvidence {
                 head.encode(protocol, to);
                 put_u64(to, term);
                 put_u64(to, progress.committed);
-                put_u64(to, progress.registry);
+                put_u64(to, progress.members);
             }
         }
     }
@@ -59,8 +59,8 @@ impl ForkEvidence {
     /// Reads the term and the progress that may follow this evidence.
     fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
         match [from.u64(), from.u64(), from.u64()] {
-            [Some(term), Some(committed), Some(registry)] => {
-                ForkEvidence::Term { term, progress: Progress { committed, registry } }
+            [Some(term), Some(committed), Some(members)] => {
+                ForkEvidence::Term { term, progress: Progress { committed, members } }
             }
             _ => self,
         }

@@ -25,6 +25,7 @@ mod quiescence;
 mod rebuild;
 mod recovery_mistakes;
 mod restores;
+mod second_trouble;
 mod settings;
 mod shortages;
 mod slow_apply;

@@ -85,6 +85,12 @@ pub(crate) enum IdentityTrouble {
          host on an empty one. Otherwise stop all members, and repeat it with only this member in `--voters`"
     )]
     RecoveredAlone { leader: u64 },
+    #[error(
+        "host {host} says that this member is not in the group, but has an earlier state of the group than this \
+         replica, and is ignored. If it runs on a disk image, stop it. Keep this replica, which may be the only \
+         copy of acknowledged commands"
+    )]
+    EarlierState { host: u64 },
 }
 
 /// A reason to end the replica.
@@ -122,6 +128,7 @@ impl IdentityTrouble {
             IdentityTrouble::TwoGroups { .. }
             | IdentityTrouble::OtherHistory { .. }
             | IdentityTrouble::RecoveredAlone { .. }
+            | IdentityTrouble::EarlierState { .. }
             | IdentityTrouble::OldMembers { .. } => TroubleReason::OtherHistory,
         }
     }

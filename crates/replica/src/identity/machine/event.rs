@@ -5,7 +5,7 @@ use crate::identity::credentials::MessageClass;
 use crate::identity::record::ReplicaRecord;
 use crate::util::fork::EntryId;
 use crate::wire::cluster_id::ClusterId;
-use crate::wire::registration::Registration;
+use crate::wire::registration::{Progress, Registration};
 use crate::wire::registry::Registry;
 use crate::wire::stamp::FrameSender;
 
@@ -47,11 +47,19 @@ pub(crate) struct ForcedMembers {
 pub(crate) struct RaftFacts {
     pub(crate) last_index: u64,
     pub(crate) applied: u64,
+    /// See [`Progress::members`].
+    pub(crate) members_index: u64,
     pub(crate) has_entries_to_apply: bool,
     pub(crate) leader: Option<u64>,
     pub(crate) is_quiescent: bool,
     /// See [`fork_term`](crate::util::fork::fork_term).
     pub(crate) fork_term: Option<u64>,
+}
+
+impl RaftFacts {
+    pub(super) fn progress(self) -> Progress {
+        Progress { committed: self.applied, members: self.members_index }
+    }
 }
 
 /// The state of a leader or a candidate, as its request shows it.

@@ -8,6 +8,7 @@ use super::action::IdentityTrouble;
 use super::{Action, FrameKind, Identity, SenderLog, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::util::fork::{EntryId, are_of_one_fork, fork_of};
+use crate::wire::registry::Registry;
 use crate::wire::stamp::{Addressee, FrameSender};
 
 impl Identity {
@@ -56,7 +57,7 @@ impl Identity {
     /// without it. For a sole voter, `only_voter` decides.
     fn has_abandoned(&self, term: u64, step: &StepContext<'_>) -> bool {
         let (Some(forced), Some(own)) = (self.forced, step.raft.fork_term) else { return false };
-        let is_pending = forced.index > self.registry_index();
+        let is_pending = forced.index > self.credentials.registry.as_ref().map_or(0, Registry::index);
         let is_apart = fork_of(term) <= fork_of(own) && !are_of_one_fork(term, own);
         is_pending && is_apart && !self.credentials.is_only_voter
     }

@@ -294,8 +294,9 @@ impl Identity {
         if !self.credentials.is_only_voter {
             self.only_voter = OnlyVoter::No;
         }
-        let history = self.credentials.registry.as_ref().map(Registry::history);
-        let registry_index = self.registry_index();
+        let registry = self.credentials.registry.as_ref();
+        let history = registry.map(Registry::history);
+        let registry_index = registry.map_or(0, Registry::index);
         self.credentials.is_forced = self.forced.is_some_and(|forced| {
             forced.is_of_this_directory && forced.index > registry_index && forced.voters == voters.len()
         });
@@ -355,11 +356,6 @@ impl Identity {
 
     pub(crate) fn incarnation(&self) -> u64 {
         self.incarnation
-    }
-
-    /// The index of the last change of the registry that the replica has applied, or 0.
-    pub(crate) fn registry_index(&self) -> u64 {
-        self.credentials.registry.as_ref().map_or(0, Registry::index)
     }
 
     pub(crate) fn stamps(&self) -> Stamps {

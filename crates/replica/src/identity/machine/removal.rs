@@ -4,13 +4,13 @@
 //! removed member. And an entry that does arrive may be history, if the member was added again
 //! later. So a replica that is in doubt asks its peers, which answer after a read barrier.
 
-use super::action::IdentityFailure;
+use super::action::{IdentityFailure, IdentityTrouble};
 use super::{Action, Boot, Identity, IdentityTimer, StepContext};
 use crate::identity::containment::{Containment, DisownedReplica};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
 use crate::util::mutant::mutant;
-use crate::wire::registration::{ForkEvidence, Progress, Registration};
+use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::stamp::{Addressee, FrameSender};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -107,7 +107,7 @@ impl Identity {
         let replica = DisownedReplica {
             is_empty: step.is_log_empty(),
             fork_term: step.raft.fork_term,
-            progress: self.progress(step),
+            progress: step.raft.progress(),
             has_cluster_id: self.stamp().cluster_id.is_some(),
         };
         let containment = mutant!(replica.containment(evidence), AnyRemoval => Containment::Proven);
@@ -123,6 +123,10 @@ impl Identity {
             return;
         }
         if containment == Containment::Outdated {
+            // With a leader, the answer is merely late.
+            if !self.has_leader_besides(host, step) {
+                step.push(Action::Report(IdentityTrouble::EarlierState { host }));
+            }
             return;
         }
         // Programs with neither `Partitions` nor the option rely on `Error::Removed`.
@@ -135,10 +139,6 @@ impl Identity {
         }
         self.set_removed(!self.removal.is_unconfirmed, step);
         step.push(Action::EndAsRemoved);
-    }
-
-    fn progress(&self, step: &StepContext<'_>) -> Progress {
-        Progress { committed: step.raft.applied, registry: self.registry_index() }
     }
 
     /// Fails a replica that may have the only copy of commands which a recovery has discarded.
@@ -181,7 +181,7 @@ impl Identity {
         let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
         if is_credible && !self.is_peer(asker.member) {
             let evidence = match step.raft.fork_term {
-                Some(term) => ForkEvidence::Term { term, progress: self.progress(step) },
+                Some(term) => ForkEvidence::Term { term, progress: step.raft.progress() },
                 None => ForkEvidence::None,
             };
             step.push(Action::Answer { to: asker, message: Registration::NotAMember(evidence) });

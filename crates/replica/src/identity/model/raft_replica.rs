@@ -142,6 +142,8 @@ impl RaftReplica {
         RaftFacts {
             last_index: self.log.len() as u64,
             applied: self.applied as u64,
+            members_index: self.log[..self.applied].iter().rposition(|entry| entry.is_change()).unwrap_or(0)
+                as u64,
             has_entries_to_apply: self.applied < self.commit,
             leader: self.is_leader().then(|| self.member()),
             is_quiescent: false,

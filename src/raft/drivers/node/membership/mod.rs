@@ -72,6 +72,14 @@ impl Node {
         self.configurations.member_since(member)
     }
 
+    /// The index of the last configuration change that this node has applied, or of a later
+    /// snapshot that it has installed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conf_state_index(&self) -> u64 {
+        self.configurations.newest_index()
+    }
+
     /// The index of a snapshot that was received or is being written.
     pub(super) fn pending_snapshot_index(&self) -> Option<u64> {
         let snapshot = self.raft.raft_log.unstable_snapshot();
