@@ -55,6 +55,12 @@ pub(in crate::groups) fn purpose_of_drop(staged: &Staged) -> Purpose {
 
 /// Whether the batch is small, apart from the groups that it creates for consumer positions.
 fn is_bookkeeping(staged: &Staged) -> bool {
+    // One key may hold a group's members or position. More are the application's data, which a
+    // driver writes in the same batch as a commit index.
+    let mut keys = staged.changes.iter().filter(|(_, change)| matches!(change, Change::Key(..)));
+    if keys.nth(1).is_some() {
+        return false;
+    }
     staged.changes.iter().all(|(_, change)| match change {
         Change::State(StateKind::Created, record, _) => record.bytes as usize <= SMALL,
         _ => is_small_change(&change),

@@ -116,6 +116,27 @@ fn a_follower_learns_its_commit_index_on_a_full_disk() {
 }
 
 #[test]
+fn keys_that_are_written_with_a_commit_index_leave_a_way_out() {
+    let log = full_log(40, 8 << 20, 1);
+    for group in 0..40 {
+        let (mut raw, mut ready_loop) = start(&log, group);
+        for key in 0..200u64 >> (group / 6) {
+            ready_loop.put(group, &key.to_be_bytes(), &[7; 1000]).unwrap();
+        }
+        let commit = last(&log, group);
+        let mut heartbeat = Message { from: 2, to: 1, term: 1, commit, ..Message::default() };
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        ready_loop.step(&mut raw, heartbeat).unwrap();
+        if let Err(refused) = ready_loop.next(&mut raw) {
+            assert!(refused.is_full(), "{refused}");
+        }
+        log.sync().unwrap();
+    }
+    log.purge().unwrap();
+    assert_way_out(&log, 0);
+}
+
+#[test]
 fn a_database_that_is_ahead_of_the_commit_index_starts_on_a_full_disk() {
     let log = full_log(1, 1 << 20, u64::MAX);
     // The first of these may still fit into the last segment.
