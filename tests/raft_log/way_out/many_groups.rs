@@ -7,7 +7,9 @@ use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
-use seawall::raft::{CheckpointBatch, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy};
+use seawall::raft::{
+    CheckpointBatch, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy,
+};
 use seawall_test_support::raft::{conf, entry, hard};
 use seawall_test_support::way_out::Application as _;
 
@@ -113,6 +115,22 @@ fn a_follower_learns_its_commit_index_on_a_full_disk() {
         assert_eq!(ready_loop.applied(), commit);
     }
     assert_way_out(&log, 0);
+}
+
+/// A leader's snapshot would free its disk, and it gets one only while it follows.
+#[test]
+fn a_repairing_follower_stores_a_commit_index_below_its_last_entry() {
+    let log = full_log(2, 4 << 20, u64::MAX);
+    assert!((1..last(&log, 0)).any(|index| checkpoint(&log, 0, index).is_err()));
+    let mut node = Node::new(NodeConfig::new(1).repair_from_peers(true), log.group(1).unwrap()).unwrap();
+    for commit in 1..10 {
+        let mut heartbeat = Message { from: 2, to: 1, term: 1, commit, ..Message::default() };
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        node.step(heartbeat).unwrap();
+        drop(node.wait_durable().unwrap());
+        log.sync().unwrap();
+    }
+    assert_eq!(log.group(1).unwrap().hard_state().commit, 9);
 }
 
 #[test]

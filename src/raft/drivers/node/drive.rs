@@ -162,10 +162,12 @@ impl GroupWrite for PendingWrite<'_> {
         match &self.taken {
             Taken::Announcement(metadata) => batch.announce_snapshot(self.node.group, metadata),
             Taken::Ready(ready) => {
+                self.node.stage(batch, Some(ready))?;
+                // This comes last, because it replaces the smaller right of a commit index.
                 if self.node.may_follow_on_full_disk(ready) {
                     batch.allow_reserve();
                 }
-                self.node.stage(batch, Some(ready))
+                Ok(())
             }
             Taken::Nothing => self.node.stage(batch, None),
         }
