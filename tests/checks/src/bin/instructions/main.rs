@@ -2,7 +2,10 @@
 //! twice under callgrind and subtracts the counts to get the cost of one operation.
 //! `benches/calls.sh` counts system calls in the same way.
 //!
-//! `instructions append|read|iterate|open|batch|writers-8|writers-64|writers-256|tickets N`
+//! `instructions OPERATION N`, with one of [`OPERATIONS`].
+
+#[cfg(feature = "raft")]
+mod raft_loops;
 
 use std::collections::VecDeque;
 use std::process::ExitCode;
@@ -10,6 +13,9 @@ use std::time::Duration;
 
 use seawall::groups::{EntryKind, GroupOptions};
 use seawall::{Batch, Options, Wal};
+
+const OPERATIONS: &str =
+    "append|read|iterate|open|batch|hand-loop|ready-loop|writers-8|writers-64|writers-256|tickets";
 
 const RECORD: [u8; 256] = [0x5a; 256];
 
@@ -47,6 +53,10 @@ fn run(what: &str, times: usize) -> Option<()> {
             (0..times).for_each(|_| options().open(dir.path()).unwrap().close().unwrap());
         }
         "batch" => batches(dir.path(), times),
+        #[cfg(feature = "raft")]
+        "hand-loop" => raft_loops::commit_commands::<raft_loops::HandWritten>(dir.path(), times),
+        #[cfg(feature = "raft")]
+        "ready-loop" => raft_loops::commit_commands::<raft_loops::ReadyLoops>(dir.path(), times),
         "tickets" => {
             let wal = options().open(dir.path()).unwrap();
             let mut batch = Batch::new();
@@ -104,9 +114,7 @@ fn main() -> ExitCode {
     match (words.first(), times) {
         (Some(what), Some(times)) if run(what, times).is_some() => ExitCode::SUCCESS,
         _ => {
-            eprintln!(
-                "instructions append|read|iterate|open|batch|writers-8|writers-64|writers-256|tickets N"
-            );
+            eprintln!("instructions {OPERATIONS} N");
             ExitCode::from(2)
         }
     }
