@@ -704,6 +704,13 @@ impl Wal {
         self.log.opener.is_here() && self.log.is_closed.load(Ordering::Acquire)
     }
 
+    /// Whether the log is poisoned or closed. The caller must have checked the opener.
+    #[inline]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.log.monitor.is_poisoned() || self.log.is_closed.load(Ordering::Acquire)
+    }
+
     /// Whether any write is staged or waiting for a segment, and not yet durable. A cheaper way to
     /// ask whether [`Health::oldest_write`] is `Some`. `false` in a process that did not open the
     /// log.

@@ -407,6 +407,11 @@ impl Monitor {
     }
 
     /// The error that has poisoned the log, if any.
+    #[inline]
+    pub(crate) fn is_poisoned(&self) -> bool {
+        self.poison.get().is_some()
+    }
+
     pub(crate) fn poisoned(&self) -> Option<Error> {
         self.poison.get().cloned()
     }

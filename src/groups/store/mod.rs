@@ -169,6 +169,7 @@ impl Store {
         Admission::new(&self.wal, &self.groups, &self.reserve, &self.limits)
     }
 
+    #[inline]
     pub(in crate::groups) fn check_opener(&self) -> Result<()> {
         Ok(self.wal.opener().check()?)
     }

@@ -55,6 +55,11 @@ impl Opener {
     /// [`Error::OtherProcess`].
     #[inline]
     pub fn check(&self) -> Result<()> {
-        if self.is_here() { Ok(()) } else { Err(Error::OtherProcess { dir: self.dir.to_path_buf() }) }
+        if self.is_here() { Ok(()) } else { Err(self.other_process()) }
+    }
+
+    #[cold]
+    fn other_process(&self) -> Error {
+        Error::OtherProcess { dir: self.dir.to_path_buf() }
     }
 }

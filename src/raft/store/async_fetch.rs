@@ -155,9 +155,15 @@ impl Fetcher {
         })
     }
 
+    /// Whether any group has a finished request.
+    #[inline]
+    pub(crate) fn has_answers(&self) -> bool {
+        self.queue().answered.load(Ordering::Acquire) > 0
+    }
+
     /// The finished requests of this group.
     pub(crate) fn answers(&self, group: u64) -> Vec<(GetEntriesContext, Result<()>)> {
-        if self.queue().answered.load(Ordering::Acquire) == 0 {
+        if !self.has_answers() {
             return Vec::new();
         }
         let mut state = self.queue().state.lock();

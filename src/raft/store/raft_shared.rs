@@ -164,6 +164,7 @@ impl RaftShared {
         self.log.is_here()
     }
 
+    #[inline]
     pub(crate) fn check_opener(&self) -> Result<()> {
         Ok(self.wal().opener().check()?)
     }

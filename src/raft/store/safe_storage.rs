@@ -22,6 +22,7 @@ use ::raft::eraftpb::{Entry, EntryType, Snapshot};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
+use super::async_fetch::Fetcher;
 use super::storage::{GroupStorage, last, term_in};
 use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{Error, Result};
@@ -159,6 +160,12 @@ impl SafeStorage {
         answers.into_iter().map(|(context, outcome)| outcome.map(|()| context)).collect()
     }
 
+    /// Whether [`SafeStorage::take_fetched`] may return anything.
+    #[inline]
+    pub(in crate::raft) fn may_have_fetched(&self) -> bool {
+        self.waker.is_some() && self.group.shared().fetcher().is_some_and(Fetcher::has_answers)
+    }
+
     /// Records the error, and returns `answer` to raft instead.
     fn record_error<T>(&self, error: Error, answer: ::raft::Result<T>) -> ::raft::Result<T> {
         self.error.get_or_init(|| error);
@@ -221,8 +228,15 @@ impl Storage for SafeStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        let purpose = Purpose::of(&context);
-        self.answer_entries(self.group.entries_for(low..high, max_size.into(), context), purpose)
+        let max_size = max_size.into();
+        if context.can_async() {
+            return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
+        }
+        match self.group.entries_for(low..high, max_size, GetEntriesContext::empty(false)) {
+            Ok(Some(entries)) => Ok(entries),
+            // Only a failure needs the purpose, which is slow to find.
+            read => self.answer_entries(read, Purpose::of(&context)),
+        }
     }
 
     fn term(&self, idx: u64) -> ::raft::Result<u64> {

@@ -54,6 +54,8 @@ pub(in crate::raft) struct Readys {
     was_given_back: bool,
     /// Whether entries were proposed since the last Ready.
     has_proposals: bool,
+    /// The index of the last committed entry that raft has handed over, or a lower one.
+    handed_over: u64,
     /// Committed entries that raft has handed over, and that are not released yet.
     committed: Vec<Entry>,
     read_rounds: ReadRounds,
@@ -114,13 +116,18 @@ impl Readys {
             taken: 0,
             was_given_back: false,
             has_proposals: false,
+            handed_over: raft.raft_log.applied,
             committed: Vec::new(),
             read_rounds: ReadRounds::default(),
         }
     }
 
     pub(in crate::raft) fn has_ready<S: Storage>(&self, raw: &RawNode<S>) -> bool {
-        self.was_given_back || raw.has_ready()
+        // Raft asks the storage for its first index before it says no, which is the usual answer.
+        let log = &raw.raft.raft_log;
+        let may_have_committed = log.committed.min(log.persisted) > self.handed_over;
+        self.was_given_back
+            || ((may_have_committed || self.has_more_than_committed(&raw.raft)) && raw.has_ready())
     }
 
     /// Whether the next Ready has entries, a snapshot, a term or a vote, which must be synced.
@@ -185,6 +192,9 @@ impl Readys {
             raw.on_persist_ready(u64::MAX);
         }
         let ready = raw.ready();
+        if let Some(last) = ready.committed_entries().last() {
+            self.handed_over = last.index;
+        }
         self.was_given_back = false;
         self.taken += 1;
         if ready.number() != self.taken {

@@ -159,11 +159,12 @@ impl CheckpointRequests {
         }
         // A new member discards a snapshot that does not list it.
         let have_members_changed = members_index > self.newest;
-        let is_due = self.must_repeat(raft, is_installing)
-            || self.must_replace_snapshot(raft)
+        let is_awaited = waiting_for_snapshot(raft).next().is_some();
+        let is_due = self.must_repeat(raft, is_installing, is_awaited)
+            || (is_awaited && self.must_replace_snapshot(raft))
             || (applied > self.newest
                 && (have_members_changed
-                    || self.is_requested(raft, applied)
+                    || (is_awaited && self.is_requested(raft, applied))
                     || self.has_grown(raft.store().group())?));
         if is_due {
             self.note_request(raft, applied);
@@ -174,7 +175,7 @@ impl CheckpointRequests {
 
     /// Whether the last request was in vain. An application that is merely slow must not get ever
     /// more requests, so silence counts only while a member waits.
-    fn must_repeat(&mut self, raft: &Raft<SafeStorage>, is_installing: bool) -> bool {
+    fn must_repeat(&mut self, raft: &Raft<SafeStorage>, is_installing: bool, is_awaited: bool) -> bool {
         let Some(request) = &self.unanswered else { return false };
         let storage = raft.store().group();
         if storage.checkpoint_index() >= request.index
@@ -189,7 +190,7 @@ impl CheckpointRequests {
         }
         // A member that joins does not answer an append from entry 1.
         let is_joining = probed_peers(raft).any(|(_, peer)| peer.matched == 0);
-        request.was_attempted || is_installing || is_joining || waiting_for_snapshot(raft).next().is_some()
+        request.was_attempted || is_installing || is_joining || is_awaited
     }
 
     /// Whether a member has requested a snapshot that only a new checkpoint can provide.
@@ -212,11 +213,8 @@ impl CheckpointRequests {
         Ok(self.bytes >= interval || (is_early && storage.shared().drives_many()))
     }
 
-    /// Whether a member waits for a snapshot that is corrupt. Answers `true` once for each.
+    /// Whether the snapshot for which a member waits is corrupt. Answers `true` once for each.
     fn must_replace_snapshot(&mut self, raft: &Raft<SafeStorage>) -> bool {
-        if waiting_for_snapshot(raft).next().is_none() {
-            return false;
-        }
         let corrupt = raft.store().group().corrupt_snapshot().map(|(index, _)| index);
         let is_new = corrupt.is_some() && corrupt != self.replacing;
         self.replacing = corrupt;

@@ -322,11 +322,13 @@ impl ReadyLoop {
         let wal = storage.shared().wal();
         // Another group's write may have poisoned the log. A leader would keep sending heartbeats
         // without ever committing again.
-        if let Some(cause) = wal.poisoned().or(wal.is_closed().then_some(crate::Error::Closed)) {
-            return Err(cause.into());
+        if wal.has_stopped() {
+            return Err(wal.poisoned().unwrap_or(crate::Error::Closed).into());
         }
-        for context in raw.store().take_fetched()? {
-            raw.on_entries_fetched(context);
+        if raw.store().may_have_fetched() {
+            for context in raw.store().take_fetched()? {
+                raw.on_entries_fetched(context);
+            }
         }
         let ticks = self.clock.take_ticks(&raw.raft);
         self.snapshot_request.review(&mut raw.raft);
@@ -335,11 +337,14 @@ impl ReadyLoop {
             raw.raft.election_elapsed = 0;
             self.clock.skip(&raw.raft);
         }
-        self.requests.advance(ticks);
-        self.outgoing.advance(raw, ticks, self.requests.interval());
+        if ticks > 0 || self.outgoing.has_transfers() {
+            self.requests.advance(ticks);
+            self.outgoing.advance(raw, ticks, self.requests.interval());
+        }
         Ok(())
     }
 
+    #[inline]
     fn check(&self, raw: &RawNode<SafeStorage>) -> Result<()> {
         let storage = self.writer.storage();
         storage.shared().check_opener()?;
@@ -351,7 +356,11 @@ impl ReadyLoop {
 
     /// The oldest queued work, or else the request for a checkpoint if one is due.
     fn hand_out(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        let Some(mut work) = self.writer.pop_work(raw)? else { return self.request_checkpoint(raw) };
+        self.writer.store_members(raw)?;
+        if !self.writer.has_work() {
+            return self.request_checkpoint(raw);
+        }
+        let Some(mut work) = self.writer.pop_work(raw) else { return Ok(None) };
         match &mut work {
             Work::Send(messages) => {
                 for message in messages.iter_mut().filter(|m| m.get_msg_type() == MessageType::MsgSnapshot) {
@@ -377,15 +386,12 @@ impl ReadyLoop {
     }
 
     fn request_checkpoint(&mut self, raw: &RawNode<SafeStorage>) -> Result<Option<Work>> {
-        if self.writer.has_work() {
-            return Ok(None);
-        }
         self.compact_if_due(raw)?;
         let applied = self.applied();
         let members_index = self.writer.members().newest_index();
         let is_due =
             self.requests.take_due(&raw.raft, applied, members_index, self.writer.is_in_database())?;
-        Ok(is_due.then_some(Work::Checkpoint(applied)))
+        if is_due { Ok(Some(Work::Checkpoint(applied))) } else { Ok(None) }
     }
 }
 

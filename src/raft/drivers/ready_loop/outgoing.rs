@@ -60,9 +60,8 @@ fn position(peer: &Progress) -> u64 {
 /// A leader's peers that answer it, and to which it is not replicating.
 pub(super) fn probed_peers(raft: &Raft<SafeStorage>) -> impl Iterator<Item = (&u64, &Progress)> {
     let is_leader = raft.state == StateRole::Leader;
-    raft.prs()
-        .iter()
-        .filter(move |(_, peer)| is_leader && peer.state == ProgressState::Probe && peer.recent_active)
+    let peers = raft.prs().iter().take_while(move |_| is_leader);
+    peers.filter(|(_, peer)| peer.state == ProgressState::Probe && peer.recent_active)
 }
 
 /// The peers that answer a leader, and for which raft has not got the snapshot that they need.

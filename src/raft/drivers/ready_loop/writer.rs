@@ -168,8 +168,12 @@ impl ReadyWriter {
 
     /// Fails if raft's output must not be used: after an earlier error, or if a read from storage
     /// has failed and raft has continued without the data.
+    #[inline]
     pub(super) fn check(&self, raw: &Raw) -> Result<()> {
-        self.failed.as_ref().or(raw.store().error()).map_or(Ok(()), |e| Err(e.clone()))
+        match self.failed.as_ref().or_else(|| raw.store().error()) {
+            None => Ok(()),
+            Some(e) => Err(e.clone()),
+        }
     }
 
     /// Discards all held messages and queued work. Returns the error of this and all later calls.
@@ -190,26 +194,31 @@ impl ReadyWriter {
         !self.work.is_empty()
     }
 
-    /// Takes the oldest work, and counts its entries as applied.
-    pub(super) fn pop_work(&mut self, raw: &mut Raw) -> Result<Option<Work>> {
+    /// Must precede [`ReadyWriter::pop_work`]. Unless there is backpressure, the application then
+    /// never sees other members in the log than in raft.
+    #[inline]
+    pub(super) fn store_members(&mut self, raw: &Raw) -> Result<()> {
         self.check(raw)?;
-        // Unless there is backpressure, the application never sees other members in the log than in
-        // raft.
         if !self.members.is_stored() {
             self.write_bookkeeping(!self.persists.is_async(self.storage.shared()))?;
         }
-        let applied = match self.work.front() {
-            Some(Work::Apply(_)) if !self.members.is_stored() => return Ok(None),
-            Some(Work::Apply(entries)) => entries.last().map_or(self.applied, |last| last.index),
-            Some(Work::Restore(snapshot)) => snapshot.get_metadata().index,
-            _ => return Ok(self.work.pop_front()),
+        Ok(())
+    }
+
+    /// Takes the oldest work, and counts its entries as applied.
+    pub(super) fn pop_work(&mut self, raw: &mut Raw) -> Option<Work> {
+        let applied = match self.work.front()? {
+            Work::Apply(_) if !self.members.is_stored() => return None,
+            Work::Apply(entries) => entries.last().map_or(self.applied, |last| last.index),
+            Work::Restore(snapshot) => snapshot.get_metadata().index,
+            _ => return self.work.pop_front(),
         };
         debug_assert!(applied >= self.applied);
         self.applied = applied;
         if may_advance_apply(&raw.raft, applied) {
             raw.advance_apply_to(applied);
         }
-        Ok(self.work.pop_front())
+        self.work.pop_front()
     }
 }
 
@@ -217,9 +226,15 @@ impl ReadyWriter {
 impl ReadyWriter {
     /// Takes the next thing to write. `ahead` has the bytes that other groups are about to submit.
     pub(super) fn take<'a>(&'a mut self, raw: &'a mut Raw, pace: Pace, ahead: &mut u64) -> Next<'a> {
+        confirm_own_reads(&mut raw.raft);
+        let has_ready = self.readys.has_ready(raw);
+        if !has_ready && !self.has_bookkeeping() {
+            self.persists.leave_wait_queue();
+            return Next::Nothing;
+        }
         let may_block = pace == Pace::Wait || !self.persists.is_async(self.storage.shared());
         let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
-        let taken = if self.may_take(raw, may_block, ahead) {
+        let taken = if has_ready && self.may_take(raw, may_block, ahead) {
             self.take_content(raw)
         } else if self.has_bookkeeping() {
             match self.write_bookkeeping(may_block) {
@@ -241,13 +256,8 @@ impl ReadyWriter {
         }
     }
 
-    /// Whether there is a Ready or an announcement that can be written now.
+    /// Whether raft's Ready, or its announcement, can be written now.
     fn may_take(&mut self, raw: &mut Raw, may_block: bool, ahead: &mut u64) -> bool {
-        confirm_own_reads(&mut raw.raft);
-        if !self.readys.has_ready(raw) {
-            self.stop_waiting_for_space();
-            return false;
-        }
         let is_held_back = match raw.snap() {
             _ if !self.members.is_stored() => true,
             Some(pending) => self.must_hold_back(pending),
