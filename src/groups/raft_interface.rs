@@ -4,6 +4,7 @@
 //! |---|---|
 //! | validate the protocol's rules at open | `GroupLog::{open_for, all_groups}`, and `AfterPurge` to clean up its own files |
 //! | read a group under its lock | `Group::{read, read_last, read_each}`, `GroupContents` |
+//! | read its first and end index without that lock | `Group::bounds` |
 //! | validate an operation against the batch so far | `WriteBatch::{existing, looked_at, look, before, term, ends, append_to}` |
 //! | merge two batches | `WriteBatch::{merge_slots, id_at, staged_state}` |
 //! | write to a full disk in order to free space | `WriteBatch::{allow_reserve, allow_reserve_up_to}`, `GroupLog::write_snapshot_file` |
@@ -31,6 +32,7 @@ pub(crate) use super::reserve::admission::SMALL_SNAPSHOT;
 pub(crate) use super::store::Accept;
 pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
+pub(crate) use super::table::bounds::Bounds;
 pub(crate) use super::table::known_corruption::FileReference;
 pub(crate) use super::table::shared_group::{GroupContents, Versions};
 pub(crate) use super::types::error::{content, incomplete, not_reencrypted};

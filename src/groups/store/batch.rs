@@ -699,6 +699,7 @@ impl WriteBatch {
             let had_entries = contents.has_entries();
             contents.keys.enter_segment(at.segment_start());
             self.staged.apply(in_batch, &mut contents, at, lost);
+            group.publish_bounds(&contents);
             self.store.groups.note_entries(had_entries, contents.has_entries());
             self.store.groups.resize_keys(key_bytes, contents.keys.size());
             let gone = contents.gone;

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
+use super::bounds::Bounds;
 use super::keys::KeyTable;
 use super::tombstones::Tombstones;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
@@ -38,6 +39,7 @@ pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<GroupContents>,
     pub(in crate::groups) waiters: EntryWaiters,
+    bounds: Bounds,
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
@@ -45,9 +47,26 @@ pub(in crate::groups) struct SharedGroup {
 
 impl SharedGroup {
     pub(in crate::groups) fn new(id: u64, contents: GroupContents) -> Arc<SharedGroup> {
-        let contents = RwLock::new(contents);
-        let is_stream = AtomicBool::new(false);
-        Arc::new(SharedGroup { id, contents, waiters: EntryWaiters::default(), is_stream })
+        let group = SharedGroup { id, contents: RwLock::new(contents), ..SharedGroup::default() };
+        group.publish_bounds(&group.contents.read());
+        Arc::new(group)
+    }
+
+    /// Must follow each change of the group's indexes, under the same lock.
+    #[inline]
+    pub(in crate::groups) fn publish_bounds(&self, contents: &GroupContents) {
+        self.bounds.set(contents.first_index(), contents.end_index(), contents.gone);
+    }
+
+    #[inline]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(in crate::groups) fn bounds(&self) -> &Bounds {
+        debug_assert!(self.contents.try_read().is_none_or(|contents| {
+            self.bounds.first_index() == contents.first_index()
+                && self.bounds.end_index() == contents.end_index()
+                && self.bounds.is_gone() == contents.gone
+        }));
+        &self.bounds
     }
 
     /// Prefetches the group that an `Arc` has at this address.

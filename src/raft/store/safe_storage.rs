@@ -23,8 +23,8 @@ use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
 use super::async_fetch::Fetcher;
-use super::storage::{GroupStorage, last, term_in};
-use crate::groups::raft_interface::GroupContents;
+use super::storage::{GroupStorage, term_in};
+use crate::groups::raft_interface::{Bounds, GroupContents};
 use crate::raft::error::{Error, Result};
 use crate::util::mutant::mutant;
 
@@ -209,9 +209,24 @@ impl SafeStorage {
     fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let group = self.group.read_last()?;
         if group.is_gone() {
-            self.error.get_or_init(|| Error::NoSuchGroup { group: self.group.id() });
+            self.record_removal();
         }
         Ok(group)
+    }
+
+    /// Like [`SafeStorage::read`], for the indexes alone.
+    #[inline]
+    fn bounds(&self) -> Result<&Bounds> {
+        let bounds = self.group.as_group().bounds()?;
+        if bounds.is_gone() {
+            self.record_removal();
+        }
+        Ok(bounds)
+    }
+
+    #[cold]
+    fn record_removal(&self) {
+        self.error.get_or_init(|| Error::NoSuchGroup { group: self.group.id() });
     }
 }
 
@@ -243,12 +258,14 @@ impl Storage for SafeStorage {
         term_in(&*self.read()?, idx)
     }
 
+    #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.read()?.first_index())
+        Ok(self.bounds()?.first_index())
     }
 
+    #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(last(&*self.read()?).index)
+        Ok(self.bounds()?.end_index().saturating_sub(1))
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {

@@ -16,7 +16,7 @@ use super::raft_shared::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
-use crate::groups::raft_interface::GroupContents;
+use crate::groups::raft_interface::{Bounds, GroupContents};
 use crate::groups::{Group, Position};
 use crate::raft::error::{Error, Missing, Result};
 
@@ -314,6 +314,16 @@ impl GroupStorage {
         Ok(self.group.read()?)
     }
 
+    /// The group's indexes, without its lock. Fails like [`GroupStorage::read`].
+    #[inline]
+    pub(in crate::raft) fn bounds(&self) -> Result<&Bounds> {
+        let bounds = self.group.bounds()?;
+        if bounds.is_gone() {
+            return Err(Error::NoSuchGroup { group: self.id() });
+        }
+        Ok(bounds)
+    }
+
     /// Locks the group for reading. A removed group shows its last state.
     pub(super) fn read_last(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         Ok(self.group.read_last()?)
@@ -482,8 +492,7 @@ impl Storage for GroupStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        let end = self.read()?.end_index();
-        if high > end {
+        if high > self.bounds()?.end_index() {
             return Err(StorageError::Unavailable.into());
         }
         let entries = self.entries_for(low..high, max_size.into(), context)?;
@@ -494,12 +503,14 @@ impl Storage for GroupStorage {
         term_in(&*self.read()?, idx)
     }
 
+    #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.read()?.first_index())
+        Ok(self.bounds()?.first_index())
     }
 
+    #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(last(&*self.read()?).index)
+        Ok(self.bounds()?.end_index().saturating_sub(1))
     }
 
     /// The newest snapshot stored beside the log, or one made on demand

@@ -251,7 +251,8 @@ impl ReadyLoop {
         if has_timer && self.clock.has_ticks(&raw.raft) {
             return false;
         }
-        self.is_drained && self.writer.is_idle(raw) && self.writer.check(raw).is_ok()
+        let has_error = self.writer.check(raw).is_err() || self.writer.storage().bounds().is_err();
+        self.is_drained && self.writer.is_idle(raw) && !has_error
     }
 
     /// Registers a waker that is woken whenever [`ReadyLoop::try_next`] may have new work. It stays
@@ -318,7 +319,7 @@ impl ReadyLoop {
         self.check(raw)?;
         let storage = self.writer.storage();
         // A batch finds its group by id, which may belong to a new group by now.
-        drop(storage.read()?);
+        storage.bounds()?;
         let wal = storage.shared().wal();
         // Another group's write may have poisoned the log. A leader would keep sending heartbeats
         // without ever committing again.
