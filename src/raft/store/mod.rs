@@ -12,6 +12,7 @@
 //! | `batch`, `validate_batch`, `submit_async` | `WriteBatch`, its validation, and async submission |
 //! | `keys` | reading the application's keys |
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
+//! | `written_entries` | the entries that a driver keeps in memory until it applies them |
 //! | `reconcile_state_machine`, `async_fetch` | reconciling log and state machine at start; async entry reads |
 //! | `snapshot_sink`, `checkpoint` | saving a snapshot, alone or with its compaction |
 //! | `snapshot_serving`, `snapshot_receiver` | sending a snapshot, and receiving one |
@@ -40,3 +41,4 @@ pub(super) mod state;
 pub(super) mod storage;
 pub(super) mod submit_async;
 pub(super) mod validate_batch;
+pub(super) mod written_entries;

@@ -24,6 +24,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::async_fetch::Fetcher;
 use super::storage::{GroupStorage, term_in};
+use super::written_entries::WrittenEntries;
 use crate::groups::raft_interface::{Bounds, GroupContents};
 use crate::raft::error::{Error, Result};
 use crate::util::mutant::mutant;
@@ -61,6 +62,8 @@ pub struct SafeStorage {
     error: Arc<OnceLock<Error>>,
     /// The waker for background reads.
     waker: Option<Arc<Waker>>,
+    /// Empty unless a driver fills it.
+    written: WrittenEntries,
 }
 
 /// The log holds a waker weakly. The waker may own the log, which would otherwise never close.
@@ -111,7 +114,7 @@ impl SafeStorage {
     /// Wraps a group for a new `RawNode`.
     #[must_use]
     pub fn new(group: GroupStorage) -> SafeStorage {
-        SafeStorage { group, error: Arc::default(), waker: None }
+        SafeStorage { group, error: Arc::default(), waker: None, written: WrittenEntries::default() }
     }
 
     /// The group.
@@ -158,6 +161,15 @@ impl SafeStorage {
         let Some(fetcher) = shared.fetcher() else { return Ok(Vec::new()) };
         let answers = fetcher.answers(self.group.id());
         answers.into_iter().map(|(context, outcome)| outcome.map(|()| context)).collect()
+    }
+
+    pub(in crate::raft) fn written(&self) -> &WrittenEntries {
+        &self.written
+    }
+
+    /// The caller must pass it every write of entries.
+    pub(in crate::raft) fn written_mut(&mut self) -> &mut WrittenEntries {
+        &mut self.written
     }
 
     /// Whether [`SafeStorage::take_fetched`] may return anything.
@@ -246,6 +258,11 @@ impl Storage for SafeStorage {
         let max_size = max_size.into();
         if context.can_async() {
             return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
+        }
+        if let Some(entries) = self.written.get(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
+            && self.group.bounds().is_ok_and(|bounds| bounds.first_index() <= low)
+        {
+            return Ok(entries);
         }
         match self.group.entries_for(low..high, max_size, GetEntriesContext::empty(false)) {
             Ok(Some(entries)) => Ok(entries),

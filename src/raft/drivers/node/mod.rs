@@ -79,7 +79,6 @@ mod status;
 mod trace;
 mod unwritten;
 mod validate_message;
-mod written_entries;
 
 use std::sync::Arc;
 

@@ -63,7 +63,6 @@ use super::error::{NodeError, NodeResult};
 use super::healing::read_with_corruption::GuardedReads;
 use super::status::Role;
 use super::trace;
-use super::written_entries::WrittenEntries;
 use crate::groups::Position;
 use crate::groups::raft_interface::{Terms, Versions};
 use crate::raft::drivers::driving::guards::{self, IgnoredChange};
@@ -224,9 +223,9 @@ impl Raw {
 
     /// See [`Readys::give_back`].
     pub(super) fn give_back(&mut self, mut ready: Ready, written: usize) {
-        let mut stored = ready.take_entries();
-        stored.truncate(written);
-        self.node.mut_store().note_written(stored);
+        let log = self.node.mut_store();
+        log.note_written(ready.entries().get(..written).unwrap_or_default());
+        log.group.written_mut().give_back(&mut ready, written);
         self.readys.give_back(&mut self.node, ready, written);
     }
 
@@ -241,14 +240,11 @@ impl Raw {
         let meta = ready.snapshot().get_metadata();
         if meta.index != 0 {
             log.restored = meta.index;
-            log.written = WrittenEntries::default();
             log.guarded = log.guarded.map(|_| GuardedReads::default());
             log.last = Position { index: meta.index, term: meta.term };
         }
-        log.note_written(ready.take_entries());
-        if let Some(handed_out) = ready.committed_entries().last() {
-            log.written.release(handed_out.index);
-        }
+        log.note_written(ready.entries());
+        log.group.written_mut().advance(&mut ready);
         self.enter_with_readys(|node, readys| readys.advance(node, ready, ticket, persists))
     }
 
@@ -411,7 +407,6 @@ pub(super) struct NodeLog {
     before: Position,
     last: Position,
     terms: Terms,
-    written: WrittenEntries,
     /// The index of the newest snapshot that replaced the log. Raft treats it as applied once it is
     /// durable.
     restored: u64,
@@ -439,18 +434,16 @@ impl NodeLog {
             before,
             last,
             terms: group.terms().clone(),
-            written: WrittenEntries::default(),
             restored: 0,
             guarded: None,
         })
     }
 
     /// Adds entries that the node has submitted to the log.
-    fn note_written(&mut self, entries: Vec<Entry>) {
+    fn note_written(&mut self, entries: &[Entry]) {
         if let Some(last) = entries.last() {
             self.last = Position { index: last.index, term: last.term };
         }
-        self.written.append(entries);
     }
 
     /// Refreshes the view from the group. `applied` is raft's applied index.
@@ -496,7 +489,7 @@ impl Storage for NodeLog {
         let max_size = max_size.into();
         let is_applying = !context.can_async() && !self.guarded.is_some_and(|reads| reads.lacks_state);
         if let Some(max_size) = max_size.filter(|_| is_applying)
-            && let Some(entries) = self.written.get(low..high, max_size)
+            && let Some(entries) = self.group.written().get(low..high, max_size)
         {
             return Ok(entries);
         }

@@ -433,7 +433,8 @@ impl ReadyWriter {
 /// Releasing work.
 impl ReadyWriter {
     /// Advances raft after its Ready was submitted, and queues the work that need not wait.
-    fn advance(&mut self, raw: &mut Raw, ready: Ready, ticket: Option<&Arc<SharedTicket>>) -> Result<()> {
+    fn advance(&mut self, raw: &mut Raw, mut ready: Ready, ticket: Option<&Arc<SharedTicket>>) -> Result<()> {
+        raw.mut_store().written_mut().advance(&mut ready);
         if let Some(&SoftState { leader_id, raft_state }) = ready.ss() {
             self.work.push_back(Work::Leader(SoftState { leader_id, raft_state }));
         }
@@ -611,8 +612,9 @@ impl GroupWrite for Taken<'_> {
 
     fn postpone(self, bytes: u64, written: usize) {
         let Taken { writer, raw, content, .. } = self;
-        let Content::Ready(ready) = content else { return };
+        let Content::Ready(mut ready) = content else { return };
         if ready.must_sync() {
+            raw.mut_store().written_mut().give_back(&mut ready, written);
             writer.readys.give_back(raw, ready, written);
             return writer.persists.await_buffer_space(writer.storage.shared().wal(), bytes);
         }

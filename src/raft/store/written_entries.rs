@@ -1,9 +1,11 @@
-//! Keeps a node's entries in memory from their write until they are handed out to be applied. That
+//! Keeps a driver's entries in memory from their write until they are handed out to be applied. That
 //! usually takes one round trip, and reading them back costs a system call for each group.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::ops::Range;
 
+use ::raft::Ready;
 use ::raft::eraftpb::Entry;
 
 /// Entries beyond this many bytes are read from the log.
@@ -11,9 +13,22 @@ const MAX_BYTES: usize = 2 << 20;
 
 /// Consecutive entries that equal those in the log.
 #[derive(Default)]
-pub(super) struct WrittenEntries {
+pub(in crate::raft) struct WrittenEntries {
     entries: VecDeque<Entry>,
     bytes: usize,
+}
+
+/// A clone is empty, because no driver would tell it that entries are replaced.
+impl Clone for WrittenEntries {
+    fn clone(&self) -> Self {
+        WrittenEntries::default()
+    }
+}
+
+impl fmt::Debug for WrittenEntries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WrittenEntries").field("bytes", &self.bytes).finish_non_exhaustive()
+    }
 }
 
 fn memory(entry: &Entry) -> usize {
@@ -21,8 +36,26 @@ fn memory(entry: &Entry) -> usize {
 }
 
 impl WrittenEntries {
+    /// Takes the entries out of a Ready that is in the log, and drops those that it hands out.
+    pub(in crate::raft) fn advance(&mut self, ready: &mut Ready) {
+        if !ready.snapshot().is_empty() {
+            *self = WrittenEntries::default();
+        }
+        self.append(ready.take_entries());
+        if let Some(handed_out) = ready.committed_entries().last() {
+            self.release(handed_out.index);
+        }
+    }
+
+    /// Like [`WrittenEntries::advance`], for a Ready of which only the first entries are in the log.
+    pub(in crate::raft) fn give_back(&mut self, ready: &mut Ready, written: usize) {
+        let mut entries = ready.take_entries();
+        entries.truncate(written);
+        self.append(entries);
+    }
+
     /// Takes the entries of a write, which replace all entries from the first one's index on.
-    pub(super) fn append(&mut self, entries: Vec<Entry>) {
+    fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         while let Some(replaced) = self.entries.back().filter(|last| last.index >= first) {
             self.bytes -= memory(replaced);
@@ -42,7 +75,7 @@ impl WrittenEntries {
     }
 
     /// Drops the entries up to and including `index`.
-    pub(super) fn release(&mut self, index: u64) {
+    fn release(&mut self, index: u64) {
         while let Some(released) = self.entries.front().filter(|first| first.index <= index) {
             self.bytes -= memory(released);
             self.entries.pop_front();
@@ -54,7 +87,7 @@ impl WrittenEntries {
     }
 
     /// The entries of `range`, if all of them are here and have at most `max_size` bytes.
-    pub(super) fn get(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
+    pub(in crate::raft) fn get(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.index;
         let start = usize::try_from(range.start.checked_sub(first)?).ok()?;
         let end = usize::try_from(range.end.checked_sub(first)?).ok()?;
