@@ -6,7 +6,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 program=${CARGO_TARGET_DIR:-target}/release/instructions
-cargo build -p seawall-checks --release --no-default-features --bin instructions 2>/dev/null
+cargo build -p seawall-checks --release --bin instructions 2>/dev/null
 [ -x "$program" ] || { echo "$program was not built"; exit 2; }
 
 calls=syscalls:sys_enter

@@ -1,12 +1,13 @@
 #!/bin/sh
 # Uses callgrind to count the instructions of one append, read, iterator step, open, and batch of
-# 800 entries for 100 groups. The counts do not depend on machine load. Fails if one exceeds its
-# baseline in benches/instructions.txt by more than 10%.
+# 800 entries for 100 groups, and of one command in each of 100 Raft groups of three members, on a
+# hand-written loop and on `ReadyLoop`s. The counts do not depend on machine load. Fails if one
+# exceeds its baseline in benches/instructions.txt by more than 10%.
 # `benches/instructions.sh --write` updates the baselines. Needs valgrind.
 set -eu
 cd "$(dirname "$0")/.."
 program=${CARGO_TARGET_DIR:-target}/release/instructions
-cargo build -p seawall-checks --release --no-default-features --bin instructions 2>/dev/null
+cargo build -p seawall-checks --release --bin instructions 2>/dev/null
 [ -x "$program" ] || { echo "$program was not built"; exit 2; }
 
 # The instructions that all threads execute in N repetitions.
@@ -25,7 +26,7 @@ each() {
 }
 
 found=$(
-    for what in append:1500 read:30000 iterate:5000 open:4 batch:20; do
+    for what in append:1500 read:30000 iterate:5000 open:4 batch:20 hand-loop:10 ready-loop:10; do
         echo "${what%:*} $(each "${what%:*}" "${what#*:}")"
     done
 )
