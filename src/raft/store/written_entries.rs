@@ -1,5 +1,5 @@
-//! Keeps a driver's entries in memory from their write until they are handed out to be applied. That
-//! usually takes one round trip, and reading them back costs a system call for each group.
+//! Keeps a driver's entries in memory from their write until they are handed out to be applied.
+//! That usually takes one round trip, and reading them back costs a system call for each group.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -47,7 +47,7 @@ impl WrittenEntries {
         }
     }
 
-    /// Like [`WrittenEntries::advance`], for a Ready of which only the first entries are in the log.
+    /// Like [`WrittenEntries::advance`], for a Ready that is only partly in the log.
     pub(in crate::raft) fn give_back(&mut self, ready: &mut Ready, written: usize) {
         let mut entries = ready.take_entries();
         entries.truncate(written);

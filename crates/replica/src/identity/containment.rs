@@ -9,7 +9,7 @@
 //! change that has added the member, however many commands it has taken since.
 
 use crate::util::fork::{are_of_one_fork, fork_of};
-use crate::wire::registration::{ForkEvidence, Progress};
+use crate::wire::registration::{ForkEvidence, HistoryPoint};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Containment {
@@ -29,7 +29,7 @@ pub(crate) struct DisownedReplica {
     pub(crate) is_empty: bool,
     /// See [`fork_term`](crate::util::fork::fork_term).
     pub(crate) fork_term: Option<u64>,
-    pub(crate) progress: Progress,
+    pub(crate) progress: HistoryPoint,
     /// Without a cluster id in the question, the answer may be of another group with this id.
     pub(crate) has_cluster_id: bool,
 }
@@ -60,7 +60,7 @@ mod tests {
 
     const RECOVERED: u64 = (1 << 32) + 0x1234_5678;
     const RECOVERED_ELSEWHERE: u64 = (1 << 32) + 0x7654_3210;
-    const PROGRESS: Progress = Progress { committed: 20, members: 10 };
+    const PROGRESS: HistoryPoint = HistoryPoint { committed: 20, members: 10 };
 
     fn term(term: u64) -> ForkEvidence {
         ForkEvidence::Term { term, progress: PROGRESS }
@@ -75,7 +75,7 @@ mod tests {
         for (committed, members, expected) in
             [(19, 10, Containment::Outdated), (99, 9, Containment::Outdated), (99, 30, Containment::Proven)]
         {
-            let evidence = ForkEvidence::Term { term: 0, progress: Progress { committed, members } };
+            let evidence = ForkEvidence::Term { term: 0, progress: HistoryPoint { committed, members } };
             assert_eq!(replica(Some(0)).containment(evidence), expected, "{evidence:?}");
         }
     }

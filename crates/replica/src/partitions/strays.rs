@@ -18,7 +18,7 @@ use crate::api::running_host::RunningHost;
 use crate::error::Error;
 use crate::identity::{Containment, DisownedReplica, ReplicaRecord};
 use crate::reason::FailureReason;
-use crate::wire::registration::Progress;
+use crate::wire::registration::HistoryPoint;
 use crate::wire::stamp::Addressee;
 
 /// Ticks between two rounds of questions.
@@ -109,7 +109,7 @@ impl Suspect {
         let replica = stored.as_ref().map(|stored| DisownedReplica {
             is_empty: stored.last_index == 0 && !is_rebuilt,
             fork_term: Some(stored.last_term),
-            progress: Progress { committed: stored.commit, members: stored.conf_state_index },
+            progress: HistoryPoint { committed: stored.commit, members: stored.conf_state_index },
             has_cluster_id: cluster_id.is_some(),
         });
         let conf = stored.map(|stored| stored.conf_state).unwrap_or_default();

@@ -346,7 +346,7 @@ mod tests {
     use crate::wire::host_report::Availability;
     use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
     use crate::wire::registration::Announcement;
-    use crate::wire::registration::Progress;
+    use crate::wire::registration::HistoryPoint;
     use crate::wire::registry::HistoryId;
     use crate::wire::stamp::{Addressee, ReplicaId};
 
@@ -442,7 +442,7 @@ mod tests {
     }
 
     fn evidence_of(term: u64) -> ForkEvidence {
-        ForkEvidence::Term { term, progress: Progress { committed: 12, members: 5 } }
+        ForkEvidence::Term { term, progress: HistoryPoint { committed: 12, members: 5 } }
     }
 
     fn disowning(evidence: ForkEvidence) -> Frame {

@@ -17,7 +17,7 @@ pub(crate) struct Announcement {
 
 /// How far a replica has come in its group's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct HistoryPoint {
     /// An index up to which the replica has the committed entries.
     pub(crate) committed: u64,
     /// The index from which its members hold: that of a configuration change, or of a snapshot.
@@ -32,7 +32,7 @@ pub(crate) enum ForkEvidence {
     /// The [`fork_of`] the sender's last entry, which an earlier release sends in protocol 5.
     Count(u64),
     /// The sender's [`fork_term`](crate::util::fork::fork_term), and its progress in that fork.
-    Term { term: u64, progress: Progress },
+    Term { term: u64, progress: HistoryPoint },
 }
 
 impl ForkEvidence {
@@ -60,7 +60,7 @@ impl ForkEvidence {
     fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
         match [from.u64(), from.u64(), from.u64()] {
             [Some(term), Some(committed), Some(members)] => {
-                ForkEvidence::Term { term, progress: Progress { committed, members } }
+                ForkEvidence::Term { term, progress: HistoryPoint { committed, members } }
             }
             _ => self,
         }

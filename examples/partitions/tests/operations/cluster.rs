@@ -151,6 +151,11 @@ impl Cluster {
         self.processes.insert(id, command.stderr(errors.unwrap()).spawn().unwrap());
     }
 
+    /// All that a host's processes have written to their standard error.
+    pub fn errors(&self, id: u64) -> String {
+        std::fs::read_to_string(self.dir.path().join(format!("{id}.err"))).unwrap()
+    }
+
     pub fn stop(&mut self, id: u64) {
         let mut process = self.processes.remove(&id).unwrap();
         assert!(Command::new("kill").arg(process.id().to_string()).status().unwrap().success());

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use cluster::{Cluster, cli};
 use load::{Load, http, http_once};
+use seawall::raft::Recovered;
+use seawall::raft::raft::{GetEntriesContext, Storage as _};
 use serde_json::Value;
 
 const PARTITIONS: u64 = 300;
@@ -277,11 +279,20 @@ fn a_host_that_a_recovery_has_left_behind_keeps_the_only_copy() {
     wait_until(&cluster, "one host serves", || cluster.status()["verdict"] == "degraded");
 
     // The broker exits when its replica of the metadata has failed.
-    cluster.start(2, 0);
-    sleep(Duration::from_secs(5));
-    cluster.kill(2);
+    for start in 1..=2 {
+        cluster.start(2, 0);
+        let refusals = || cluster.errors(2).matches("may be the only copy").count();
+        wait_until(&cluster, "host 2 has met the recovered one", || refusals() >= start);
+        sleep(Duration::from_secs(3));
+        cluster.kill(2);
+    }
     let log = seawall::raft::RaftOptions::new().node_id(2).open(cluster.dir(2)).unwrap();
     assert_eq!(log.groups(), [0, 1, 2, 3]);
+    let partition = log.group(1).unwrap();
+    let Recovered { first_index, last_index, .. } = partition.recovered();
+    let entries =
+        partition.entries(first_index, last_index + 1, None, GetEntriesContext::empty(false)).unwrap();
+    assert!(entries.iter().any(|entry| String::from_utf8_lossy(&entry.data).contains("the only copy")));
 }
 
 #[test]

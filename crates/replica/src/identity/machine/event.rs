@@ -5,7 +5,7 @@ use crate::identity::credentials::MessageClass;
 use crate::identity::record::ReplicaRecord;
 use crate::util::fork::EntryId;
 use crate::wire::cluster_id::ClusterId;
-use crate::wire::registration::{Progress, Registration};
+use crate::wire::registration::{HistoryPoint, Registration};
 use crate::wire::registry::Registry;
 use crate::wire::stamp::FrameSender;
 
@@ -47,7 +47,7 @@ pub(crate) struct ForcedMembers {
 pub(crate) struct RaftFacts {
     pub(crate) last_index: u64,
     pub(crate) applied: u64,
-    /// See [`Progress::members`].
+    /// See [`HistoryPoint::members`].
     pub(crate) members_index: u64,
     pub(crate) has_entries_to_apply: bool,
     pub(crate) leader: Option<u64>,
@@ -57,8 +57,8 @@ pub(crate) struct RaftFacts {
 }
 
 impl RaftFacts {
-    pub(super) fn progress(self) -> Progress {
-        Progress { committed: self.applied, members: self.members_index }
+    pub(super) fn progress(self) -> HistoryPoint {
+        HistoryPoint { committed: self.applied, members: self.members_index }
     }
 }
 
