@@ -14,7 +14,7 @@ use seawall_test_support::counting_allocator::{Counting, allocated};
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-const BYTES_IN_LOG: usize = 418;
+const BYTES_IN_LOG: usize = 450;
 const BYTES_IN_REPLICA: usize = 12_943;
 
 /// The answers that a session keeps until its next command.

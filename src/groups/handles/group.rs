@@ -12,8 +12,7 @@ use parking_lot::RwLockReadGuard;
 use super::shared::Shared;
 use crate::groups::store::batch::WriteBatch;
 use crate::groups::store::read::{Entries, ReadEntry};
-use crate::groups::table::bounds::Bounds;
-use crate::groups::table::shared_group::{GroupContents, SharedGroup};
+use crate::groups::table::shared_group::{Bounds, GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{EntryKind, State};
@@ -339,7 +338,7 @@ impl Group {
     /// The group's indexes, even after its removal.
     #[inline]
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(crate) fn bounds(&self) -> Result<&Bounds> {
+    pub(crate) fn bounds(&self) -> Result<Bounds> {
         self.shared.store().check_opener()?;
         Ok(self.group.bounds())
     }

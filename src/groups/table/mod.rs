@@ -1,6 +1,5 @@
 //! The in-memory table of all groups.
 
-pub(super) mod bounds;
 pub(super) mod entry_waiters;
 mod key_totals;
 pub(super) mod keys;

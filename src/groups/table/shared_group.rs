@@ -6,11 +6,10 @@
 
 use std::ops::{Bound, Range};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use super::bounds::Bounds;
 use super::keys::KeyTable;
 use super::tombstones::Tombstones;
 use crate::groups::codec::tombstone::{Tombstone, TombstoneRecord};
@@ -39,10 +38,33 @@ pub(in crate::groups) struct SharedGroup {
     pub(in crate::groups) id: u64,
     pub(in crate::groups) contents: RwLock<GroupContents>,
     pub(in crate::groups) waiters: EntryWaiters,
-    bounds: Bounds,
+    /// A copy of the [`Bounds`], which changes only under the write lock of `contents`.
+    first_index: AtomicU64,
+    end_index: AtomicU64,
+    is_gone: AtomicBool,
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
+}
+
+/// A group's indexes, as they can be read without its lock. Raft asks for them dozens of times for
+/// each entry. While a batch is applied, each field is either from before it or from after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Bounds {
+    pub(crate) first_index: u64,
+    pub(crate) end_index: u64,
+    pub(crate) is_gone: bool,
+}
+
+impl Bounds {
+    #[inline]
+    fn of(contents: &GroupContents) -> Bounds {
+        Bounds {
+            first_index: contents.first_index(),
+            end_index: contents.end_index(),
+            is_gone: contents.gone,
+        }
+    }
 }
 
 impl SharedGroup {
@@ -55,18 +77,23 @@ impl SharedGroup {
     /// Must follow each change of the group's indexes, under the same lock.
     #[inline]
     pub(in crate::groups) fn publish_bounds(&self, contents: &GroupContents) {
-        self.bounds.set(contents.first_index(), contents.end_index(), contents.gone);
+        let Bounds { first_index, end_index, is_gone } = Bounds::of(contents);
+        self.is_gone.store(is_gone, Ordering::Release);
+        // The end comes first, so that a batch which raises both never shows it below the start.
+        self.end_index.store(end_index, Ordering::Release);
+        self.first_index.store(first_index, Ordering::Release);
     }
 
     #[inline]
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(in crate::groups) fn bounds(&self) -> &Bounds {
-        debug_assert!(self.contents.try_read().is_none_or(|contents| {
-            self.bounds.first_index() == contents.first_index()
-                && self.bounds.end_index() == contents.end_index()
-                && self.bounds.is_gone() == contents.gone
-        }));
-        &self.bounds
+    pub(in crate::groups) fn bounds(&self) -> Bounds {
+        let load = || Bounds {
+            first_index: self.first_index.load(Ordering::Acquire),
+            end_index: self.end_index.load(Ordering::Acquire),
+            is_gone: self.is_gone.load(Ordering::Acquire),
+        };
+        debug_assert!(self.contents.try_read().is_none_or(|contents| load() == Bounds::of(&contents)));
+        load()
     }
 
     /// Prefetches the group that an `Arc` has at this address.

@@ -228,9 +228,9 @@ impl SafeStorage {
 
     /// Like [`SafeStorage::read`], for the indexes alone.
     #[inline]
-    fn bounds(&self) -> Result<&Bounds> {
+    fn bounds(&self) -> Result<Bounds> {
         let bounds = self.group.as_group().bounds()?;
-        if bounds.is_gone() {
+        if bounds.is_gone {
             self.record_removal();
         }
         Ok(bounds)
@@ -260,7 +260,7 @@ impl Storage for SafeStorage {
             return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
         }
         if let Some(entries) = self.written.get(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
-            && self.group.bounds().is_ok_and(|bounds| bounds.first_index() <= low)
+            && self.group.bounds().is_ok_and(|bounds| bounds.first_index <= low)
         {
             return Ok(entries);
         }
@@ -277,12 +277,12 @@ impl Storage for SafeStorage {
 
     #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.first_index())
+        Ok(self.bounds()?.first_index)
     }
 
     #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.end_index().saturating_sub(1))
+        Ok(self.bounds()?.end_index.saturating_sub(1))
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {

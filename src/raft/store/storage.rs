@@ -316,9 +316,9 @@ impl GroupStorage {
 
     /// The group's indexes, without its lock. Fails like [`GroupStorage::read`].
     #[inline]
-    pub(in crate::raft) fn bounds(&self) -> Result<&Bounds> {
+    pub(in crate::raft) fn bounds(&self) -> Result<Bounds> {
         let bounds = self.group.bounds()?;
-        if bounds.is_gone() {
+        if bounds.is_gone {
             return Err(Error::NoSuchGroup { group: self.id() });
         }
         Ok(bounds)
@@ -492,7 +492,7 @@ impl Storage for GroupStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        if high > self.bounds()?.end_index() {
+        if high > self.bounds()?.end_index {
             return Err(StorageError::Unavailable.into());
         }
         let entries = self.entries_for(low..high, max_size.into(), context)?;
@@ -505,12 +505,12 @@ impl Storage for GroupStorage {
 
     #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.first_index())
+        Ok(self.bounds()?.first_index)
     }
 
     #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.end_index().saturating_sub(1))
+        Ok(self.bounds()?.end_index.saturating_sub(1))
     }
 
     /// The newest snapshot stored beside the log, or one made on demand
