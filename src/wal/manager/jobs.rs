@@ -23,6 +23,8 @@ pub(super) enum Job {
     RecordStart { newest: SegmentId, durable: Lsn },
     /// Delete the obsolete files.
     DeleteObsolete,
+    /// Grow the reserve of a log that ends here, as far as there is space.
+    RefillReserve { end: Lsn },
     /// Write the footer of a sealed segment whose successor has a durable block.
     WriteFooter { id: SegmentId, end: Lsn, digest: u32 },
 }
@@ -96,6 +98,15 @@ impl Jobs {
     pub(super) fn request_file_check(&self) {
         self.queue.lock().is_file_check_due = true;
         self.changed.notify_all();
+    }
+
+    /// Every refused batch asks for this, so it is queued at most once.
+    pub(super) fn request_refill(&self, end: Lsn) {
+        let mut queue = self.queue.lock();
+        if !queue.jobs.iter().any(|job| matches!(job, Job::RefillReserve { .. })) {
+            queue.jobs.push_back(Job::RefillReserve { end });
+            self.changed.notify_all();
+        }
     }
 
     pub(super) fn push(&self, jobs: impl IntoIterator<Item = Job>) {

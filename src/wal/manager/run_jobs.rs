@@ -58,6 +58,14 @@ impl SegmentSource for SegmentManager {
         self.free_space_for_block()
     }
 
+    fn is_reserve_whole(&self) -> bool {
+        self.reserve.is_whole()
+    }
+
+    fn request_refill(&self, end: Lsn) {
+        self.jobs.request_refill(end);
+    }
+
     fn fail_over(&self, failed: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {
         self.replace_segment(failed, first_lsn)
     }
@@ -241,6 +249,7 @@ impl SegmentManager {
     fn run_job(&self, job: &Job) -> Result<()> {
         match *job {
             Job::DeleteObsolete => self.recycler.delete_obsolete(&self.monitor.background),
+            Job::RefillReserve { end } => self.try_refill_reserve(end),
             Job::RecordStart { newest, durable } => {
                 self.record_in_superblock(&mut self.superblock.lock(), |sb| {
                     sb.newest = sb.newest.max(Some(newest));

@@ -44,6 +44,16 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
     /// Returns whether anything was freed, in which case the write is worth retrying.
     fn reclaim_space(&self) -> bool;
 
+    /// Whether the reserve has its full size. This does no I/O.
+    fn is_reserve_whole(&self) -> bool {
+        false
+    }
+
+    /// Queues an attempt to grow the reserve of a log that ends at `end`. This does no I/O.
+    fn request_refill(&self, end: Lsn) {
+        let _ = end;
+    }
+
     /// Creates a segment on the other disk that replaces `failed` from `first_lsn` on. Returns
     /// `None` if the log has no standby.
     fn fail_over(&self, failed: &Arc<Segment>, first_lsn: Lsn) -> Option<Result<Arc<Segment>>> {

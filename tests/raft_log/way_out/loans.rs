@@ -7,10 +7,10 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftLog, RaftOptions, Result};
+use seawall::{Options, TrySubmitError};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
 
@@ -159,4 +159,35 @@ fn a_failed_refill_fails_no_finished_work() {
     assert!(full.disk.contents("reserve").unwrap().len() > 100_000);
     full.before.clear();
     full.checkpoint(0, 130).unwrap();
+}
+
+/// The caller of `try_submit` need not return for the segment that was made for its batch.
+#[test]
+fn a_segment_from_the_reserve_that_nobody_takes_does_not_block_appends() {
+    const PAUSE: Duration = Duration::from_millis(100);
+    let disk = SimDisk::new();
+    disk.set_space(Some(2 << 20));
+    let wal = Options::new().segment_size(64 << 10).mmap(false);
+    let log = RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let group = log.create_group(1, conf(&[1])).unwrap();
+    let refused = (1..).find(|index| append(&log, 1, *index).is_err()).unwrap();
+    let reserve = || disk.contents("reserve").map_or(0, |file| file.len());
+    let whole = reserve();
+    // Each attempt asks for the next kind of space. The batch is too large for the last segment.
+    while reserve() >= whole {
+        let mut batch = log.batch();
+        for key in 0..100u64 {
+            batch.delete(1, &[key as u8; 100]).unwrap();
+        }
+        assert!(matches!(log.try_submit(batch), Err(TrySubmitError::WouldBlock(_))));
+        std::thread::sleep(PAUSE);
+    }
+
+    disk.set_space(None);
+    let appends = (0..100).any(|_| {
+        std::thread::sleep(PAUSE);
+        append(&log, 1, refused).is_ok()
+    });
+    assert!(appends, "{:?}", append(&log, 1, refused));
+    assert_eq!(group.recovered().last_index, refused);
 }

@@ -199,7 +199,15 @@ impl Rotation {
                 self.current = Some(segment);
                 return Ok(Some(first));
             }
+            // The batch for which this segment was made from the reserve may never return. Once the
+            // reserve is whole without it, the disk may have space for an ordinary one.
+            Next::Ready(segment) if segments.is_reserve_whole() => {
+                let first = segment.first_lsn();
+                segments.discard_later(vec![segment]);
+                segments.request(first, SpacePool::Ordinary);
+            }
             Next::Ready(segment) => {
+                segments.request_refill(segment.first_lsn());
                 let full = Error::io("allocate", &segment.path, std::io::ErrorKind::StorageFull.into());
                 self.next = Next::Ready(segment);
                 return Err(full);
