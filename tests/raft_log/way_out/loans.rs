@@ -170,15 +170,14 @@ fn a_segment_from_the_reserve_that_nobody_takes_does_not_block_appends() {
     let wal = Options::new().segment_size(64 << 10).mmap(false);
     let log = RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
+    log.create_group(2, conf(&[1])).unwrap();
     let refused = (1..).find(|index| append(&log, 1, *index).is_err()).unwrap();
     let reserve = || disk.contents("reserve").map_or(0, |file| file.len());
     let whole = reserve();
-    // Each attempt asks for the next kind of space. The batch is too large for the last segment.
+    // Each attempt asks for the next kind of space.
     while reserve() >= whole {
         let mut batch = log.batch();
-        for key in 0..100u64 {
-            batch.delete(1, &[key as u8; 100]).unwrap();
-        }
+        batch.remove_group(2).unwrap();
         assert!(matches!(log.try_submit(batch), Err(TrySubmitError::WouldBlock(_))));
         std::thread::sleep(PAUSE);
     }
