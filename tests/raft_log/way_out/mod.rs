@@ -5,6 +5,7 @@ mod drivers;
 mod groups;
 mod loans;
 mod many_groups;
+mod open_faults;
 mod recipes;
 
 use std::sync::Arc;

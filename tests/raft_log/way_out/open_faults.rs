@@ -1,0 +1,181 @@
+//! Limits of the reserve's share for Raft groups that save their checkpoints one by one. Each of
+//! these tests fails, because every group's commits take pages of their own.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use seawall::Options;
+use seawall::io::Disk as _;
+use seawall::io::sim::SimDisk;
+use seawall::raft::{RaftLog, RaftOptions, Result};
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
+use seawall_test_support::raft::{conf, entry, hard};
+
+const LARGE: u64 = u64::MAX / 2;
+
+fn options() -> RaftOptions {
+    RaftOptions::new().node_id(1).wal(Options::new().segment_size(256 << 10).threads(false).mmap(false))
+}
+
+fn create(disk: &SimDisk, space: u64, groups: u64) -> RaftLog {
+    disk.set_space(Some(space));
+    let log = options().open_on(Arc::new(disk.clone())).unwrap();
+    let mut batch = log.batch();
+    (0..groups).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
+    log.commit(batch).unwrap();
+    log
+}
+
+fn last(log: &RaftLog, group: u64) -> u64 {
+    log.group(group).unwrap().recovered().last_index
+}
+
+/// Appends `count` entries to each group in one batch. The commit index is `lag` behind.
+fn append(log: &RaftLog, groups: std::ops::Range<u64>, count: u64, size: usize, lag: u64) -> Result<()> {
+    let mut batch = log.batch();
+    for group in groups {
+        let first = last(log, group) + 1;
+        let mut entries: Vec<_> = (first..first + count).map(|index| entry(index, 1)).collect();
+        entries.iter_mut().for_each(|entry| entry.data = vec![7; size].into());
+        batch.append(group, &entries)?;
+        batch.set_hard_state(group, &hard(1, 0, (first + count - 1).saturating_sub(lag)))?;
+    }
+    log.commit(batch).map(drop)
+}
+
+fn take_free_space(disk: &SimDisk) {
+    disk.set_space(Some(LARGE));
+    disk.set_space(Some(LARGE - disk.free_space().unwrap()));
+}
+
+/// A full log in which only the last ten groups have more than two entries.
+fn skewed_log(groups: u64, lag: u64) -> (SimDisk, RaftLog) {
+    let disk = SimDisk::new();
+    let log = create(&disk, LARGE, groups);
+    (0..groups).step_by(20).for_each(|first| append(&log, first..first + 20, 2, 10, lag).unwrap());
+    (0..100).for_each(|_| append(&log, groups - 10..groups, 2, 1000, lag).unwrap());
+    take_free_space(&disk);
+    while append(&log, groups - 10..groups, 2, 1000, lag).is_ok() {}
+    take_free_space(&disk);
+    (disk, log)
+}
+
+fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> Result<()> {
+    log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), vec![1; size], 0)
+}
+
+/// Repeats checkpoints and purges until neither makes progress, and then appends.
+fn assert_way_out(log: &RaftLog, lag: u64, size_of: impl Fn(u64) -> usize) {
+    let mut left = log.groups();
+    left.sort_unstable();
+    loop {
+        let before = left.len();
+        left.retain(|group| checkpoint(log, *group, last(log, *group) - lag, size_of(*group)).is_err());
+        let freed = log.purge().unwrap().segments_freed + log.purge().unwrap().segments_freed;
+        if left.is_empty() || (left.len() == before && freed == 0) {
+            break;
+        }
+    }
+    let appended = append(log, 0..1, 1, 1000, 0);
+    assert!(left.is_empty() && appended.is_ok(), "{} groups are refused; append: {appended:?}", left.len());
+}
+
+/// Takes the free space when the reserve is about to take a loan back.
+#[derive(Clone)]
+struct Neighbour(SimDisk, Arc<AtomicU64>);
+
+impl Interceptor for Neighbour {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let is_lent = self.0.free_space().is_ok_and(|free| free > 100_000);
+        if op == Op::Allocate && name == "reserve" && self.1.load(Ordering::Relaxed) > 0 && is_lent {
+            self.1.fetch_sub(1, Ordering::Relaxed);
+            take_free_space(&self.0);
+        }
+        call()
+    }
+}
+
+fn neighbour_takes_loans(times: u64) {
+    let (disk, log) = skewed_log(100, 0);
+    log.close().unwrap();
+    drop(log);
+    let neighbour = Neighbour(disk.clone(), Arc::default());
+    let log = options().open_on(InterceptedDisk::wrap(Arc::new(disk.clone()), neighbour.clone())).unwrap();
+    while append(&log, 0..1, 1, 1000, 0).is_ok() {}
+    take_free_space(&disk);
+    neighbour.1.store(times, Ordering::Relaxed);
+    assert_way_out(&log, 0, |_| 100);
+    assert_eq!(neighbour.1.load(Ordering::Relaxed), 0);
+}
+
+/// The first groups are idle, with one entry each and a state of 60 KB.
+#[test]
+#[ignore = "a large last snapshot spends the share of other groups"]
+fn large_final_snapshots_leave_the_share_of_other_groups() {
+    let disk = SimDisk::new();
+    let log = create(&disk, LARGE, 60);
+    append(&log, 0..40, 1, 10, 0).unwrap();
+    (0..200).for_each(|_| append(&log, 40..60, 1, 1000, 0).unwrap());
+    take_free_space(&disk);
+    while append(&log, 40..60, 1, 1000, 0).is_ok() {}
+    take_free_space(&disk);
+    for _ in 0..3 {
+        (0..60).for_each(|g| drop(checkpoint(&log, g, last(&log, g), if g < 40 { 60_000 } else { 100 })));
+        log.purge().unwrap();
+    }
+    let refused = (40..60).filter(|g| log.group(*g).unwrap().recovered().first_index == 1).count();
+    let appended = append(&log, 40..41, 1, 1000, 0);
+    assert!(refused == 0 && appended.is_ok(), "{refused} small groups are refused: {appended:?}");
+}
+
+#[test]
+#[ignore = "no checkpoint of such a group counts as its last"]
+fn last_entry_never_commits_and_commit_index_is_never_stored() {
+    assert_way_out(&skewed_log(100, u64::MAX).1, 1, |_| 100);
+}
+
+#[test]
+#[ignore = "idle groups spend the share first"]
+fn more_groups_than_the_capped_share_pays_for() {
+    assert_way_out(&skewed_log(1800, 0).1, 0, |_| 3800);
+}
+
+#[test]
+#[ignore = "a loan is half of the reserve"]
+fn a_neighbour_takes_the_rest_of_three_loans() {
+    neighbour_takes_loans(3);
+}
+
+/// The entries take half of the volume. The reserve of 0cbfb3aa is about 0.6 MiB here.
+#[test]
+#[ignore = "the share takes more than half of the volume"]
+fn a_thousand_groups_fill_half_of_a_volume() {
+    let disk = SimDisk::new();
+    let log = create(&disk, 24 << 20, 1000);
+    for n in 0..120 {
+        let first = n % 10 * 100;
+        let appended = append(&log, first..first + 100, 1, 1000, 0);
+        let reserve = || disk.contents("reserve").unwrap().len();
+        appended.unwrap_or_else(|e| panic!("after {} kB, with a reserve of {}: {e}", n * 100, reserve()));
+    }
+}
+
+/// Each group keeps one entry, as after an election, or with `keep > 0`.
+#[test]
+#[ignore = "the share takes the whole volume"]
+fn a_small_volume_takes_appends_if_each_group_has_an_entry() {
+    let disk = SimDisk::new();
+    let log = create(&disk, 4 << 20, 200);
+    append(&log, 0..200, 1, 10, 0).unwrap();
+    for round in 0..200 {
+        if append(&log, 0..1, 10, 700, 0).is_err() {
+            checkpoint(&log, 0, last(&log, 0), 100).unwrap();
+            log.purge().unwrap();
+            log.purge().unwrap();
+            let reserve = disk.contents("reserve").unwrap().len();
+            append(&log, 0..1, 10, 700, 0)
+                .unwrap_or_else(|e| panic!("round {round}, reserve {reserve}: {e}"));
+        }
+    }
+}
