@@ -249,8 +249,11 @@ pub(super) async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>
             }
         }
         for group in world.groups().into_iter().filter(|group| awaits_init(world, group)) {
+            // A refusal makes the operator restart a host with the option.
+            let lacking = || world.servers.iter().filter(|server| server.state().lacks_option).count();
+            let lacked = lacking();
             try_to_found(world, group, world.favourite_server()).await;
-            has_acted |= !awaits_init(world, group);
+            has_acted |= !awaits_init(world, group) || lacking() < lacked;
         }
     }
     has_acted
