@@ -115,7 +115,7 @@ pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby
 #[doc(hidden)]
 pub use wal::restore_mark::{SplitBlock, uncompressed_block};
 #[doc(hidden)]
-pub use wal::segment::{Salvage, StoredRecord, Summarizer, Summary};
+pub use wal::segment::{ReserveDemand, Salvage, StoredRecord, Summarizer, Summary};
 
 #[cfg(all(feature = "raft", not(any(feature = "raft-protobuf", feature = "raft-prost-only"))))]
 compile_error!(

@@ -11,6 +11,11 @@ impl Wal {
         self.log.segments.reserve_space(self.next_lsn())
     }
 
+    /// The size that the largest segment has or can reach, without its footer.
+    pub(crate) fn largest_segment(&self) -> u64 {
+        self.log.table().largest()
+    }
+
     /// Chooses the capacity of the segments that are made from the reserve from now on. With 0, the
     /// log chooses it.
     pub(crate) fn size_next_piece(&self, capacity: u64) {

@@ -89,10 +89,9 @@ impl NewEntries {
 /// A snapshot that fits into one batch.
 pub(crate) struct SmallSnapshot<'a> {
     pub(crate) entries: &'a [&'a [u8]],
-    /// The last Raft entry that it covers, and the commit index and last index of its Raft group.
+    /// The last Raft entry that it covers, and the log that has this entry.
     pub(crate) index: u64,
-    pub(crate) commit: u64,
-    pub(crate) last: u64,
+    pub(crate) log: &'a RawLog,
 }
 
 /// One group's log, with openraft's values as encoded bytes. See the module's documentation.
@@ -196,7 +195,9 @@ impl RawLog {
         for bytes in snapshot.entries {
             appender.push(0, EntryKind::ZERO, &[bytes])?;
         }
-        batch.allow_reserve_for_snapshot(snapshot.index, snapshot.commit, snapshot.last);
+        let SmallSnapshot { index, log, .. } = snapshot;
+        let replaced = self.group.bytes_up_to(u64::MAX) + log.group.bytes_up_to(index);
+        batch.allow_reserve_for_snapshot(index, log.commit_index()?, log.last_index()?, replaced);
         self.submit_durably(batch).await
     }
 

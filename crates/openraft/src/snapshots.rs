@@ -147,12 +147,7 @@ impl SnapshotStore {
         manifest.extend([first, end, snapshot.covered].into_iter().flat_map(u64::to_le_bytes));
         if snapshot.meta.len() + snapshot.data.len() <= SMALL.min(self.chunk) {
             let index = snapshot.covered.saturating_sub(1);
-            let small = SmallSnapshot {
-                entries: &entries,
-                index,
-                commit: log.commit_index()?,
-                last: log.last_index()?,
-            };
+            let small = SmallSnapshot { entries: &entries, index, log };
             return self.raw.commit_small_snapshot(first, &manifest, small).await;
         }
         for (bytes, index) in entries.into_iter().zip(first..) {

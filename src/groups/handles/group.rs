@@ -316,6 +316,13 @@ impl Group {
         }
     }
 
+    /// An estimate of the space that dropping the entries up to `index` frees.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bytes_up_to(&self, index: u64) -> u64 {
+        self.read().map_or(0, |contents| contents.positions.bytes_up_to(index))
+    }
+
     /// Read-locks the group's contents. Fails if the group was removed.
     pub(crate) fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let contents = self.read_last()?;

@@ -432,11 +432,15 @@ impl GroupLog {
     /// nothing can be compacted without a snapshot, calls it again with a loan from the reserve.
     pub(crate) fn write_snapshot_file<T>(
         &self,
-        purpose: Purpose,
+        purpose: impl FnOnce() -> Purpose,
         data_len: usize,
         write: impl FnMut() -> crate::Result<T>,
     ) -> crate::Result<T> {
-        self.shared.store().admission().write_snapshot_file(purpose, data_len, write)
+        let written = self.shared.store().admission().write_snapshot_file(purpose, data_len, write);
+        if written.as_ref().is_err_and(crate::Error::is_full) {
+            self.shared.request_purge();
+        }
+        written
     }
 
     /// The underlying WAL. The application may append its own records to it, without a label or

@@ -22,9 +22,9 @@ const SLACK: Duration = Duration::from_secs(60);
 impl Group {
     /// The first durable entry that was appended at or after `time`. Times have a resolution of one
     /// second, and the result errs towards earlier entries: see
-    /// [`Wal::find_time`](crate::Wal::find_time). Relocation preserves an entry's time. An entry
-    /// that is unreadable, or whose time is in the future, counts as appended just before the next
-    /// one with a known time.
+    /// [`Wal::find_time`](crate::Wal::find_time). Relocation preserves an entry's time, except in
+    /// a log of Raft groups whose disk is full. An entry that is unreadable, or whose time is in
+    /// the future, counts as appended just before the next one with a known time.
     ///
     /// # Errors
     /// [`Error::NoSuchGroup`]; [`Error::Log`] when the log is closed.

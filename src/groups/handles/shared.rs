@@ -100,12 +100,8 @@ impl Shared {
             return Err(Error::ForeignBatch);
         }
         let submitted = batch.submit(how, wait, lost);
-        if let (Err(e), Some(purger)) = (&submitted, self.purger())
-            && e.is_full()
-            && batch.frees_space()
-        {
-            // A purge may refill the reserve for the next attempt.
-            purger.submitted(self.store.wal.next_lsn(), WriteKind::FreesSpace);
+        if submitted.as_ref().is_err_and(Error::is_full) && batch.asks_for_reserve() {
+            self.request_purge();
         }
         let ticket = submitted?;
         if let (Some(ticket), Some(purger)) = (&ticket, self.purger()) {
@@ -113,6 +109,13 @@ impl Shared {
             purger.submitted(ticket.end(), write);
         }
         Ok(ticket)
+    }
+
+    /// Wakes the purge thread after a refused write, so that it refills the reserve for the next.
+    pub(in crate::groups) fn request_purge(&self) {
+        if let Some(purger) = self.purger() {
+            purger.submitted(self.store.wal.next_lsn(), WriteKind::FreesSpace);
+        }
     }
 
     pub(in crate::groups) fn store(&self) -> &Arc<Store> {

@@ -146,6 +146,20 @@ impl Positions {
         })
     }
 
+    /// An estimate of the size of the entries up to `index`. Runs of unknown size count as empty.
+    pub(super) fn bytes_up_to(&self, index: u64) -> u64 {
+        let mut sum = 0;
+        for run in self.runs().take_while(|run| run.first <= index) {
+            let bytes = run.about().unwrap_or(0);
+            sum += if run.end() - 1 <= index {
+                bytes
+            } else {
+                bytes / (run.end() - run.first) * (index + 1 - run.first)
+            };
+        }
+        sum
+    }
+
     /// The entries with records in `lsns`: index and position, ascending by index.
     pub(super) fn within(&self, lsns: &Range<Lsn>) -> Vec<(u64, Lsn)> {
         let runs = self.runs().filter(|run| run.touches(lsns));
@@ -195,10 +209,12 @@ impl Positions {
         self.split_at(bounds);
         self.runs().filter_map(|run| {
             let lowest = run.lowest()?;
+            if let Some(bytes) = run.bytes() {
+                return Some((lowest, bytes));
+            }
             let segment_end = bounds.get(bounds.partition_point(|bound| *bound <= lowest));
-            // The records of a run ascend, so they lie between its first and the segment's end.
-            let to_end =
-                segment_end.zip(run.lsn(run.first)).and_then(|(end, first)| end.distance_from(first));
+            // A relocation can put a run's later entries before its first.
+            let to_end = segment_end.zip(run.lsns().min()).and_then(|(end, start)| end.distance_from(start));
             let known = to_end.into_iter().chain(run.untrimmed_bytes()).min();
             Some((lowest, known.unwrap_or(u32::MAX.into())))
         })

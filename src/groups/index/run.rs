@@ -389,7 +389,7 @@ impl Run {
         }
     }
 
-    fn lsns(&self) -> impl Iterator<Item = Lsn> + '_ {
+    pub(super) fn lsns(&self) -> impl Iterator<Item = Lsn> + '_ {
         (self.first..self.end()).filter_map(|index| self.lsn(index))
     }
 

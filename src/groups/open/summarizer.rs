@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use crate::error::{Corruption, CorruptionReason};
 use crate::groups::codec::Kind;
-use crate::groups::reserve::admission::contents_of;
+use crate::groups::reserve::admission::headroom;
 use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::groups::table::GroupTable;
 use crate::groups::types::error::Error;
 use crate::util::yielding::yielding;
+use crate::wal::segment::ReserveDemand;
 use crate::{Label, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
 
 /// Builds the summaries of sealed segments and replaces the groups' in-memory entry positions with
@@ -63,13 +64,8 @@ impl Summarizer for GroupSummarizer {
         self.groups.recent.forget(segment);
     }
 
-    fn reserve_headroom(&self, log_len: Option<u64>) -> u64 {
-        let mut contents = contents_of(&self.groups);
-        if log_len.is_none() {
-            // A group with entries keeps its share, or it could never drop them.
-            contents.raft_groups = contents.raft_groups.min(self.groups.with_entries());
-        }
-        contents.headroom(log_len.unwrap_or(0))
+    fn reserve_headroom(&self, demand: ReserveDemand) -> u64 {
+        headroom(&self.groups, demand)
     }
 
     fn replaceable(&self) -> Option<fn(Label) -> bool> {

@@ -8,7 +8,9 @@ use super::space::{Account, account, span};
 use crate::Lsn;
 use crate::SegmentInfo;
 use crate::groups::index::Accuracy;
-use crate::groups::reserve::rule::{Prefix, Reserve, Segment, block_of, blocks_of};
+use crate::groups::reserve::live_bound::freed_bytes;
+use crate::groups::reserve::packing::block_of;
+use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, Segment};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
@@ -32,7 +34,7 @@ fn is_half_dead(live: u64, all: u64) -> bool {
 /// The level at which the last refused batch would be admitted, or else the smallest one.
 fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
     let block = store.reserve.refused().max(block_of(0));
-    reserve.level_for(store.admission().contents(), block).min(reserve.target)
+    reserve.level_for(store.admission().contents(), Purpose::Drops, block).min(reserve.target)
 }
 
 /// Frees the segments below `end` that are worth it. `release` frees those without a live record.
@@ -54,13 +56,15 @@ pub(super) fn free_with_reserve(
     let (mut rest, _) = segments.split_at(planned);
     while !rest.is_empty() {
         // A reader or another program may have kept the space of the last step from the reserve.
-        let (step, later) = rest.split_at(store.admission().state().step(rest));
+        let reserve = store.admission().state();
+        let (step, later) = rest.split_at(reserve.step(rest));
         if step.is_empty() {
             break;
         }
         let live: u64 = step.iter().map(|segment| segment.live).sum();
-        let _claim = store.reserve.claim(blocks_of(live));
-        let is_complete = relocation.in_reserve(live, |relocation| {
+        let Some(packing) = reserve.packing_for(live) else { break };
+        let _claim = store.reserve.claim(packing.blocks_of(live));
+        let is_complete = relocation.in_reserve(live, packing, |relocation| {
             for (Segment { live, .. }, (segment, groups)) in step.iter().zip(&mut sources) {
                 let policy = Policy { limit: u64::MAX, live: *live, is_urgent: true };
                 // The last release has freed it if it had no live record.
@@ -86,7 +90,7 @@ fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
     let all = account.segments.iter().zip(account.live_by_segment());
     let sealed = all.take_while(|(segment, _)| is_freeable(segment));
     let mut segments =
-        sealed.map(|(segment, live)| Segment { file_bytes: segment.file_bytes, live }).collect();
+        sealed.map(|(segment, live)| Segment { file_bytes: freed_bytes(segment, live), live }).collect();
     store.admission().keep_relocatable(&mut segments);
     segments
 }

@@ -247,7 +247,8 @@ fn free_segments(store: &Store, relocation: &mut Relocation<'_>, report: &mut Pu
         }
         let mut release = || release(store).map(|to| report.released_to = to);
         release()?;
-        if is_full(free_with_reserve(store, end, budget.all, relocation, &mut release))? {
+        let free = || free_with_reserve(store, end, budget.all, relocation, &mut release);
+        if is_full(store.reserve.while_relocating(free))? {
             release()?;
         }
         if wal.first_lsn() == oldest && was_full == wal.is_disk_full() {

@@ -29,7 +29,8 @@ use crate::format::block::BLOCK_HEADER;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::reserve::admission::Decision;
-use crate::groups::reserve::rule::{Purpose, RELOCATION_BLOCK, Write, block_of, blocks_of};
+use crate::groups::reserve::packing::{Packing, block_of};
+use crate::groups::reserve::rule::{Purpose, Write};
 use crate::groups::store::Store;
 use crate::groups::store::read::{entry_kind, read_original};
 use crate::groups::summary::changes::Changes;
@@ -113,6 +114,7 @@ pub(in crate::groups) struct Relocation<'a> {
     goal: u64,
     /// The value of `moved.bytes` up to which the purge of a full disk has planned the reserve.
     planned: Option<u64>,
+    packing: Packing,
     pieces: Vec<Piece>,
     /// The groups whose State must be rewritten, with the State's current LSN.
     states: Vec<(Arc<SharedGroup>, Lsn)>,
@@ -145,6 +147,7 @@ impl<'a> Relocation<'a> {
             moved: Moved::default(),
             goal: 0,
             planned: None,
+            packing: Packing::WITH_TIMES,
             pieces: Vec::new(),
             states: Vec::new(),
             keys: Vec::new(),
@@ -168,12 +171,15 @@ impl<'a> Relocation<'a> {
     pub(super) fn in_reserve<T>(
         &mut self,
         live: u64,
+        packing: Packing,
         relocate: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let usual = std::mem::replace(&mut self.batch_bytes, RELOCATION_BLOCK - BLOCK_HEADER as u64);
+        let usual = std::mem::replace(&mut self.batch_bytes, packing.batch_bytes());
+        self.packing = packing;
         self.planned = Some(self.bytes() + live);
         let result = relocate(self).and_then(|done| self.flush().map(|()| done));
         self.planned = None;
+        self.packing = Packing::WITH_TIMES;
         self.batch_bytes = usual;
         result
     }
@@ -235,13 +241,18 @@ impl<'a> Relocation<'a> {
                         )
                     }
                 };
-                let date = present.map(|present| match date {
+                let mut date = present.map(|present| match date {
                     // The entry's append time is unknown. Assume the present, because retention
                     // drops entries by age.
                     0 => present,
                     date => mutant!(date, CopyUndated => present),
                 });
-                if !self.reserve(content.likely_bytes(), limit)? {
+                let mut bytes = content.likely_bytes();
+                if !self.packing.keeps_times() {
+                    date = None;
+                    bytes = content.stored_bytes();
+                }
+                if !self.reserve(bytes, limit)? {
                     return Ok(false);
                 }
                 let group = Arc::clone(group);
@@ -498,7 +509,7 @@ impl<'a> Relocation<'a> {
         let goal = self.planned.unwrap_or(self.goal);
         let block = block_of(batch_bytes);
         let rest = goal.saturating_sub(self.moved.bytes);
-        let bytes = if rest > batch_bytes { blocks_of(rest) } else { block };
+        let bytes = if rest > batch_bytes { self.packing.blocks_of(rest) } else { block };
         if self.planned.is_some() {
             self.store.wal.size_next_piece(bytes);
             return Decision::Admitted(None);

@@ -108,6 +108,14 @@ impl Content {
         };
         Batch::record_size(payload + DATE as u64, true)
     }
+
+    /// The size of the rewritten record if it has no time, and the codec is the same.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        match self {
+            Content::Decoded(record) => Batch::record_size(record.stored_len().into(), true),
+            Content::Stored(_) | Content::Tombstone { .. } => self.likely_bytes(),
+        }
+    }
 }
 
 pub(super) struct LiveEntry {

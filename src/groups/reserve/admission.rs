@@ -8,16 +8,15 @@ use std::io;
 
 use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
-use super::request::{ReserveUse, purpose_of_drop};
-use super::rule::{Contents, Outlook, Purpose, Reserve, Segment, Write, block_of, blocks_of};
+use super::packing::{Packing, block_of};
+use super::request::{ReserveUse, is_emptied, purpose_of_drop};
+use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Write};
 use crate::groups::staged::Staged;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
 use crate::util::mutant::mutant;
+use crate::wal::segment::ReserveDemand;
 use crate::{Error as LogError, Lsn, Wal};
-
-/// The size up to which a snapshot can count on a loan from the reserve, in bytes.
-pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
 
 /// The answer to a batch.
 pub(in crate::groups) enum Decision<'a> {
@@ -30,14 +29,36 @@ pub(in crate::groups) enum Decision<'a> {
 }
 
 /// The totals that decide how much of the reserve a full disk must keep.
-pub(in crate::groups) fn contents_of(groups: &GroupTable) -> Contents {
-    let count = groups.count();
+fn contents_of(groups: &GroupTable, live: u64) -> Contents {
     Contents {
-        groups: count,
+        groups: groups.count(),
         state_bytes: groups.state_bytes(),
         key_bytes: mutant!(groups.key_bytes(), KeyHeadroom => 0),
-        raft_groups: if groups.has_raft_groups() { count } else { 0 },
+        raft_groups: if groups.has_raft_groups() { groups.with_entries() } else { 0 },
+        live,
     }
+}
+
+fn densest_packing(groups: &GroupTable, max_batch: u64) -> Packing {
+    if groups.has_raft_groups() { Packing::dense(max_batch) } else { Packing::WITH_TIMES }
+}
+
+/// The bytes by which the reserve should exceed its basic size.
+pub(in crate::groups) fn headroom(groups: &GroupTable, demand: ReserveDemand) -> u64 {
+    let mut contents = contents_of(groups, groups.live_when_full());
+    // By the end of the next segment, every group may have entries, and all of them may be live.
+    if let Some(log_len) = demand.log_len
+        && groups.has_raft_groups()
+    {
+        contents.raft_groups = contents.groups;
+        contents.live = log_len;
+    }
+    contents.headroom(demand.base, demand.segment, densest_packing(groups, demand.max_batch))
+}
+
+/// The space that a snapshot's file takes, with the members of a large group in its header.
+pub(crate) fn snapshot_file_bytes(data_len: u64) -> u64 {
+    block_of(256 + data_len)
 }
 
 /// The parts of a log on which a decision depends.
@@ -72,7 +93,11 @@ impl<'a> Admission<'a> {
     /// Decides on a batch that may be too large for the log, and will be submitted in parts.
     pub(in crate::groups) fn decide_for_parts(self, staged: &Staged) -> Decision<'a> {
         let size = staged.records.size_in_log();
-        let write = Write { purpose: purpose_of_drop(staged), bytes: blocks_of(size), block: block_of(size) };
+        let write = Write {
+            purpose: purpose_of_drop(staged),
+            bytes: Packing::WITH_TIMES.blocks_of(size),
+            block: block_of(size),
+        };
         self.decide(write, Some(staged))
     }
 
@@ -85,7 +110,7 @@ impl<'a> Admission<'a> {
         }
         let claim = self.ledger.claim(write.bytes);
         let reserve = self.state().without(claim.earlier);
-        let contents = self.contents();
+        let contents = self.contents_for(write.purpose);
         let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
         // Unless the disk is known to be full, the batch tries ordinary space before the costly
         // part.
@@ -93,7 +118,7 @@ impl<'a> Admission<'a> {
             && self.wal.is_disk_full()
         {
             if piece.is_none() {
-                piece = self.admits_below_floor(reserve, write, staged);
+                piece = self.admits_below_floor(reserve, contents, write, staged);
             }
             self.ledger.set_refused(if piece.is_some() { 0 } else { write.bytes });
         }
@@ -102,7 +127,13 @@ impl<'a> Admission<'a> {
         Decision::Admitted(Some(claim))
     }
 
-    fn admits_below_floor(self, reserve: Reserve, write: Write, staged: &Staged) -> Option<u64> {
+    fn admits_below_floor(
+        self,
+        reserve: Reserve,
+        contents: Contents,
+        write: Write,
+        staged: &Staged,
+    ) -> Option<u64> {
         let wal = self.wal;
         let (mut before, mut after) = self.with_bound(|bound| {
             let after = mutant!(bound.after(wal, self.groups, staged), BatchUncounted => bound.before(wal));
@@ -110,11 +141,11 @@ impl<'a> Admission<'a> {
         });
         self.keep_relocatable(&mut before);
         self.keep_relocatable(&mut after);
-        let before = Outlook { contents: self.contents(), segments: &before };
+        let before = Outlook { contents, segments: &before };
         reserve.admits(
             write,
             Some(before),
-            Outlook { contents: self.contents_after(staged), segments: &after },
+            Outlook { contents: self.contents_after(contents, staged), segments: &after },
         )
     }
 
@@ -137,15 +168,17 @@ impl<'a> Admission<'a> {
     }
 
     /// The log's totals without the groups and keys that the batch removes.
-    fn contents_after(self, staged: &Staged) -> Contents {
-        let mut after = self.contents();
+    fn contents_after(self, before: Contents, staged: &Staged) -> Contents {
+        let mut after = before;
         let mut keys =
             replaced_keys(&self.groups.log_keys().contents.read(), staged.log_key_changes(Lsn::ZERO));
         for in_batch in staged.groups().iter().filter(|in_batch| in_batch.created.is_none()) {
+            if is_emptied(in_batch) {
+                after.raft_groups = after.raft_groups.saturating_sub(1);
+            }
             let group = in_batch.draft.group.contents.read();
             if in_batch.draft.is_removed() {
                 after.groups = after.groups.saturating_sub(1);
-                after.raft_groups = after.raft_groups.saturating_sub(1);
                 after.state_bytes = after.state_bytes.saturating_sub(group.state_bytes());
                 after.key_bytes = after.key_bytes.saturating_sub(group.keys.size());
             } else {
@@ -158,57 +191,95 @@ impl<'a> Admission<'a> {
     }
 
     pub(in crate::groups) fn contents(self) -> Contents {
-        contents_of(self.groups)
+        let mut live = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
+        if self.groups.has_raft_groups() && self.wal.is_disk_full() {
+            live = live.min(self.with_bound(LiveBound::total));
+        }
+        contents_of(self.groups, live)
+    }
+
+    /// The totals by which a write of this purpose is judged. For a final write they have no Raft
+    /// groups if the share of those is lost anyway.
+    fn contents_for(self, purpose: Purpose) -> Contents {
+        let contents = self.contents();
+        let reserve = self.state();
+        let can_restore = |segments| reserve.can_restore_share(Outlook { contents, segments });
+        if !purpose.is_final() || can_restore(&[]) || self.ledger.is_relocating() {
+            return contents;
+        }
+        // A hold ends some time, so it is no reason to spend the share.
+        let mut segments = self.with_bound(|bound| bound.sealed_below(None));
+        self.keep_relocatable(&mut segments);
+        if mutant!(can_restore(&segments), FinalsSpendShare => false) {
+            contents
+        } else {
+            Contents { raft_groups: 0, ..contents }
+        }
     }
 
     pub(in crate::groups) fn state(self) -> Reserve {
         let space = self.wal.reserve_space();
-        let segment = self.wal.segments().iter().map(|segment| segment.file_bytes).max().unwrap_or(0);
-        let log_len = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
-        let target = space.target.max(space.file);
-        Reserve { level: space.file, target, in_piece: space.in_segment, segment, log_len }
+        Reserve {
+            level: space.file,
+            target: space.target.max(space.file),
+            in_piece: space.in_segment,
+            segment: self.wal.largest_segment(),
+            packing: densest_packing(self.groups, self.wal.max_batch_size()),
+        }
     }
 
     /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's
-    /// spare files, or from the reserve if the rule admits the file. Returns `None` if there is
-    /// none.
+    /// spare files, or with up to `max_loan` bytes of the reserve if the rule admits the file.
+    /// Returns `None` if there is none.
     ///
     /// `write` must not submit a batch or wait for one.
     pub(in crate::groups) fn with_loan<T>(
         self,
         purpose: Purpose,
         file_bytes: u64,
+        max_loan: u64,
         write: impl FnOnce() -> T,
     ) -> Result<Option<T>, LogError> {
         self.wal.refill_reserve();
-        let kept = self.state().lends(self.contents(), purpose, file_bytes);
+        let contents = self.contents_for(purpose);
+        let reserve = self.state();
+        let Some(lowest) = reserve.lends(contents, purpose, file_bytes) else {
+            return self.wal.lend(u64::MAX, write);
+        };
         // Concurrent decisions count the lent space as part of the reserve.
-        let _claim = kept.map(|_| self.ledger.claim(file_bytes));
-        self.wal.lend(kept.unwrap_or(u64::MAX), write)
+        let _claim = self.ledger.claim(file_bytes);
+        self.wal.lend(lowest.max(reserve.level.saturating_sub(max_loan)), write)
     }
 
-    /// Calls `write`, and again with a loan if the disk is full.
+    /// Calls `write`, and again with a loan if the disk is full. Only then is `purpose` called.
     pub(in crate::groups) fn write_snapshot_file<T>(
         self,
-        purpose: Purpose,
+        purpose: impl FnOnce() -> Purpose,
         data_len: usize,
         mut write: impl FnMut() -> Result<T, LogError>,
     ) -> Result<T, LogError> {
-        /// The header of a file, with the members of a large group.
-        const HEADER: u64 = 256;
+        let mut full = match write() {
+            Err(e) if e.is_full() => e,
+            written => return written,
+        };
         let is_small = data_len <= SMALL_SNAPSHOT;
-        let mut written = write();
-        if written.as_ref().is_err_and(LogError::is_full) {
-            // A large file would take the share of many groups.
-            let purpose =
-                if is_small { mutant!(purpose, LoansSpendShare => Purpose::Final) } else { Purpose::Repeats };
-            written = self.with_loan(purpose, block_of(HEADER + data_len as u64), write)?.unwrap_or(written);
+        let purpose =
+            if is_small { mutant!(purpose(), LoansSpendShare => Purpose::Final) } else { Purpose::Repeats };
+        let file_bytes = snapshot_file_bytes(data_len as u64);
+        // Another program may take what the file leaves of a loan, so the first one is exact.
+        for max_loan in [file_bytes, u64::MAX] {
+            match self.with_loan(purpose, file_bytes, max_loan, &mut write)? {
+                Some(Err(e)) if e.is_full() => full = e,
+                Some(written) => return written,
+                None => break,
+            }
         }
-        match written {
-            // A purge need not make the reserve large enough for a large file.
-            Err(e) if e.is_full() && is_small => Err(self.explain(e)),
-            written => written,
+        // A purge need not make the reserve large enough for a large file.
+        if !is_small {
+            return Err(full);
         }
+        self.ledger.set_refused(file_bytes);
+        Err(self.explain(full))
     }
 
     /// Adds to the error of a write that was refused on a full disk what the application must do.

@@ -14,8 +14,10 @@ use crate::groups::table::GroupTable;
 pub(in crate::groups) struct ReserveLedger {
     /// The bytes that were promised to writes which may not have reached the log yet.
     claimed: AtomicU64,
-    /// The block of the last batch that was refused, or 0 if one was admitted since.
+    /// The size of the last write that was refused, or 0 if one was admitted since.
     refused: AtomicU64,
+    /// Whether a purge is relocating into the reserve, whose level is then lower than it will be.
+    is_relocating: AtomicBool,
     /// Kept because computing it visits every group.
     bound: Mutex<LiveBound>,
     /// Whether `bound` was computed, so that batches must note their groups in `changed`.
@@ -53,6 +55,17 @@ impl ReserveLedger {
         self.refused.store(block, Ordering::Relaxed);
     }
 
+    pub(in crate::groups) fn is_relocating(&self) -> bool {
+        self.is_relocating.load(Ordering::Acquire)
+    }
+
+    pub(in crate::groups) fn while_relocating<T>(&self, relocate: impl FnOnce() -> T) -> T {
+        self.is_relocating.store(true, Ordering::Release);
+        let outcome = relocate();
+        self.is_relocating.store(false, Ordering::Release);
+        outcome
+    }
+
     pub(in crate::groups) fn has_bound(&self) -> bool {
         self.has_bound.load(Ordering::Relaxed)
     }
@@ -81,6 +94,7 @@ impl ReserveLedger {
         } else {
             *bound = LiveBound::of(wal, table);
         }
+        table.set_live_when_full(bound.total());
         read(&bound)
     }
 

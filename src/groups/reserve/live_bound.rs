@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::rule::Segment;
 use crate::format::DATA_START;
+use crate::format::block::BLOCK_HEADER;
 use crate::groups::codec::StateKind;
 use crate::groups::index::location::RecordLocation;
 use crate::groups::staged::Staged;
@@ -157,8 +158,18 @@ impl LiveBound {
 
     /// The segments that a purge could free now.
     pub(in crate::groups) fn before(&self, wal: &Wal) -> Vec<Segment> {
+        self.sealed_below(wal.lowest_hold())
+    }
+
+    /// The sealed segments, as far as a hold at this LSN does not keep them.
+    pub(in crate::groups) fn sealed_below(&self, hold: Option<Lsn>) -> Vec<Segment> {
         let sealed = self.segments.iter().take_while(|segment| segment.sealed).count();
-        self.freeable(wal, &self.live, sealed)
+        self.freeable(hold, &self.live, sealed)
+    }
+
+    /// The bound for the whole log.
+    pub(in crate::groups) fn total(&self) -> u64 {
+        self.freeable(None, &self.live, self.segments.len()).iter().map(|segment| segment.live).sum()
     }
 
     /// The segments that a purge could free once this batch has begun a new one.
@@ -179,22 +190,34 @@ impl LiveBound {
         for record in keys {
             live.subtract(&[self.part(record.lsn, record.bytes.into())]);
         }
-        self.freeable(wal, &live, self.segments.len())
+        self.freeable(wal.lowest_hold(), &live, self.segments.len())
     }
 
     /// The first `count` segments, as far as no hold keeps them.
-    fn freeable(&self, wal: &Wal, live: &BySegment, count: usize) -> Vec<Segment> {
-        let held_from = wal.lowest_hold().unwrap_or(Lsn::MAX);
+    fn freeable(&self, hold: Option<Lsn>, live: &BySegment, count: usize) -> Vec<Segment> {
+        let held_from = hold.unwrap_or(Lsn::MAX);
         let bounded = |segment: &SegmentInfo| {
             let span = segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0);
-            let live = live.get(segment.first_lsn);
+            let mut live = live.get(segment.first_lsn);
+            if segment.sealed {
+                live = live.min(span.saturating_sub(BLOCK_HEADER as u64));
+            }
             // The footer of a new segment will cut off its unused end.
-            let file_bytes = if segment.footer_bytes > 0 { segment.file_bytes } else { DATA_START + span };
-            Segment { file_bytes, live: if segment.sealed { span.min(live) } else { live } }
+            let file_bytes =
+                if segment.footer_bytes > 0 { freed_bytes(segment, live) } else { DATA_START + span };
+            Segment { file_bytes, live }
         };
         let segments = self.segments.iter().take(count);
         segments.take_while(|segment| segment.end_lsn <= held_from).map(bounded).collect()
     }
+}
+
+/// The space that freeing a segment returns. Its live records will need their part of the footer
+/// again.
+pub(in crate::groups) fn freed_bytes(segment: &SegmentInfo, live: u64) -> u64 {
+    let blocks = segment.file_bytes.saturating_sub(DATA_START + segment.footer_bytes).max(1);
+    let percent_live = (live.min(blocks) * 100).div_ceil(blocks);
+    segment.file_bytes.saturating_sub(segment.footer_bytes * percent_live / 100)
 }
 
 /// The records of the keys that these changes delete or overwrite, each once.

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `rule` | the one rule, as a pure function, with its proof |
+//! | `packing` | the space that relocated records take |
 //! | `request` | which batches ask, and for what purpose |
 //! | `live_bound`, `ledger` | the live bytes of each segment; the state that is kept between decisions |
 //! | `admission` | applies the rule to a log's batches and files |
@@ -12,5 +13,6 @@
 pub(super) mod admission;
 pub(super) mod ledger;
 pub(super) mod live_bound;
+pub(super) mod packing;
 pub(super) mod request;
 pub(super) mod rule;

@@ -44,13 +44,19 @@ impl ReserveUse {
 
 /// A batch that removes a group, or drops its last entry, cannot be repeated for that group.
 pub(in crate::groups) fn purpose_of_drop(staged: &Staged) -> Purpose {
-    let is_emptied = |in_batch: &InBatch| {
-        let draft = &in_batch.draft;
-        let ends = draft.ends();
-        draft.is_removed() || (ends.last == ends.purged && draft.group.contents.read().has_entries())
-    };
     let mut changed = staged.groups().iter().filter(|in_batch| in_batch.is_changed());
-    if changed.any(is_emptied) { Purpose::Final } else { Purpose::Drops }
+    if changed.any(|in_batch| in_batch.draft.is_removed() || is_emptied(in_batch)) {
+        Purpose::Final
+    } else {
+        Purpose::Drops
+    }
+}
+
+/// Whether the group has entries, and none after the batch.
+pub(super) fn is_emptied(in_batch: &InBatch) -> bool {
+    let draft = &in_batch.draft;
+    let ends = draft.ends();
+    (draft.is_removed() || ends.last == ends.purged) && draft.group.contents.read().has_entries()
 }
 
 /// Whether the batch is small, apart from the groups that it creates for consumer positions.

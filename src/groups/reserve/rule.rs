@@ -26,54 +26,36 @@
 //! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
 //! of a purge may leave less than a piece for that block.
 //!
-//! **Writes that prepare.** A Raft group must save a snapshot before it can drop entries, and a
-//! consumer must store its position. A driver of one group cannot drop everything in one commit
-//! either. A full disk takes no new entries, so each group needs such writes only at its ends
-//! ([`Purpose::of_step`]). All other writes leave a *share* above the floor for them. A snapshot's
-//! file is such a write too, and gets its space as a loan ([`Reserve::lends`]).
+//! **Groups that drop one by one.** A Raft group must save a snapshot before it can drop entries,
+//! and its driver cannot share a commit with other groups. A full disk takes no new entries, so
+//! each group needs such writes only at its ends ([`Purpose::of_step`]). All other writes leave a
+//! *share* above the floor for these final ones. It is the smaller of two amounts ([`Share`]):
+//!
+//! * With few groups, it pays for the final writes of each.
+//! * With many, it pays for relocating the whole log, and final writes must leave that much too.
+//!   Their blocks are almost all padding, which the relocation returns to the reserve. So after a
+//!   purge the next groups can follow, however many there are.
+//!
+//! A snapshot's file gets its space as a loan ([`Reserve::lends`]). No purge returns that space, so
+//! the file may use the share only if that has paid for it, or if it lets as much be dropped.
 //!
 //! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
 //! small for the groups and keys of the newest segments. A write is then admitted if it does not
-//! widen the gap between the reach and the floor.
+//! widen the gap between the reach and the floor. Final writes do not leave a share that no purge
+//! could restore ([`Reserve::can_restore_share`]).
 
+use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
+use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
-use crate::format::{self, DATA_START};
 
-const PAGE: u64 = format::PAGE as u64;
+/// The size up to which a snapshot can count on a loan from the reserve, in bytes.
+pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
 
 /// The bytes that a restart takes from the reserve: recovery's copy of a small last block.
 const RESTART: u64 = DATA_START + PAGE;
 
-/// The size of a relocation's blocks in the reserve. Padding wastes at most an eighth of them.
-pub(in crate::groups) const RELOCATION_BLOCK: u64 = 32 << 10;
-
-/// The space that a batch of this size takes as a block of its own.
-pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
-    (batch_bytes + BLOCK_HEADER as u64).next_multiple_of(PAGE)
-}
-
-/// The space that records of this size take in several blocks. A relocated entry also gains its
-/// append time.
-pub(in crate::groups) fn blocks_of(record_bytes: u64) -> u64 {
-    block_of(record_bytes + record_bytes / 4)
-}
-
-/// The bytes that relocating this many live bytes takes from the reserve.
-fn relocation_cost(live: u64) -> u64 {
-    if live == 0 { 0 } else { DATA_START + blocks_of(live) }
-}
-
-/// The level from which on this many live bytes can be relocated: the cost, and a piece in which
-/// recovery can copy the last block.
-pub(in crate::groups) fn relocation_level(live: u64) -> u64 {
-    if live == 0 {
-        return 0;
-    }
-    relocation_cost(live) + DATA_START + blocks_of(live).min(RELOCATION_BLOCK)
-}
-
-/// The data that stays live when an application has dropped all its entries.
+/// The totals of a log. States and keys stay live when an application has dropped all its entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::groups) struct Contents {
     pub(in crate::groups) groups: u64,
@@ -81,6 +63,8 @@ pub(in crate::groups) struct Contents {
     pub(in crate::groups) key_bytes: u64,
     /// The groups that save their snapshots and compact one by one, each with writes of its own.
     pub(in crate::groups) raft_groups: u64,
+    /// An upper bound on the size of all live records.
+    pub(in crate::groups) live: u64,
 }
 
 impl Contents {
@@ -92,34 +76,68 @@ impl Contents {
         // Each freed segment pays for relocating the next one, except for the added padding.
         let lasting = self.state_bytes + self.key_bytes;
         let at_once = lasting.min(segment).max(1);
-        let purge = relocation_level(at_once) + lasting.saturating_sub(at_once) / 4;
+        let purge = Packing::WITH_TIMES.level(at_once) + lasting.saturating_sub(at_once) / 4;
         // Recovery's copy of the commit takes as much as the commit, but only for a moment.
         drop_all + drop_all.max(RESTART + purge)
     }
 
-    /// The space for the last checkpoints of each Raft group, in a log of `log_len` bytes.
-    fn snapshots(&self, log_len: u64) -> u64 {
-        /// A file, the commits of a snapshot and of a compaction at each of a group's two ends, and
-        /// that of the commit index between them. The second file replaces the first.
-        const CHECKPOINTS: u64 = 6 * PAGE;
-        /// A restart between two checkpoints also ends their piece.
-        const INTERRUPTION: u64 = RESTART + DATA_START + PAGE;
-        const MAX_INTERRUPTIONS: u64 = 16;
-        /// Checkpoints that write much more than the log holds would free nothing.
-        const BEYOND_LOG: u64 = 4 << 20;
-        let all = self.raft_groups * CHECKPOINTS + self.raft_groups.min(MAX_INTERRUPTIONS) * INTERRUPTION;
-        all.min(log_len + BEYOND_LOG)
+    /// The share of a log whose segments have at most `segment` bytes.
+    fn share(&self, segment: u64, packing: Packing) -> Share {
+        let in_segment = self.live.min(segment.saturating_sub(DATA_START + BLOCK_HEADER as u64));
+        let growth = packing.growth(self.live, in_segment);
+        let relocation = packing.level(in_segment) + growth;
+        Share { checkpoints: last_checkpoints(self.raft_groups), relocation, growth }
     }
 
-    /// The bytes by which the reserve should exceed the size that it has without groups.
-    pub(in crate::groups) fn headroom(&self, log_len: u64) -> u64 {
-        /// The checkpoints of one group fit into the reserve of a log with small segments.
-        const WITHOUT_HEADROOM: u64 = 14 * PAGE;
+    /// The bytes by which the reserve should exceed `base`, the size that it has without groups.
+    pub(in crate::groups) fn headroom(&self, base: u64, segment: u64, packing: Packing) -> u64 {
         // A purge that relocates all keys should regain more than its padding costs.
         let for_deletes = self.key_bytes / 8 * 5;
-        let for_snapshots = self.snapshots(log_len).saturating_sub(WITHOUT_HEADROOM);
+        let share = self.share(segment, packing);
+        // The first relocation may add its growth to the log for good.
+        let for_share = share.checkpoints.min(share.whole() + share.growth);
+        let headroom = RESTART + self.floor(u64::MAX) + for_deletes + for_share.saturating_sub(base / 2);
         // Rounding makes resizing rare.
-        (RESTART + self.floor(u64::MAX) + for_deletes + for_snapshots).next_multiple_of(64 << 10)
+        headroom.next_multiple_of(64 << 10)
+    }
+}
+
+/// The space for the final writes of so many Raft groups.
+fn last_checkpoints(groups: u64) -> u64 {
+    /// A file, the commits of a snapshot and of a compaction at each of a group's two ends, and
+    /// that of the commit index between them. The second file replaces the first.
+    const CHECKPOINTS: u64 = 6 * PAGE;
+    /// A restart between two of these commits also ends their piece.
+    const INTERRUPTION: u64 = RESTART + DATA_START + PAGE;
+    const MAX_INTERRUPTIONS: u64 = 16;
+    groups * CHECKPOINTS + (5 * groups).min(MAX_INTERRUPTIONS) * INTERRUPTION
+}
+
+/// The two ways to provide for the final writes of Raft groups, in bytes above the floor.
+#[derive(Clone, Copy, Debug)]
+struct Share {
+    /// The cost of all those writes.
+    checkpoints: u64,
+    /// The level from which on a purge can relocate every segment.
+    relocation: u64,
+    /// The part of `relocation` that the freed segments may not return.
+    growth: u64,
+}
+
+impl Share {
+    /// The relocation, and the commits between two purges. They must exceed the growth, or a purge
+    /// could not expect to gain anything.
+    fn relocation_and_commits(self) -> u64 {
+        self.relocation + self.growth + 16 * PAGE
+    }
+
+    /// The cheaper way. The relocation also needs the space for one snapshot at a time.
+    fn whole(self) -> u64 {
+        self.checkpoints.min(self.relocation_and_commits() + SMALL_SNAPSHOT as u64 + PAGE)
+    }
+
+    fn pays_for_each_group(self) -> bool {
+        self.whole() == self.checkpoints
     }
 }
 
@@ -150,8 +168,13 @@ pub(crate) enum Purpose {
     Repeats,
     /// It drops data, but perhaps too little, and may be repeated without end.
     Drops,
-    /// A group needs it once in order to drop all its data. It leaves no share.
+    /// A group needs it once in order to drop all its data. It may use the share.
     Final,
+    /// Like `Final`, for a snapshot that stays on the disk. `replaced` is the size of the group's
+    /// last snapshot, and of the entries that the new one covers.
+    FinalSnapshot { bytes: u64, replaced: u64 },
+    /// A shrunk segment, whose original returns more space at once. It leaves no share.
+    Shrinks,
 }
 
 impl Purpose {
@@ -163,6 +186,10 @@ impl Purpose {
     /// share is in use, except to `last`: a write that raises it any less is not final itself.
     pub(crate) fn of_step(reached: u64, commit: u64, last: u64) -> Purpose {
         if reached == commit || reached >= last { Purpose::Final } else { Purpose::Repeats }
+    }
+
+    pub(super) fn is_final(self) -> bool {
+        matches!(self, Purpose::Final | Purpose::FinalSnapshot { .. })
     }
 }
 
@@ -194,8 +221,8 @@ pub(in crate::groups) struct Reserve {
     pub(in crate::groups) in_piece: u64,
     /// The size of the log's largest segment.
     pub(in crate::groups) segment: u64,
-    /// The distance between the log's ends.
-    pub(in crate::groups) log_len: u64,
+    /// The densest packing that the log's entries allow.
+    pub(in crate::groups) packing: Packing,
 }
 
 impl Reserve {
@@ -210,12 +237,32 @@ impl Reserve {
 
     /// The bytes above the floor that a write of this purpose must leave.
     fn share(&self, contents: Contents, purpose: Purpose) -> u64 {
-        let segment = self.segment.min(self.target);
+        let share = contents.share(self.segment, self.packing);
+        // A final snapshot that is larger than a page gets its group's part and this margin.
+        let of_others = share.whole().saturating_sub(last_checkpoints(1));
+        let margin =
+            self.target.saturating_sub(contents.floor(self.segment) + of_others).min(self.segment) / 4;
+        let is_paid = share.pays_for_each_group();
         match purpose {
-            Purpose::Repeats => contents.snapshots(self.log_len).max(segment / 2),
-            Purpose::Drops => contents.snapshots(self.log_len).max(segment / 4),
-            Purpose::Final => 0,
+            Purpose::Repeats => share.whole().max(of_others + 2 * margin),
+            Purpose::Drops => share.whole().max(of_others + margin),
+            Purpose::FinalSnapshot { bytes, .. } if is_paid && bytes <= PAGE => 0,
+            Purpose::FinalSnapshot { bytes, replaced } if replaced < bytes => {
+                self.share(contents, Purpose::Drops)
+            }
+            Purpose::FinalSnapshot { .. } if is_paid => of_others,
+            Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
+            Purpose::Final if is_paid => 0,
+            Purpose::Final => share.relocation,
+            Purpose::Shrinks => 0,
         }
+    }
+
+    /// Whether a final commit can leave its share, now or after a purge. If not, refusing final
+    /// writes would protect nothing. An older release or another program can leave such a reserve.
+    pub(in crate::groups) fn can_restore_share(self, log: Outlook<'_>) -> bool {
+        let wanted = self.level_for(log.contents, Purpose::Final, PAGE);
+        self.share(log.contents, Purpose::Final) == 0 || self.reach(log.segments) >= wanted
     }
 
     /// The floor, with the share that a write of this purpose must leave.
@@ -226,9 +273,9 @@ impl Reserve {
     /// Applies the rule to a file outside the log. Such a file drops nothing yet, so the level
     /// itself must stay at the floor.
     ///
-    /// Returns the level to which the reserve is cut while the file is written, or `None` to refuse
-    /// it. A file system needs spare blocks to create a file, but another program may take what is
-    /// lent, so the loan is half of the reserve if the rule allows that.
+    /// Returns the lowest level to which the reserve may be cut while the file is written, or
+    /// `None` to refuse it. A file system may need spare blocks to create a file, but another
+    /// program may take what is lent, so the loan is half of the reserve if the rule allows that.
     pub(in crate::groups) fn lends(
         &self,
         contents: Contents,
@@ -245,9 +292,15 @@ impl Reserve {
     }
 
     /// The level at which a block of this size is admitted, whatever it drops.
-    pub(in crate::groups) fn level_for(&self, contents: Contents, block: u64) -> u64 {
+    pub(in crate::groups) fn level_for(&self, contents: Contents, purpose: Purpose, block: u64) -> u64 {
         let piece = DATA_START + block;
-        piece + piece.max(RESTART + self.floor(contents, Purpose::Drops))
+        piece + piece.max(RESTART + self.floor(contents, purpose))
+    }
+
+    /// The densest packing in which the reserve can take this many live bytes.
+    pub(in crate::groups) fn packing_for(&self, live: u64) -> Option<Packing> {
+        let mut packings = std::iter::successors(Some(self.packing), |packing| packing.smaller());
+        packings.find(|packing| packing.level(live) <= self.level)
     }
 
     /// How many of these segments a purge can free at once, without the space of any of them.
@@ -260,7 +313,7 @@ impl Reserve {
             let is_first = live == 0;
             live += segment.live;
             let is_small = is_first || segment.live == 0 || live <= self.segment / 2;
-            is_small && relocation_level(live) <= self.level
+            is_small && self.packing_for(live).is_some()
         };
         segments.iter().take_while(fits).count()
     }
@@ -281,7 +334,8 @@ impl Reserve {
                 prefix.segments += 1;
                 prefix.file_bytes += segment.file_bytes;
                 prefix.live += segment.live;
-                let cost = relocation_cost(prefix.live - start.live);
+                let live = prefix.live - start.live;
+                let cost = self.packing_for(live).unwrap_or(self.packing).cost(live);
                 debug_assert!(cost <= self.level, "a step is paid for in advance");
                 prefix.cost = start.cost + cost;
                 prefix.level = (self.level - cost + prefix.file_bytes - start.file_bytes).min(highest);
@@ -292,6 +346,11 @@ impl Reserve {
         }
     }
 
+    /// The highest level to which a purge can bring the reserve.
+    fn reach(self, segments: &[Segment]) -> u64 {
+        self.prefixes(segments).iter().map(|prefix| prefix.level).fold(self.level, u64::max)
+    }
+
     /// By how much the reach falls short of the floor.
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
         let level = self.level.saturating_sub(RESTART);
@@ -299,12 +358,15 @@ impl Reserve {
         // Final writes spend their share before any purge, so a purge cannot count on it.
         let spent = match purpose {
             Purpose::Repeats => level.min(self.share(log.contents, purpose)),
-            Purpose::Drops => level.saturating_sub(floor).min(log.contents.snapshots(self.log_len)),
-            Purpose::Final => 0,
+            Purpose::Drops => {
+                level.saturating_sub(floor).min(log.contents.share(self.segment, self.packing).whole())
+            }
+            // Nor can it count on a relocation for which the write leaves too little.
+            Purpose::Final | Purpose::FinalSnapshot { .. } | Purpose::Shrinks => {
+                level.saturating_sub(floor).min(self.share(log.contents, purpose))
+            }
         };
-        let restarted = Reserve { level: level - spent, ..self };
-        let prefixes = restarted.prefixes(log.segments);
-        let reach = prefixes.iter().map(|prefix| prefix.level).fold(restarted.level, u64::max);
+        let reach = Reserve { level: level - spent, ..self }.reach(log.segments);
         self.floor(log.contents, purpose).saturating_sub(reach + spent)
     }
 
@@ -336,11 +398,11 @@ impl Reserve {
             let level = self.level.saturating_sub(DATA_START + capacity);
             let is_safe = Reserve { level, ..self }.shortfall(after, write.purpose) <= allowed;
             if is_safe && tail_copy <= level {
-                return Some(match write.purpose {
-                    Purpose::Repeats | Purpose::Drops => capacity,
-                    // The files of later snapshots need the share too, and cannot use a piece.
-                    Purpose::Final => (capacity / 2 / PAGE * PAGE).max(write.bytes),
-                });
+                // The files of later snapshots need the share too, and cannot use a piece.
+                if write.purpose.is_final() {
+                    capacity = (capacity / 2 / PAGE * PAGE).max(write.bytes);
+                }
+                return Some(capacity);
             }
             if capacity == write.bytes {
                 return None;
@@ -358,9 +420,12 @@ mod tests {
 
     #[test]
     fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
-        let contents = Contents { groups: 100, state_bytes: 10_000, key_bytes: 0, raft_groups: 100 };
-        let target = (1 << 20) + contents.headroom(0);
-        let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment: 1 << 20, log_len: 0 };
+        let contents =
+            Contents { groups: 50, state_bytes: 10_000, key_bytes: 0, raft_groups: 50, live: 8 << 20 };
+        let segment = 1 << 20;
+        let packing = Packing::dense(segment);
+        let target = segment + contents.headroom(segment, segment, packing);
+        let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment, packing };
         let is_admitted = |level, purpose| {
             let log = Outlook { contents, segments: &[] };
             let write = Write { purpose, bytes: PAGE, block: PAGE };
@@ -375,6 +440,24 @@ mod tests {
     }
 
     proptest! {
+        /// The step of the proof for many groups: a purge returns what final commits have taken.
+        #[test]
+        fn the_share_pays_for_relocating_every_segment(
+            count in 1..200u64,
+            segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(2 << 20), Just(64 << 20)],
+        ) {
+            let live = segment - DATA_START - BLOCK_HEADER as u64;
+            let groups = 100_000;
+            let contents = Contents { groups, raft_groups: groups, live: count * live, ..Contents::default() };
+            let packing = Packing::dense(live);
+            let share = contents.share(segment, packing);
+            let target = share.relocation_and_commits();
+            let mut segments: Vec<_> = (0..count).map(|_| Segment { file_bytes: segment, live }).collect();
+            segments.push(Segment { file_bytes: target - share.relocation, live: 0 });
+            let spent = Reserve { level: share.relocation, target, in_piece: 0, segment, packing };
+            prop_assert!(spent.reach(&segments) >= share.relocation + 16 * PAGE);
+        }
+
         /// The step of the proof that depends on the formula of the floor.
         #[test]
         fn the_floor_pays_for_dropping_everything(
@@ -383,9 +466,11 @@ mod tests {
             key_bytes in prop_oneof![Just(0), 0..(8u64 << 20)],
             segment in prop_oneof![Just(64u64 << 10), Just(1 << 20), Just(64 << 20)],
         ) {
-            let contents = Contents { groups, state_bytes: groups * state, key_bytes, raft_groups: 0 };
-            let target = segment.min(16 << 20) + contents.headroom(0);
-            let whole = Reserve { level: target, target, in_piece: 0, segment, log_len: 0 };
+            let contents = Contents { groups, state_bytes: groups * state, key_bytes, ..Contents::default() };
+            let packing = Packing::WITH_TIMES;
+            let base = segment.min(16 << 20);
+            let target = base + contents.headroom(base, segment, packing);
+            let whole = Reserve { level: target, target, in_piece: 0, segment, packing };
             let reserve = Reserve { level: whole.floor(contents, Purpose::Final), ..whole };
             // The States and keys fill the oldest segments. The spent reserve follows them.
             let mut segments = Vec::new();

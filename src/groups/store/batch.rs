@@ -532,9 +532,14 @@ impl WriteBatch {
     }
 
     /// Like [`WriteBatch::allow_reserve_up_to`], for a batch whose entries are a whole snapshot.
+    /// `replaced` is the size of the last snapshot, and of the entries that this one covers.
     #[doc(hidden)]
-    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64, last: u64) {
-        self.reserve = ReserveUse::Snapshot(Purpose::of_step(index, commit, last));
+    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64, last: u64, replaced: u64) {
+        let purpose = match Purpose::of_step(index, commit, last) {
+            Purpose::Final => Purpose::FinalSnapshot { bytes: self.staged.records.size_in_log(), replaced },
+            other => other,
+        };
+        self.reserve = ReserveUse::Snapshot(purpose);
     }
 
     pub(crate) fn set_reserve_use(&mut self, reserve: ReserveUse) {
@@ -554,6 +559,10 @@ impl WriteBatch {
             Decision::Admitted(_claim) => Some(submit_parts()),
             Decision::Ordinary | Decision::Refused => None,
         }
+    }
+
+    pub(in crate::groups) fn asks_for_reserve(&self) -> bool {
+        self.reserve.purpose(&self.staged).is_some()
     }
 
     /// Whether the batch is small and frees space.

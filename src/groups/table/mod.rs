@@ -47,6 +47,8 @@ pub(crate) struct GroupTable {
     /// The total size of the groups' State records, as of the last purge, with the groups that were
     /// created and removed since.
     state_bytes: AtomicU64,
+    /// The size of the live records when the disk was last full, or else when the log was opened.
+    live_when_full: AtomicU64,
     has_raft_groups: AtomicBool,
     /// The ranges of unreadable entries, as reported in
     /// [`Health::unreadable`](crate::Health::unreadable).
@@ -89,6 +91,7 @@ impl GroupTable {
             let contents = group.contents.read();
             self.resize_keys(0, contents.keys.size());
             self.note_entries(false, contents.has_entries());
+            self.live_when_full.fetch_add(contents.positions.bytes_up_to(u64::MAX), Ordering::Relaxed);
         });
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
@@ -220,6 +223,14 @@ impl GroupTable {
 
     pub(in crate::groups) fn state_bytes(&self) -> u64 {
         self.state_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::groups) fn set_live_when_full(&self, bytes: u64) {
+        self.live_when_full.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(in crate::groups) fn live_when_full(&self) -> u64 {
+        self.live_when_full.load(Ordering::Relaxed)
     }
 
     /// Whether a group of either Raft library was seen since the log was opened.

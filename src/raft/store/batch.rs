@@ -15,7 +15,7 @@ use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
 use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 use super::validate_batch::{Extent, View};
-use crate::groups::{self, KeyScope, Position};
+use crate::groups::{self, KeyScope, Position, Purpose, ReserveUse};
 use crate::raft::error::{Error, Result};
 use crate::util::mutant::mutant;
 use crate::{Lsn, SubmitOptions, Ticket, Wait};
@@ -245,6 +245,10 @@ impl WriteBatch {
     /// that must be durable before a snapshot or compaction can free space.
     pub(crate) fn allow_reserve(&mut self) {
         self.groups.allow_reserve();
+    }
+
+    pub(super) fn allow_reserve_for(&mut self, purpose: Purpose) {
+        self.groups.set_reserve_use(ReserveUse::Bookkeeping(purpose));
     }
 
     /// Like [`WriteBatch::allow_reserve`], for a batch that raises the group's compaction, or a

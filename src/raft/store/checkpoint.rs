@@ -8,6 +8,7 @@ use ::raft::eraftpb::ConfState;
 
 use super::batch::WriteBatch;
 use super::codec::state_fields;
+use super::raft_shared::purpose_of_checkpoint;
 use super::snapshot::{Meta, NewFiles};
 use super::state::{SnapshotRef, Snapshots};
 use super::storage::{GroupStorage, last};
@@ -73,6 +74,7 @@ impl Checkpoint<'_> {
             file = Some(shared.write_snapshot_file(
                 self.storage.as_group(),
                 at.index,
+                self.compact_to,
                 self.data.len(),
                 write,
             )?);
@@ -87,7 +89,8 @@ impl Written<'_> {
         let group = storage.id();
         let mut is_referenced = false;
         let submitted = storage.submit_until_admitted(Flush::ByCaller, |batch| {
-            batch.allow_reserve_up_to(group, if self.file.is_some() { self.at.index } else { compact_to })?;
+            let reached = if self.file.is_some() { self.at.index } else { compact_to };
+            batch.allow_reserve_for(purpose_of_checkpoint(storage.as_group(), reached, compact_to));
             batch.note_applied(group, self.at, members)?;
             is_referenced = self.file.map_or(Ok(false), |file| batch.refer_to_file(group, file))?;
             batch.compact(group, compact_to)

@@ -16,7 +16,7 @@ use super::snapshot::{FileWriter, Meta, SnapshotDir};
 use super::state::SnapshotRef;
 use super::storage::last;
 use super::validate_batch;
-use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT};
+use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT, snapshot_file_bytes};
 use crate::groups::{self, Group, GroupLog, Purpose};
 use crate::raft::error::{Error, Result};
 use crate::wal::inner::FoundLog;
@@ -228,23 +228,31 @@ impl RaftShared {
     }
 
     /// Calls `write`, which writes the file of the group's snapshot at `index`. On a full disk,
-    /// calls it again with a loan from the reserve.
+    /// calls it again with a loan from the reserve. The commit that refers to the file will compact
+    /// up to `compact_to`.
     pub(super) fn write_snapshot_file(
         &self,
         group: &Group,
         index: u64,
+        compact_to: u64,
         data_len: usize,
         write: impl FnMut() -> Result<SnapshotRef, crate::Error>,
     ) -> Result<SnapshotRef> {
-        let purpose = match group.read() {
-            Ok(now) => {
-                let commit = state_fields::fixed_of(now.state()).hard.commit;
-                Purpose::of_step(index, commit, last(&now).index)
-            }
-            // A group that was removed meanwhile fails when the file is referred to.
-            Err(_) => Purpose::Repeats,
+        let purpose = || match purpose_of_checkpoint(group, index, compact_to) {
+            Purpose::Final => Purpose::FinalSnapshot {
+                bytes: snapshot_file_bytes(data_len as u64),
+                replaced: group.bytes_up_to(index) + self.snapshot_bytes(group).unwrap_or(0),
+            },
+            other => other,
         };
         Ok(self.log.write_snapshot_file(purpose, data_len, write)?)
+    }
+
+    /// The space that the group's snapshot takes, if it has a readable one.
+    fn snapshot_bytes(&self, group: &Group) -> Option<u64> {
+        let file = state_fields::fixed_of(group.read().ok()?.state()).snapshot()?;
+        let source = self.snapshots().open(group.id(), file).ok()?;
+        Some(snapshot_file_bytes(source.len()))
     }
 
     /// Completes a streamed file. A small one is still in memory, so it can be written again with a
@@ -261,7 +269,7 @@ impl RaftShared {
         let data = data.to_vec();
         let meta = Meta { group: group.id(), at: writer.position(), conf };
         let mut first_attempt = Some(writer);
-        self.write_snapshot_file(group, meta.at.index, data.len(), || match first_attempt.take() {
+        self.write_snapshot_file(group, meta.at.index, 0, data.len(), || match first_attempt.take() {
             Some(writer) => writer.finish(),
             None => self.snapshots().write(&meta, &data),
         })
@@ -325,7 +333,9 @@ impl RaftShared {
             }
             // Use the disk reserve: on a full disk, nothing can be compacted without a snapshot.
             batch.allow_reserve_up_to(file.at.index, fixed.hard.commit, last_index);
-            match Wait::block(|wait| batch.submit(SubmitOptions::new(), wait, &mut |_, _| {})) {
+            match Wait::block(|wait| {
+                self.log.submit_noting(&batch, SubmitOptions::new(), wait, &mut |_, _| {})
+            }) {
                 Ok(ticket) => {
                     if let Some(old) = old {
                         self.files.snapshots.discard(id, old, ticket.end());
@@ -337,6 +347,20 @@ impl RaftShared {
             }
         }
     }
+}
+
+/// The purpose of a checkpoint at `index`, whose commit also compacts up to `compact_to`.
+pub(super) fn purpose_of_checkpoint(group: &Group, index: u64, compact_to: u64) -> Purpose {
+    // A group that was removed meanwhile fails at that commit.
+    let Ok(now) = group.read() else { return Purpose::Repeats };
+    let last = last(&now).index;
+    // An application need not store its commit index, so the log may not know that end of a group.
+    // But only a few checkpoints in a row can each drop three quarters of the entries.
+    let dropped = compact_to.saturating_add(1).saturating_sub(now.first_index());
+    if dropped > 0 && dropped / 3 >= last.saturating_sub(compact_to) {
+        return Purpose::Final;
+    }
+    Purpose::of_step(index, state_fields::fixed_of(now.state()).hard.commit, last)
 }
 
 /// The snapshots that groups refer to.

@@ -125,8 +125,8 @@ impl GroupStorage {
         let group = self.as_group();
         let data = data.as_ref();
         let meta = checked_meta(shared, group, index, &conf_state)?;
-        let file =
-            shared.write_snapshot_file(group, index, data.len(), || shared.snapshots().write(&meta, data))?;
+        let file = shared
+            .write_snapshot_file(group, index, 0, data.len(), || shared.snapshots().write(&meta, data))?;
         shared.commit_snapshot(group, Replaces::Older(&conf_state), file)
     }
 

@@ -19,7 +19,7 @@ use crate::util::mutant::mutant;
 use crate::util::random::random_u64;
 use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
-use crate::wal::segment::{Plan, RESERVE_FILE, Segment, SpacePool, Unprepared, prepare};
+use crate::wal::segment::{Plan, RESERVE_FILE, ReserveDemand, Segment, SpacePool, Unprepared, prepare};
 
 impl SegmentManager {
     /// Prepares the segment that the commit path requested, failing over if necessary.
@@ -261,7 +261,32 @@ impl SegmentManager {
     pub(super) fn next_capacity(&self, first_lsn: Lsn) -> u64 {
         let demand =
             Demand::new(self.log_len(first_lsn), self.progress.largest_batch(), self.progress.block_len());
-        self.preallocator.next_capacity(&demand, &self.options)
+        let capacity = self.preallocator.next_capacity(&demand, &self.options);
+        let present = self.preallocator.current_capacity();
+        if capacity <= present || self.can_afford_growth(first_lsn, present, capacity) {
+            return capacity;
+        }
+        self.preallocator.next_capacity(&demand.without_growth(), &self.options)
+    }
+
+    /// Larger segments can need a larger reserve, which must not take much of a small volume.
+    fn can_afford_growth(&self, first_lsn: Lsn, present: u64, capacity: u64) -> bool {
+        let log_len = self.log_len(first_lsn);
+        let headroom = |capacity| self.headroom(0, capacity, Some(log_len + capacity));
+        let needed = headroom(capacity);
+        if needed <= headroom(present) {
+            return true;
+        }
+        let free = self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
+        needed <= free.saturating_add(log_len) / 32
+    }
+
+    /// The bytes that the layer above adds to a reserve of `base` bytes, if the log gets a segment
+    /// of this capacity.
+    fn headroom(&self, base: u64, capacity: u64, log_len: Option<u64>) -> u64 {
+        let Some(layer) = &self.summarizer else { return 0 };
+        let segment = self.table.largest().max(DATA_START + capacity);
+        layer.reserve_headroom(ReserveDemand { base, segment, max_batch: self.options.max_body, log_len })
     }
 
     /// The larger capacity of the current segment and the next ordinary one.
@@ -279,8 +304,8 @@ impl SegmentManager {
         // Otherwise the space for freeing a long log could keep a small disk from holding any log.
         let is_short = self.preallocator.was_disk_full() && self.log_len(next_start) <= 2 * largest;
         let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
-        let headroom = self.summarizer.as_ref().map_or(0, |layer| layer.reserve_headroom(log_len));
-        let wanted = DATA_START + largest.min(self.options.most_rewritten) + headroom;
+        let base = DATA_START + largest.min(self.options.most_rewritten);
+        let wanted = base + self.headroom(base, largest, log_len);
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
         let is_new_log = || self.table.oldest().is_none();

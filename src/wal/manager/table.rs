@@ -199,6 +199,12 @@ impl SegmentTable {
         Some((newest.id(), before.and_then(|segment| segment.end())))
     }
 
+    /// The size that the largest segment has or can reach, without its footer.
+    pub(crate) fn largest(&self) -> u64 {
+        let size = |segment: &Arc<Segment>| segment.offset(segment.end().unwrap_or(segment.limit()));
+        self.segments.read().iter().map(size).max().unwrap_or(0)
+    }
+
     /// The newest sealed segment.
     pub(super) fn newest_sealed(&self) -> Option<SegmentId> {
         self.segments.read().iter().rfind(|segment| segment.end().is_some()).map(|segment| segment.id())

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::block_lookup::Located;
-use super::{Record, RecordHead, Salvage, Segment, StoredRecord, Summary};
+use super::{Record, RecordHead, ReserveDemand, Salvage, Segment, StoredRecord, Summary};
 use crate::error::Result;
 use crate::format::block::BLOCK_HEADER;
 use crate::lsn::{Label, Lsn, SegmentId, StreamRange};
@@ -48,10 +48,9 @@ pub trait Summarizer: Send + Sync + 'static {
 
     /// The bytes by which the reserve (the disk space set aside for a full disk) should exceed its
     /// basic size, so that the higher layer can free a segment on a full disk. Called whenever a
-    /// segment is created, with the length that the log will have at that segment's end, or
-    /// `None` if the disk is full although the log has only its first segments.
-    fn reserve_headroom(&self, log_len: Option<u64>) -> u64 {
-        let _ = log_len;
+    /// segment is created.
+    fn reserve_headroom(&self, demand: ReserveDemand) -> u64 {
+        let _ = demand;
         0
     }
 

@@ -44,6 +44,19 @@ impl SpacePool {
     }
 }
 
+/// The sizes of a log from which a higher layer works out how much reserve it needs, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct ReserveDemand {
+    /// The size that the reserve has for recovery alone.
+    pub(crate) base: u64,
+    /// The largest segment, including the next one.
+    pub(crate) segment: u64,
+    pub(crate) max_batch: u64,
+    /// The length that the log will have at the next segment's end, or `None` if the disk is full
+    /// although the log has only its first segments.
+    pub(crate) log_len: Option<u64>,
+}
+
 /// The reserve's file name.
 pub(crate) const RESERVE_FILE: &str = "reserve";
 

@@ -137,6 +137,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("KeyUncounted", "keys do not count as live bytes", KEYS),
     ("RefillUnprotected", "a purge relocates no live segment to refill the reserve", at("raft_log", &["way_out::recipes::a_purge_relocates"])),
     ("LoansSpendShare", "the files of repeated snapshots use up the share of the last ones", at("raft_log", &["way_out::loans::repeated_"])),
+    ("FinalsSpendShare", "the checkpoints of many groups use up the space for relocation", at("raft_log", &["way_out::uneven_groups::more_groups"])),
     ("BatchUncounted", "a batch is judged without the data that it drops", at("raft_log", &["way_out::recipes::a_queue"])),
     ("KeyHeadroom", "the reserve is too small to relocate the keys", at("raft_log", &["way_out::recipes::the_reserve_can_relocate"])),
     ("VoteUnsaved", "votes are not stored", at("raft_log", &["storage_contract::hard_state_conf"])),

@@ -108,13 +108,18 @@ impl ReadyLoop {
         let Some(members) = self.prepare_snapshot(index)? else { return Ok(()) };
         let compact_to = self.plan_compaction(raw, index, keep);
         let data = data.as_ref();
-        save_all(&[Checkpoint {
+        let saved = save_all(&[Checkpoint {
             storage: self.writer.storage(),
             index,
             members: &members,
             data,
             compact_to,
-        }])?;
+        }]);
+        if saved.as_ref().is_err_and(Error::is_full) {
+            // A purge may refill the reserve for the next attempt.
+            self.writer.purge_without_threads()?;
+        }
+        saved?;
         self.requests.note_snapshot_size(data.len());
         self.requests.note_checkpoint(index);
         self.writer.purge_without_threads()

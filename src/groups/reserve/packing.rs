@@ -1,0 +1,78 @@
+//! The space that records take when they are relocated into the reserve.
+
+use crate::format::block::BLOCK_HEADER;
+use crate::format::{self, DATA_START};
+
+pub(super) const PAGE: u64 = format::PAGE as u64;
+
+/// The space that a batch of this size takes as a block of its own.
+pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
+    (batch_bytes + BLOCK_HEADER as u64).next_multiple_of(PAGE)
+}
+
+/// How a relocation divides its records into blocks. Larger blocks have less padding, but recovery
+/// needs more space to copy the last one.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Packing {
+    block: u64,
+    keeps_times: bool,
+}
+
+impl Packing {
+    /// Small blocks, in which each entry gains its append time.
+    pub(in crate::groups) const WITH_TIMES: Packing = Packing { block: 32 << 10, keeps_times: true };
+
+    /// The packing in which a segment's records take hardly more space than they had. It is for
+    /// Raft entries, whose times nothing uses.
+    pub(super) fn dense(max_batch: u64) -> Packing {
+        /// The capacity of a log's first segments.
+        const MAX_BLOCK: u64 = (1 << 20) - DATA_START;
+        Packing { block: (max_batch + BLOCK_HEADER as u64).min(MAX_BLOCK), keeps_times: false }
+    }
+
+    /// The same with smaller blocks, unless they are small already.
+    pub(super) fn smaller(self) -> Option<Packing> {
+        let smallest = Packing::WITH_TIMES.block;
+        if self.block <= smallest {
+            return None;
+        }
+        Some(Packing { block: (self.block / 2 / PAGE * PAGE).max(smallest), ..self })
+    }
+
+    pub(in crate::groups) fn keeps_times(self) -> bool {
+        self.keeps_times
+    }
+
+    pub(in crate::groups) fn batch_bytes(self) -> u64 {
+        self.block - BLOCK_HEADER as u64
+    }
+
+    /// The space that the blocks for records of this size take.
+    pub(in crate::groups) fn blocks_of(self, record_bytes: u64) -> u64 {
+        if !self.keeps_times && record_bytes <= self.batch_bytes() {
+            return block_of(record_bytes);
+        }
+        // Two blocks in a row hold more than one can, and each has up to a page of padding.
+        block_of(record_bytes + record_bytes * 2 * PAGE / self.block)
+    }
+
+    /// The bytes that relocating this many live bytes takes from the reserve.
+    pub(super) fn cost(self, live: u64) -> u64 {
+        if live == 0 { 0 } else { DATA_START + self.blocks_of(live) }
+    }
+
+    /// The level from which on this many live bytes can be relocated: the cost, and a piece in
+    /// which recovery can copy the last block.
+    pub(super) fn level(self, live: u64) -> u64 {
+        if live == 0 {
+            return 0;
+        }
+        self.cost(live) + DATA_START + self.blocks_of(live).min(self.block)
+    }
+
+    /// The most by which the cost of relocating whole segments can exceed their size, if they have
+    /// `live` bytes together, and at most `in_segment` each.
+    pub(super) fn growth(self, live: u64, in_segment: u64) -> u64 {
+        if in_segment <= self.batch_bytes() { 0 } else { live.div_ceil(self.block) * 3 * PAGE }
+    }
+}
