@@ -36,6 +36,8 @@ pub fn trials() -> Vec<Trial> {
         trial("checkpoint_on_full_ext4", ext4, || checkpoint_without_a_free_byte("ext4")),
         trial("checkpoint_on_full_xfs", xfs, || checkpoint_without_a_free_byte("xfs")),
         trial("checkpoint_on_full_tmpfs", tmpfs, || checkpoint_without_a_free_byte("tmpfs")),
+        trial("many_checkpoints_on_full_ext4", ext4, || many_checkpoints("ext4")),
+        trial("many_checkpoints_on_full_tmpfs", tmpfs, || many_checkpoints("tmpfs")),
         trial("ext4_filled_externally", ext4, || filled_by_others("ext4", Copied::Not)),
         trial("xfs_filled_externally", xfs, || filled_by_others("xfs", Copied::Not)),
         trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
@@ -271,6 +273,39 @@ fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
     fill_up(&mounted.at.join("ballast"))?;
     ready_loop.checkpoint(&raw, applied, [1; 100], 0)?;
     assert!(log.purge()?.segments_freed > 0);
+    Ok(())
+}
+
+/// More Raft groups than the reserve could pay for share every block, and save their checkpoints
+/// one by one.
+fn many_checkpoints(kind: &str) -> Result<(), Failed> {
+    const GROUPS: u64 = 300;
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    let log = RaftOptions::new().open(mounted.at.join("log"))?;
+    let mut batch = log.batch();
+    (0..GROUPS).try_for_each(|group| batch.create_group(group, &conf(&[1])))?;
+    log.commit(batch)?;
+    let append = |index| {
+        let mut entry = seawall_test_support::raft::entry(index, 1);
+        entry.data = vec![7; 200].into();
+        let mut batch = log.batch();
+        (0..GROUPS).try_for_each(|group| batch.append(group, std::slice::from_ref(&entry)))?;
+        log.commit(batch)
+    };
+    let last = (1..).take_while(|index| append(*index).is_ok()).last().ok_or("no space")?;
+    fill_up(&mounted.at.join("ballast"))?;
+    let mut purges = 0;
+    for group in 0..GROUPS {
+        let checkpoint = || log.group(group)?.checkpoint(last, &conf(&[1]), [1; 100], 0);
+        if checkpoint().is_err() {
+            purges += 1;
+            log.purge()?;
+            checkpoint()?;
+        }
+    }
+    assert!(purges > 0, "the reserve has paid for all checkpoints");
+    log.purge()?;
+    append(last + 1)?;
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use seawall::raft::{
     ReadyLoop, Recovered, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
 };
 use seawall_test_support::raft::{conf, entry, hard};
-use seawall_test_support::way_out::{Application, Refused, drop_one_by_one, pick, refused};
+use seawall_test_support::way_out::{Append, Application, Refused, drop_one_by_one, pick, refused};
 
 const VOTERS: [u64; 2] = [1, 2];
 
@@ -76,6 +76,12 @@ impl SnapshotProvider for NoSnapshots {
     fn provide(&self, _: &SnapshotRequest) -> Provided {
         Provided::BeingMade
     }
+}
+
+fn entries_of(items: &Range<u64>, size: usize) -> Vec<Entry> {
+    let mut entries: Vec<_> = items.clone().map(|item| entry(item + 1, 1)).collect();
+    entries.iter_mut().for_each(|entry| entry.data = vec![7; size].into());
+    entries
 }
 
 fn of_store(error: Error) -> Refused {
@@ -155,6 +161,7 @@ pub struct Members {
     driver: Driver,
     policy: SnapshotPolicy,
     habits: Habits,
+    item_size: usize,
 }
 
 impl Members {
@@ -176,6 +183,7 @@ impl Members {
             driver,
             policy,
             habits,
+            item_size: 0,
         })
     }
 
@@ -211,22 +219,33 @@ impl Members {
         stepped
     }
 
-    fn replicate(&mut self, group: u64, entries: Vec<Entry>) -> Result<(), Refused> {
-        let index = entries[0].index - 1;
+    /// The commit index that is stored with these items.
+    fn commit_with(&self, group: u64, items: &Range<u64>) -> u64 {
         let commit = match self.habits.commit {
-            Commit::AtOnce => entries.last().unwrap().index,
-            Commit::OneAppendLater => index,
+            Commit::AtOnce => items.end,
+            Commit::OneAppendLater => items.start,
             Commit::Never => 0,
         };
-        let commit = commit.max(self.recovered(group).commit);
-        if self.driver == Driver::None {
-            let mut batch = self.log.batch();
-            batch.append(group, &entries).unwrap();
-            batch.set_hard_state(group, &hard(1, 0, commit)).unwrap();
-            return self.log.commit(batch).map(drop).map_err(of_store);
+        commit.max(self.recovered(group).commit)
+    }
+
+    /// Writes the items of several groups in one batch, without their drivers.
+    fn write(&mut self, appends: &[Append], size: usize) -> Result<(), Refused> {
+        let mut batch = self.log.batch();
+        for Append { group, items } in appends {
+            self.loops.remove(group);
+            self.nodes.remove(group);
+            batch.append(*group, &entries_of(items, size)).unwrap();
+            batch.set_hard_state(*group, &hard(1, 0, self.commit_with(*group, items))).unwrap();
         }
+        self.log.commit(batch).map(drop).map_err(of_store)
+    }
+
+    fn replicate(&mut self, group: u64, items: &Range<u64>, size: usize) -> Result<(), Refused> {
+        let index = items.start;
+        let commit = self.commit_with(group, items);
         let mut message = Message { index, log_term: index.min(1), commit, ..Message::default() };
-        message.set_entries(entries.into());
+        message.set_entries(entries_of(items, size).into());
         self.step(group, MessageType::MsgAppend, message)
     }
 
@@ -240,6 +259,8 @@ impl Members {
         let applied = if self.driver == Driver::None { last_index } else { commit };
         let Habits { keep, last_state, earlier_state, .. } = self.habits;
         let index = end.saturating_add(keep).min(applied);
+        // No log could free space for groups whose states are larger than their entries.
+        let last_state = last_state.min(index as usize * self.item_size / 2);
         let size = if index == commit || index == last_index { last_state } else { earlier_state };
         Ok(Checkpoint { index, state: vec![1; size], keep: index - end })
     }
@@ -309,12 +330,18 @@ impl Application for Members {
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
-        let mut entries: Vec<_> = items.map(|item| entry(item + 1, 1)).collect();
-        entries.iter_mut().for_each(|entry| entry.data = vec![7; size].into());
-        self.replicate(group, entries)
+        if self.driver == Driver::None {
+            return self.write(&[Append { group, items }], size);
+        }
+        self.replicate(group, &items, size)
     }
 
-    fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
+    fn append_together(&mut self, appends: &[Append], size: usize) -> usize {
+        self.write(appends, size).map_or(0, |()| appends.len())
+    }
+
+    fn drop_items(&mut self, dropped: &[Range<u64>], size: usize) -> Result<(), Refused> {
+        self.item_size = size;
         // The costliest order: each group drops its committed entries before it learns of more.
         for (items, group) in dropped.iter().zip(0..).filter(|(items, _)| !items.is_empty()) {
             let Recovered { first_index, commit, last_index, .. } = self.recovered(group);
@@ -330,7 +357,9 @@ impl Application for Members {
         drop_one_by_one(
             dropped,
             |group, end| end == recovered(group).last_index,
-            |group, end| if recovered(group).first_index > end { Ok(()) } else { self.compact(group, end) },
+            |group, end| {
+                if recovered(group).first_index > end { Ok(()) } else { self.compact(group, end) }
+            },
         )
     }
 

@@ -68,7 +68,11 @@ fn start(log: &RaftLog, group: u64) -> (RawNode<SafeStorage>, ReadyLoop) {
 /// Checks that a checkpoint of each group, `lag` entries before its last, frees the disk.
 fn assert_way_out(log: &RaftLog, lag: u64) {
     for group in log.groups() {
-        checkpoint(log, group, last(log, group) - lag).unwrap_or_else(|e| panic!("group {group}: {e}"));
+        let index = last(log, group) - lag;
+        if checkpoint(log, group, index).is_err() {
+            log.purge().unwrap();
+            checkpoint(log, group, index).unwrap_or_else(|e| panic!("group {group}: {e}"));
+        }
     }
     log.purge().unwrap();
     append(log, 0).unwrap();
@@ -184,23 +188,60 @@ fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_
         disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
         (2..).find(|item| members.append(0, *item..item + 1, 100).is_err());
         let all: Vec<_> = (0..GROUPS).map(|group| 0..members.count(group)).collect();
-        members.drop_items(&all, 0).unwrap_or_else(|e| panic!("{driver:?}: {e:?}"));
+        let progress = |members: &mut Members| (members.prepared(), members.space().live_bytes);
+        let mut before = progress(&mut members);
+        while let Err(refused) = members.drop_items(&all, 200) {
+            let now = progress(&mut members);
+            assert_ne!(now, before, "{driver:?}: {refused:?}");
+            before = now;
+            members.purge();
+        }
     }
+}
+
+/// Each restart ends a piece of the reserve, and takes another one for its copy of the last block.
+#[test]
+fn a_restart_between_any_two_final_writes_leaves_a_way_out() {
+    let mut disk = SimDisk::new();
+    disk.set_space(Some(1 << 20));
+    let open = |disk: &SimDisk| {
+        let wal = Options::new().segment_size(64 << 10).threads(false).mmap(false);
+        RaftOptions::new().node_id(1).wal(wal).open_on(Arc::new(disk.clone())).unwrap()
+    };
+    let mut log = open(&disk);
+    log.create_group(0, conf(&[1, 2])).unwrap();
+    while append_with_lag(&log, 0, u64::MAX).is_ok() {}
+    let end = last(&log, 0);
+    let learn_commit = |log: &RaftLog, index| log.group(0).unwrap().start_from(index, 1).map(drop);
+    let commit = (1..end).take_while(|index| learn_commit(&log, *index).is_ok()).last().unwrap();
+    let save = |log: &RaftLog, index| log.group(0).unwrap().checkpoint(index, &conf(&[1, 2]), [1; 3800], end);
+    for step in 0..5 {
+        disk = disk.kill();
+        log = open(&disk);
+        let written = match step {
+            0 => save(&log, commit),
+            1 => checkpoint(&log, 0, commit),
+            2 => learn_commit(&log, end),
+            3 => save(&log, end),
+            _ => checkpoint(&log, 0, end),
+        };
+        written.unwrap_or_else(|e| panic!("step {step}: {e}"));
+    }
+    assert_way_out(&log, 0);
 }
 
 #[test]
 fn a_batch_of_checkpoints_that_keep_entries_frees_a_full_disk() {
     const GROUPS: u64 = 100;
     let log = full_log(GROUPS, 12 << 20, 0);
-    let mut batch = CheckpointBatch::new();
-    let mut members = Vec::new();
-    for group in 0..GROUPS {
-        let (raw, mut ready_loop) = start(&log, group);
-        ready_loop.checkpoint_in(&mut batch, ready_loop.applied(), vec![1; 3800], 1).unwrap();
-        members.push((raw, ready_loop));
-    }
-    batch.commit().unwrap();
-    for _ in 0..3 {
+    let mut members: Vec<_> = (0..GROUPS).map(|group| start(&log, group)).collect();
+    // Each round frees space for more files.
+    for _ in 0..4 {
+        let mut batch = CheckpointBatch::new();
+        for (_, ready_loop) in &mut members {
+            ready_loop.checkpoint_in(&mut batch, ready_loop.applied(), vec![1; 3800], 1).unwrap();
+        }
+        batch.commit().unwrap_or_else(|refused| assert!(refused.is_full(), "{refused}"));
         for (raw, ready_loop) in &mut members {
             while ready_loop.next(raw).unwrap().is_some() {}
         }

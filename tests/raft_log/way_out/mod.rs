@@ -5,8 +5,8 @@ mod drivers;
 mod groups;
 mod loans;
 mod many_groups;
-mod open_faults;
 mod recipes;
+mod uneven_groups;
 
 use std::sync::Arc;
 
@@ -67,11 +67,12 @@ fn a_full_disk_always_has_a_way_out() {
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }
 
-/// In the first seed, restarts come between the last checkpoints of two groups. The others could
-/// end with a piece that is much larger than a segment.
+/// In the first seed, restarts come between the last checkpoints of two groups. The next two could
+/// end with a piece that is much larger than a segment. In the last, a relocation puts a group's
+/// entries into one segment in another order.
 #[test]
 fn rare_seeds_have_a_way_out() {
-    for seed in [100_717, 101_283, 103_362] {
+    for seed in [100_717, 101_283, 103_362, 486] {
         run_seed(&layers(Habits::PLAIN), seed);
     }
 }

@@ -91,7 +91,9 @@ fn a_purge_relocates_live_segments_to_refill_the_reserve() {
     (3..2000).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
     log.commit(batch).unwrap();
     for queue in queues.iter().cycle() {
-        let Ok((_, ticket)) = queue.append(&[[7; 1000]; 19]) else { break };
+        let Ok((_, ticket)) = queue.append(&[[7; 1000]; 19]) else {
+            break;
+        };
         ticket.wait().unwrap();
     }
     log.remove_group(2).unwrap();

@@ -1,5 +1,5 @@
-//! Limits of the reserve's share for Raft groups that save their checkpoints one by one. Each of
-//! these tests fails, because every group's commits take pages of their own.
+//! Raft groups that save their checkpoints one by one: idle ones beside busy ones, and more of them
+//! than the reserve could pay for.
 
 use std::io;
 use std::sync::Arc;
@@ -66,12 +66,14 @@ fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> Result<()> 
 }
 
 /// Repeats checkpoints and purges until neither makes progress, and then appends.
-fn assert_way_out(log: &RaftLog, lag: u64, size_of: impl Fn(u64) -> usize) {
-    let mut left = log.groups();
-    left.sort_unstable();
+fn assert_way_out(log: &RaftLog, lag: u64, size: usize) {
+    assert_way_out_for(log, log.groups(), lag, size);
+}
+
+fn assert_way_out_for(log: &RaftLog, mut left: Vec<u64>, lag: u64, size: usize) {
     loop {
         let before = left.len();
-        left.retain(|group| checkpoint(log, *group, last(log, *group) - lag, size_of(*group)).is_err());
+        left.retain(|group| checkpoint(log, *group, last(log, *group) - lag, size).is_err());
         let freed = log.purge().unwrap().segments_freed + log.purge().unwrap().segments_freed;
         if left.is_empty() || (left.len() == before && freed == 0) {
             break;
@@ -81,14 +83,13 @@ fn assert_way_out(log: &RaftLog, lag: u64, size_of: impl Fn(u64) -> usize) {
     assert!(left.is_empty() && appended.is_ok(), "{} groups are refused; append: {appended:?}", left.len());
 }
 
-/// Takes the free space when the reserve is about to take a loan back.
+/// Takes the free space as soon as a snapshot's file is written, while its loan lasts.
 #[derive(Clone)]
 struct Neighbour(SimDisk, Arc<AtomicU64>);
 
 impl Interceptor for Neighbour {
     fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let is_lent = self.0.free_space().is_ok_and(|free| free > 100_000);
-        if op == Op::Allocate && name == "reserve" && self.1.load(Ordering::Relaxed) > 0 && is_lent {
+        if op == Op::SyncAll && name.contains(".snap") && self.1.load(Ordering::Relaxed) > 0 {
             self.1.fetch_sub(1, Ordering::Relaxed);
             take_free_space(&self.0);
         }
@@ -105,13 +106,12 @@ fn neighbour_takes_loans(times: u64) {
     while append(&log, 0..1, 1, 1000, 0).is_ok() {}
     take_free_space(&disk);
     neighbour.1.store(times, Ordering::Relaxed);
-    assert_way_out(&log, 0, |_| 100);
+    assert_way_out(&log, 0, 100);
     assert_eq!(neighbour.1.load(Ordering::Relaxed), 0);
 }
 
 /// The first groups are idle, with one entry each and a state of 60 KB.
 #[test]
-#[ignore = "a large last snapshot spends the share of other groups"]
 fn large_final_snapshots_leave_the_share_of_other_groups() {
     let disk = SimDisk::new();
     let log = create(&disk, LARGE, 60);
@@ -130,40 +130,68 @@ fn large_final_snapshots_leave_the_share_of_other_groups() {
 }
 
 #[test]
-#[ignore = "no checkpoint of such a group counts as its last"]
 fn last_entry_never_commits_and_commit_index_is_never_stored() {
-    assert_way_out(&skewed_log(100, u64::MAX).1, 1, |_| 100);
+    assert_way_out(&skewed_log(100, u64::MAX).1, 1, 100);
+
+    // The share pays for each of these groups, and one of them spends all the rest.
+    let disk = SimDisk::new();
+    let log = create(&disk, 3 << 20, 10);
+    while append(&log, 0..10, 2, 1000, u64::MAX).is_ok() {}
+    take_free_space(&disk);
+    assert!((1..last(&log, 0)).any(|index| checkpoint(&log, 0, index, 100).is_err()));
+    assert_way_out(&log, 1, 100);
 }
 
 #[test]
-#[ignore = "idle groups spend the share first"]
-fn more_groups_than_the_capped_share_pays_for() {
-    assert_way_out(&skewed_log(1800, 0).1, 0, |_| 3800);
+fn idle_groups_leave_the_space_for_those_that_fill_the_log() {
+    let (_, log) = skewed_log(1800, 0);
+    // The files of the idle groups would take 7 MB, which is more than the volume has.
+    let is_refused = |group| checkpoint(&log, group, 2, 3800).is_err();
+    assert!((0..1790).any(|group| is_refused(group) && log.purge().is_ok() && is_refused(group)));
+    assert_way_out_for(&log, (1790..1800).collect(), 0, 3800);
+}
+
+/// Fills a volume with batches of 100 entries, and returns the log and the bytes of their data.
+fn dense_log(disk: &SimDisk, options: RaftOptions, groups: u64, size: usize) -> (RaftLog, usize) {
+    let log = options.open_on(Arc::new(disk.clone())).unwrap();
+    let mut batch = log.batch();
+    (0..groups).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
+    log.commit(batch).unwrap();
+    let firsts = (0..groups).step_by(100).cycle();
+    let batches = firsts.take_while(|first| append(&log, *first..first + 100, 1, size, 0).is_ok()).count();
+    take_free_space(disk);
+    (log, batches * 100 * size)
+}
+
+/// No segment has a dead byte to begin with, and each checkpoint frees a little of every segment.
+#[test]
+fn more_groups_than_the_reserve_pays_for_follow_each_other() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(8 << 20));
+    // A batch fills its pages.
+    let (log, _) = dense_log(&disk, options(), 600, 1190);
+    assert_way_out(&log, 0, 3800);
 }
 
 #[test]
-#[ignore = "a loan is half of the reserve"]
 fn a_neighbour_takes_the_rest_of_three_loans() {
     neighbour_takes_loans(3);
 }
 
-/// The entries take half of the volume. The reserve of 0cbfb3aa is about 0.6 MiB here.
 #[test]
-#[ignore = "the share takes more than half of the volume"]
-fn a_thousand_groups_fill_half_of_a_volume() {
-    let disk = SimDisk::new();
-    let log = create(&disk, 24 << 20, 1000);
-    for n in 0..120 {
-        let first = n % 10 * 100;
-        let appended = append(&log, first..first + 100, 1, 1000, 0);
-        let reserve = || disk.contents("reserve").unwrap().len();
-        appended.unwrap_or_else(|e| panic!("after {} kB, with a reserve of {}: {e}", n * 100, reserve()));
+fn a_thousand_groups_fill_most_of_a_volume() {
+    let growing = RaftOptions::new().node_id(1).wal(Options::new().threads(false).mmap(false));
+    for (options, least) in [(options(), 19_000_000), (growing, 17_000_000)] {
+        let disk = SimDisk::new();
+        disk.set_space(Some(24 << 20));
+        let (_, bytes) = dense_log(&disk, options, 1000, 1000);
+        let reserve = disk.contents("reserve").unwrap().len();
+        assert!(bytes > least, "{bytes} bytes, beside a reserve of {reserve}");
     }
 }
 
 /// Each group keeps one entry, as after an election, or with `keep > 0`.
 #[test]
-#[ignore = "the share takes the whole volume"]
 fn a_small_volume_takes_appends_if_each_group_has_an_entry() {
     let disk = SimDisk::new();
     let log = create(&disk, 4 << 20, 200);

@@ -29,11 +29,23 @@ pub fn refused(is_full: bool, error: &dyn std::error::Error) -> Refused {
     Refused(error.to_string())
 }
 
+/// New items of one group.
+pub struct Append {
+    pub group: u64,
+    pub items: Range<u64>,
+}
+
 /// An application of one layer. It stores numbered items in groups, and drops the oldest.
 pub trait Application {
     fn create(&mut self, groups: u64);
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused>;
+
+    /// Appends to several groups, in one block if it can. Returns how many of them got their items.
+    fn append_together(&mut self, appends: &[Append], size: usize) -> usize {
+        let is_appended = |append: &&Append| self.append(append.group, append.items.clone(), size).is_ok();
+        appends.iter().take_while(is_appended).count()
+    }
 
     /// Durably drops these items of each group, in one call if the layer has one. Each has `size`.
     fn drop_items(&mut self, dropped: &[Range<u64>], size: usize) -> Result<(), Refused>;
@@ -117,6 +129,12 @@ struct Case<L> {
     purge_every: u64,
     drop_all_every: u64,
     has_neighbour: bool,
+    /// The groups that get more than one item. They are the last ones, so the others drop first.
+    busy_groups: u64,
+    /// Whether many groups share each block, which leaves little padding for a purge to gain.
+    is_dense: bool,
+    /// How often the process is killed during a purge.
+    kill_every: u64,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -132,19 +150,26 @@ impl<L: Layer> Case<L> {
         let segment_size = pick(rng, &[64 << 10, 64 << 10, 128 << 10, 256 << 10]);
         let item_size = pick(rng, &[40, 200, 1000, 3000, 9000]);
         let item_size = item_size + rng.below(item_size);
+        let groups = pick(rng, &[1, 1, 2, 3, 16, 17, 60, 200]);
+        // A generator of their own keeps the other parameters of the known seeds.
+        let later = &mut Rng::new(item_size << 32 | groups);
         Case {
             layer,
-            groups: pick(rng, &[1, 1, 2, 3, 16, 17, 60, 200]),
+            groups,
             segment_size,
             space: 4 * segment_size + (rng.below(700) << 10),
             item_size: item_size as usize,
             items_per_append: 1 + rng.below(20_000 / item_size),
             items_per_step: pick(rng, &[1, 1, 3, 30, 1000]),
             order: pick(rng, &[Order::RoundRobin, Order::OneGroupAtATime, Order::Random, Order::AsAdvised]),
-            restart_every: pick(rng, &[0, 0, 3, 30]),
+            // Opening many groups at every step would take most of the search's time.
+            restart_every: pick(rng, &[0, u64::from(groups <= 3), 3, 30]),
             purge_every: pick(rng, &[0, 1, 20]),
             drop_all_every: pick(rng, &[0, 0, 60]),
             has_neighbour: happens(rng, 3),
+            busy_groups: pick(later, &[groups, groups, groups.div_ceil(8)]),
+            is_dense: happens(later, 3),
+            kill_every: pick(later, &[0, 0, 4]),
         }
     }
 
@@ -208,9 +233,26 @@ impl<L: Layer> Run<L> {
         Ok(())
     }
 
+    /// Gives each of these groups one item, as far as there is space.
+    fn append_to_each(&mut self, groups: Range<u64>) -> bool {
+        let one_item = |group: u64| {
+            let end = self.stored[group as usize].end;
+            Append { group, items: end..end + 1 }
+        };
+        let appends: Vec<_> = groups.map(one_item).collect();
+        appends.chunks(50_000 / (self.case.item_size + 100)).all(|appends| {
+            let appended = self.application.append_together(appends, self.case.item_size);
+            appends[..appended].iter().for_each(|append| self.stored[append.group as usize].end += 1);
+            appended == appends.len()
+        })
+    }
+
     fn fill(&mut self) {
-        for group in (0..self.stored.len()).cycle() {
-            if self.append(group).is_err() {
+        let busy = self.case.groups - self.case.busy_groups..self.case.groups;
+        self.append_to_each(0..busy.start);
+        while self.case.is_dense && self.append_to_each(busy.clone()) {}
+        for group in busy.cycle() {
+            if self.append(group as usize).is_err() {
                 break;
             }
         }
@@ -218,8 +260,23 @@ impl<L: Layer> Run<L> {
     }
 
     fn purge(&mut self) {
+        if happens(&mut self.rng, self.case.kill_every) {
+            self.kill_a_purge();
+        }
         self.application.purge();
         self.let_neighbour_write();
+    }
+
+    /// Continues from a random moment of a purge.
+    fn kill_a_purge(&mut self) {
+        self.disk.keep_history();
+        self.application.purge();
+        let calls = self.disk.history();
+        self.disk = match calls.is_empty() {
+            true => self.disk.kill(),
+            false => self.disk.before(pick(&mut self.rng, &calls)).unwrap(),
+        };
+        self.application = self.open(&self.disk);
     }
 
     fn restart(&mut self) {
@@ -326,7 +383,8 @@ impl<L: Layer> Run<L> {
         assert!(!self.groups_with_items().is_empty(), "dead end: {message}: {:?}", self.case);
         let named = self.check_holders(message);
         if happens(&mut self.rng, 20) {
-            self.purge();
+            self.application.purge();
+            self.let_neighbour_write();
             assert!(self.commit().is_err(), "one purge was not enough: {:?}", self.case);
         }
         if matches!(self.case.order, Order::AsAdvised) {
