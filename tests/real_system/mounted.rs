@@ -296,7 +296,8 @@ fn many_checkpoints(kind: &str) -> Result<(), Failed> {
     fill_up(&mounted.at.join("ballast"))?;
     let mut purges = 0;
     for group in 0..GROUPS {
-        let checkpoint = || log.group(group)?.checkpoint(last, &conf(&[1]), [1; 100], 0);
+        let storage = log.group(group).ok_or("no group")?;
+        let checkpoint = || storage.checkpoint(last, &conf(&[1]), [1; 100], 0);
         if checkpoint().is_err() {
             purges += 1;
             log.purge()?;
