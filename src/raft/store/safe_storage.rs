@@ -125,6 +125,7 @@ impl SafeStorage {
 
     /// The first error that was hidden from raft. It is never cleared.
     #[must_use]
+    #[inline]
     pub fn error(&self) -> Option<&Error> {
         self.error.get()
     }

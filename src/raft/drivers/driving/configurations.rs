@@ -13,18 +13,21 @@ use crate::raft::store::codec::conf_state::is_listed;
 pub(in crate::raft) struct Configurations {
     /// Sorted by index; never empty.
     history: VecDeque<(u64, ConfState)>,
+    /// The last index in `history`, which a driver asks for at every call.
+    newest: u64,
     /// The index of the newest configuration that was written to the log.
     stored: u64,
 }
 
 impl Configurations {
     pub(in crate::raft) fn new(index: u64, state: ConfState) -> Self {
-        Configurations { history: VecDeque::from([(index, state)]), stored: index }
+        Configurations { history: VecDeque::from([(index, state)]), newest: index, stored: index }
     }
 
     pub(in crate::raft) fn push(&mut self, index: u64, state: ConfState) {
         debug_assert!(index >= self.newest_index());
         self.history.push_back((index, state));
+        self.newest = index;
     }
 
     /// Resets the history to a snapshot's configuration, which is already stored.
@@ -38,7 +41,12 @@ impl Configurations {
     }
 
     pub(in crate::raft) fn newest_index(&self) -> u64 {
-        self.history.back().map_or(0, |(index, _)| *index)
+        self.newest
+    }
+
+    /// Whether the newest configuration was written to the log.
+    pub(in crate::raft) fn is_stored(&self) -> bool {
+        self.newest <= self.stored
     }
 
     /// Each configuration with the index from which it holds, oldest first.

@@ -317,6 +317,7 @@ impl<T> Persists<T> {
     }
 
     /// Records that the driver has no more work for now. Wakes the waker if another turn is needed.
+    #[inline]
     pub(in crate::raft) fn end_turn(&mut self) {
         if let Some(ticket) = self.unrequested.take() {
             ticket.ask_for_poll();
@@ -389,6 +390,7 @@ impl<T> Persists<T> {
     }
 
     /// Leaves the wait queue for buffer space, because there is nothing to submit.
+    #[inline]
     pub(in crate::raft) fn leave_wait_queue(&mut self) {
         self.refused_bytes = 0;
         if let Some(submitter) = &mut self.submitter {

@@ -69,6 +69,7 @@ impl ReadRounds {
 
 /// Answers the reads of a leader that is its own quorum. In a joint configuration raft would wait
 /// for another member's response, even if there is no other member.
+#[inline]
 pub(in crate::raft) fn confirm_own_reads<S: Storage>(raft: &mut Raft<S>) {
     if raft.pending_read_count() > 0 && raft.state == StateRole::Leader && is_only_voter(raft) {
         // This is raft's own check for reads that a smaller quorum has confirmed.

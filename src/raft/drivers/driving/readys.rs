@@ -122,6 +122,7 @@ impl Readys {
         }
     }
 
+    #[inline]
     pub(in crate::raft) fn has_ready<S: Storage>(&self, raw: &RawNode<S>) -> bool {
         // Raft asks the storage for its first index before it says no, which is the usual answer.
         let log = &raw.raft.raft_log;
@@ -131,6 +132,7 @@ impl Readys {
     }
 
     /// Whether the next Ready has entries, a snapshot, a term or a vote, which must be synced.
+    #[inline]
     pub(in crate::raft) fn must_sync<S: Storage>(&self, raft: &Raft<S>) -> bool {
         !raft.raft_log.unstable_entries().is_empty()
             || raft.snap().is_some()
@@ -143,6 +145,7 @@ impl Readys {
     }
 
     /// Whether the next Ready has something besides committed entries.
+    #[inline]
     pub(in crate::raft) fn has_more_than_committed<S: Storage>(&self, raft: &Raft<S>) -> bool {
         let is_quiet = raft.msgs.is_empty() && raft.read_states.is_empty();
         !is_quiet || self.must_sync(raft) || Reported::of(raft) != self.last

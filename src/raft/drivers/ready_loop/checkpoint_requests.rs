@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ::raft::Raft;
+use ::raft::{Raft, StateRole};
 
 use super::outgoing::{probed_peers, waiting_for_snapshot};
 use crate::raft::drivers::driving::pending_writes::size_in_log;
@@ -37,6 +37,8 @@ pub(super) struct CheckpointRequests {
     /// Whether the present interval is shortened by a part that depends on the group's id. Groups
     /// that are created or changed together would otherwise take all their checkpoints together.
     is_staggered: bool,
+    /// The length of a shortened interval, in 64ths of a whole one.
+    sixty_fourths: u64,
     /// The index of the corrupt snapshot whose replacement was last asked for.
     replacing: Option<u64>,
     unanswered: Option<Unanswered>,
@@ -69,6 +71,7 @@ impl CheckpointRequests {
             bytes: 0,
             unmeasured: first..applied + 1,
             is_staggered: newest == 0,
+            sixty_fourths: 1 + (storage.id().wrapping_mul(GOLDEN_RATIO) >> 58),
             replacing: None,
             unanswered: None,
             attempts: Attempt::default(),
@@ -144,8 +147,25 @@ impl CheckpointRequests {
         self.unanswered = Some(Unanswered { index, was_attempted: false, repeats, ticks_left });
     }
 
-    /// Whether to ask for a checkpoint at `applied` now, which is then recorded. The members last
-    /// changed at `members_index`. `is_installing` says that the group waits for its database.
+    /// Whether any reason for [`CheckpointRequests::take_due`] may hold. Usually none does.
+    #[inline]
+    pub(super) fn may_be_due(&self, raft: &Raft<SafeStorage>, members_index: u64) -> bool {
+        self.unanswered.is_some()
+            || members_index > self.newest
+            || !self.unmeasured.is_empty()
+            || self.bytes >= self.staggered_interval()
+            || (raft.state == StateRole::Leader && probed_peers(raft).next().is_some())
+    }
+
+    /// The present interval, if the log has several groups.
+    #[inline]
+    fn staggered_interval(&self) -> u64 {
+        if self.is_staggered { self.interval() / 64 * self.sixty_fourths } else { self.interval() }
+    }
+
+    /// Whether to ask for a checkpoint at `applied` now, which then begins a new interval. The
+    /// members last changed at `members_index`. `is_installing` says that the group waits for its
+    /// database.
     pub(super) fn take_due(
         &mut self,
         raft: &Raft<SafeStorage>,
@@ -167,7 +187,7 @@ impl CheckpointRequests {
                     || (is_awaited && self.is_requested(raft, applied))
                     || self.has_grown(raft.store().group())?));
         if is_due {
-            self.note_request(raft, applied);
+            self.note_checkpoint(applied);
             self.is_staggered |= have_members_changed;
         }
         Ok(is_due)
@@ -208,8 +228,7 @@ impl CheckpointRequests {
             self.unmeasured.start = entries.last().map_or(self.unmeasured.end, |last| last.index + 1);
             self.bytes += entries.iter().map(size_in_log).sum::<u64>();
         }
-        let sixty_fourths = 1 + (storage.id().wrapping_mul(GOLDEN_RATIO) >> 58);
-        let is_early = self.is_staggered && self.bytes >= interval / 64 * sixty_fourths;
+        let is_early = self.bytes >= self.staggered_interval();
         Ok(self.bytes >= interval || (is_early && storage.shared().drives_many()))
     }
 

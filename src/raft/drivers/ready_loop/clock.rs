@@ -20,6 +20,12 @@ impl Clock {
         self.ticks > 0 || self.elapsed != raft.election_elapsed
     }
 
+    /// Whether [`Clock::take_ticks`] would return 0 and change nothing.
+    #[inline]
+    pub(super) fn is_current(&self, raft: &Raft<SafeStorage>) -> bool {
+        !self.has_ticks(raft) && self.was_leader == (raft.state == StateRole::Leader)
+    }
+
     pub(super) fn take_ticks(&mut self, raft: &Raft<SafeStorage>) -> u64 {
         self.count(raft);
         std::mem::take(&mut self.ticks)

@@ -96,12 +96,14 @@ impl Members {
     }
 
     /// The index from which the present members hold.
+    #[inline]
     pub(super) fn newest_index(&self) -> u64 {
         self.configurations.newest_index()
     }
 
+    #[inline]
     pub(super) fn is_stored(&self) -> bool {
-        self.configurations.unstored().is_none()
+        self.configurations.is_stored()
     }
 
     /// The outcome of the change at `index`, which raft has seen.

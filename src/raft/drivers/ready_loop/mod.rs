@@ -47,7 +47,7 @@ use self::checkpoint_requests::CheckpointRequests;
 use self::clock::Clock;
 use self::outgoing::{Compaction, Outgoing};
 use self::snapshot_request::SnapshotRequest;
-use self::writer::{Next, Pace, ReadyWriter};
+use self::writer::{Pace, ReadyWriter};
 use super::driving::batching;
 use super::driving::guards::MAX_INFLIGHT;
 use super::driving::pending_writes::size_in_log;
@@ -251,7 +251,7 @@ impl ReadyLoop {
         if has_timer && self.clock.has_ticks(&raw.raft) {
             return false;
         }
-        let has_error = self.writer.check(raw).is_err() || self.writer.storage().bounds().is_err();
+        let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_err();
         self.is_drained && self.writer.is_idle(raw) && !has_error
     }
 
@@ -274,47 +274,98 @@ impl ReadyLoop {
     ) {
         let mut ahead = 0;
         let mut writes = Vec::new();
-        for (ready_loop, raw) in groups {
-            if let Err(e) = ready_loop.prepare(raw).and_then(|()| ready_loop.complete_writes(raw)) {
-                ready_loop.writer.fail(e);
-            } else if let Next::Shared(write) = ready_loop.writer.take(raw, Pace::DoNotWait, &mut ahead) {
-                writes.push(write);
+        let groups = groups.into_iter();
+        let expected = groups.size_hint().0;
+        for (position, (ready_loop, raw)) in groups.enumerate() {
+            if ready_loop.prepare_write(raw) {
+                // A Ready is large, so growing the list step by step would copy a lot.
+                writes.reserve(expected.saturating_sub(position));
+                ready_loop.writer.take(raw, Pace::DoNotWait, &mut ahead, &mut writes);
             }
         }
         batching::submit_all(writes, Flush::Now);
     }
 
-    /// Calls `make_progress` until there is work, or until it returns `false`.
-    fn run(
-        &mut self,
-        raw: &mut RawNode<SafeStorage>,
-        mut make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<bool>,
-    ) -> Result<Option<Work>> {
-        let mut next = || -> Result<Option<Work>> {
-            self.prepare(raw)?;
-            loop {
-                if let Some(work) = self.hand_out(raw)? {
-                    return Ok(Some(work));
-                }
-                if !make_progress(&mut self.writer, raw)? {
-                    self.writer.end_turn();
-                    return self.writer.check(raw).map(|()| None);
-                }
-            }
-        };
-        let work = next().map_err(|e| self.writer.fail(e))?;
-        self.clock.skip(&raw.raft);
-        self.is_drained = work.is_none();
-        Ok(work)
+    /// Completes the writes that are durable. Returns whether there is more to write.
+    fn prepare_write(&mut self, raw: &mut RawNode<SafeStorage>) -> bool {
+        if let Err(e) = self.complete_writes(raw) {
+            self.writer.fail(e);
+            return false;
+        }
+        self.writer.look_for_write(raw)
     }
 
     fn complete_writes(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<()> {
+        if self.must_prepare(raw) {
+            self.prepare(raw)?;
+        }
         while self.writer.complete_oldest(raw)? {}
         Ok(())
     }
 
+    /// Hands out the next work, if [`ReadyLoop::find_work`] finds any.
+    fn run(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<bool>,
+    ) -> Result<Option<Work>> {
+        match self.find_work(raw, make_progress) {
+            Ok(has_work) => self.is_drained = !has_work,
+            Err(e) => return Err(self.writer.fail(e)),
+        }
+        self.clock.skip(&raw.raft);
+        if self.is_drained {
+            return Ok(None);
+        }
+        self.note_oldest_work(raw);
+        Ok(self.writer.pop_work())
+    }
+
+    /// Calls `make_progress` until there is work, or until it returns `false`. Returns whether
+    /// there is work.
+    fn find_work(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        mut make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<bool>,
+    ) -> Result<bool> {
+        if self.must_prepare(raw) {
+            self.prepare(raw)?;
+        }
+        loop {
+            self.writer.store_members()?;
+            if !self.writer.has_work() {
+                self.request_checkpoint(raw)?;
+            }
+            if self.writer.may_pop_work() {
+                return Ok(true);
+            }
+            if !make_progress(&mut self.writer, raw)? {
+                self.writer.end_turn();
+                return self.writer.check(raw).map(|()| false);
+            }
+            self.writer.check(raw)?;
+        }
+    }
+
+    /// Whether [`ReadyLoop::prepare`] would fail or do anything. The loop is called about five
+    /// times for each Ready, so this only reads flags.
+    #[inline]
+    fn must_prepare(&self, raw: &RawNode<SafeStorage>) -> bool {
+        let storage = self.writer.storage();
+        storage.bounds().is_err()
+            || !self.drives(raw)
+            || self.writer.has_failed(raw)
+            || storage.shared().wal().has_stopped()
+            || raw.store().may_have_fetched()
+            || !self.clock.is_current(&raw.raft)
+            || self.snapshot_request.exists(&raw.raft)
+            || raw.snap().is_some()
+            || self.outgoing.has_transfers()
+    }
+
     /// Checks the `RawNode` and the log, tells raft about entries that were fetched, and acts on
     /// the ticks since the last call.
+    #[cold]
     fn prepare(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<()> {
         self.check(raw)?;
         let storage = self.writer.storage();
@@ -342,27 +393,29 @@ impl ReadyLoop {
             self.requests.advance(ticks);
             self.outgoing.advance(raw, ticks, self.requests.interval());
         }
-        Ok(())
+        // Raft may have read from its storage.
+        self.writer.check(raw)
+    }
+
+    #[inline]
+    fn drives(&self, raw: &RawNode<SafeStorage>) -> bool {
+        raw.store().group().as_group().is_same(self.writer.storage().as_group())
     }
 
     #[inline]
     fn check(&self, raw: &RawNode<SafeStorage>) -> Result<()> {
         let storage = self.writer.storage();
         storage.shared().check_opener()?;
-        if !raw.store().group().as_group().is_same(storage.as_group()) {
+        if !self.drives(raw) {
             return Err(Error::OtherRawNode { group: storage.id() });
         }
         self.writer.check(raw)
     }
 
-    /// The oldest queued work, or else the request for a checkpoint if one is due.
-    fn hand_out(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.writer.store_members(raw)?;
-        if !self.writer.has_work() {
-            return self.request_checkpoint(raw);
-        }
-        let Some(mut work) = self.writer.pop_work(raw) else { return Ok(None) };
-        match &mut work {
+    /// Records that the oldest work is about to be handed out.
+    fn note_oldest_work(&mut self, raw: &mut RawNode<SafeStorage>) {
+        let Some(work) = self.writer.oldest_work() else { return };
+        match work {
             Work::Send(messages) => {
                 for message in messages.iter_mut().filter(|m| m.get_msg_type() == MessageType::MsgSnapshot) {
                     self.outgoing.send(&mut raw.raft, message);
@@ -372,40 +425,45 @@ impl ReadyLoop {
                 let bytes = entries.iter().map(size_in_log).sum();
                 self.requests.count(bytes);
                 self.outgoing.count(bytes);
+                if let Some(&Entry { index, .. }) = entries.last() {
+                    self.writer.note_applied(raw, index);
+                }
             }
             Work::Restore(snapshot) => {
-                self.requests.note_checkpoint(snapshot.get_metadata().index);
+                let index = snapshot.get_metadata().index;
+                self.requests.note_checkpoint(index);
                 self.requests.note_snapshot_size(snapshot.data.len());
                 if snapshot.data.is_empty() {
                     self.requests.measure_snapshot_file(self.writer.storage());
                 }
+                self.writer.note_applied(raw, index);
             }
             Work::Checkpoint(index) => self.requests.note_request(&raw.raft, *index),
             Work::Reads(_) | Work::Leader(_) => {}
         }
-        Ok(Some(work))
     }
 
-    fn request_checkpoint(&mut self, raw: &RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.compact_if_due(raw)?;
-        let applied = self.applied();
+    /// Queues the request for a checkpoint if one is due.
+    #[inline(always)]
+    fn request_checkpoint(&mut self, raw: &RawNode<SafeStorage>) -> Result<()> {
+        if !self.unsaved.is_empty() || self.deferred.is_some() {
+            self.compact_if_due(raw)?;
+        }
         let members_index = self.writer.members().newest_index();
-        let is_due =
-            self.requests.take_due(&raw.raft, applied, members_index, self.writer.is_in_database())?;
-        if is_due { Ok(Some(Work::Checkpoint(applied))) } else { Ok(None) }
+        if !self.requests.may_be_due(&raw.raft, members_index) {
+            return Ok(());
+        }
+        if self.requests.take_due(&raw.raft, self.applied(), members_index, self.writer.is_in_database())? {
+            self.writer.queue_checkpoint();
+        }
+        Ok(())
     }
 }
 
 /// Submits the group's next write in a batch of its own. Returns whether anything has changed.
+#[inline]
 fn write_next(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> bool {
-    match writer.take(raw, pace, &mut 0) {
-        Next::Nothing => return false,
-        Next::Done => {}
-        Next::Shared(write) => {
-            batching::submit_all(vec![write], if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now });
-        }
-    }
-    true
+    writer.look_for_write(raw) && writer.write_alone(raw, pace)
 }
 
 /// Applying.

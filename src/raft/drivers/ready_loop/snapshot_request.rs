@@ -29,6 +29,12 @@ fn is_request(message: &Message) -> bool {
 }
 
 impl SnapshotRequest {
+    /// Whether there is a request to review, here or in raft.
+    #[inline]
+    pub(super) fn exists(&self, raft: &Raft<SafeStorage>) -> bool {
+        !matches!(self, SnapshotRequest::None) || raft.pending_request_snapshot != INVALID_INDEX
+    }
+
     /// Takes raft's request away, or gives it back. Call it before raft's messages are taken.
     pub(super) fn review(&mut self, raft: &mut Raft<SafeStorage>) {
         let is_open = raft.pending_request_snapshot != INVALID_INDEX;

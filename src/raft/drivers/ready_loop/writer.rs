@@ -27,6 +27,7 @@ use super::members::Members;
 use super::work::Work;
 use super::{incoming, joining, streamed};
 use crate::groups::{KeyScope, Position};
+use crate::raft::drivers::driving::batching;
 use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
 use crate::raft::drivers::driving::input::InputGuard;
@@ -67,16 +68,6 @@ pub(super) struct ReadyWriter {
     /// The data of raft's pending snapshot, if it was streamed.
     received: Option<ReceivedSnapshot>,
     failed: Option<Error>,
-}
-
-/// The result of looking for something to write.
-#[allow(clippy::large_enum_variant)] // a box would cost an allocation for each Ready
-pub(super) enum Next<'a> {
-    /// There is nothing to write, or it has to wait.
-    Nothing,
-    /// The writer has made a write of its own, or has failed.
-    Done,
-    Shared(Taken<'a>),
 }
 
 /// A write that can share its batch with those of other groups.
@@ -170,10 +161,20 @@ impl ReadyWriter {
     /// has failed and raft has continued without the data.
     #[inline]
     pub(super) fn check(&self, raw: &Raw) -> Result<()> {
-        match self.failed.as_ref().or_else(|| raw.store().error()) {
+        match self.error(raw) {
             None => Ok(()),
-            Some(e) => Err(e.clone()),
+            Some(e) => repeat(e),
         }
+    }
+
+    #[inline]
+    pub(super) fn has_failed(&self, raw: &Raw) -> bool {
+        self.error(raw).is_some()
+    }
+
+    #[inline]
+    fn error<'a>(&'a self, raw: &'a Raw) -> Option<&'a Error> {
+        self.failed.as_ref().or_else(|| raw.store().error())
     }
 
     /// Discards all held messages and queued work. Returns the error of this and all later calls.
@@ -185,6 +186,7 @@ impl ReadyWriter {
     }
 
     /// Whether nothing is queued, to be written, or in flight.
+    #[inline]
     pub(super) fn is_idle(&self, raw: &Raw) -> bool {
         let has_ready = self.readys.has_ready(raw) && !self.is_in_database();
         !has_ready && self.work.is_empty() && !self.has_bookkeeping() && self.persists.len() == 0
@@ -197,63 +199,98 @@ impl ReadyWriter {
     /// Must precede [`ReadyWriter::pop_work`]. Unless there is backpressure, the application then
     /// never sees other members in the log than in raft.
     #[inline]
-    pub(super) fn store_members(&mut self, raw: &Raw) -> Result<()> {
-        self.check(raw)?;
+    pub(super) fn store_members(&mut self) -> Result<()> {
         if !self.members.is_stored() {
             self.write_bookkeeping(!self.persists.is_async(self.storage.shared()))?;
         }
         Ok(())
     }
 
-    /// Takes the oldest work, and counts its entries as applied.
-    pub(super) fn pop_work(&mut self, raw: &mut Raw) -> Option<Work> {
-        let applied = match self.work.front()? {
-            Work::Apply(_) if !self.members.is_stored() => return None,
-            Work::Apply(entries) => entries.last().map_or(self.applied, |last| last.index),
-            Work::Restore(snapshot) => snapshot.get_metadata().index,
-            _ => return self.work.pop_front(),
-        };
+    /// Whether there is work that may be handed out now.
+    #[inline]
+    pub(super) fn may_pop_work(&self) -> bool {
+        self.has_work() && (self.members.is_stored() || !matches!(self.work.front(), Some(Work::Apply(_))))
+    }
+
+    #[inline]
+    pub(super) fn oldest_work(&mut self) -> Option<&mut Work> {
+        self.work.front_mut()
+    }
+
+    #[inline]
+    pub(super) fn pop_work(&mut self) -> Option<Work> {
+        debug_assert!(self.may_pop_work());
+        self.work.pop_front()
+    }
+
+    pub(super) fn queue_checkpoint(&mut self) {
+        debug_assert!(!self.has_work());
+        self.work.push_back(Work::Checkpoint(self.applied));
+    }
+
+    /// Records that the entries or the snapshot up to this index are handed out.
+    #[inline]
+    pub(super) fn note_applied(&mut self, raw: &mut Raw, applied: u64) {
         debug_assert!(applied >= self.applied);
         self.applied = applied;
         if may_advance_apply(&raw.raft, applied) {
             raw.advance_apply_to(applied);
         }
-        self.work.pop_front()
     }
 }
 
 /// Taking and submitting.
 impl ReadyWriter {
-    /// Takes the next thing to write. `ahead` has the bytes that other groups are about to submit.
-    pub(super) fn take<'a>(&'a mut self, raw: &'a mut Raw, pace: Pace, ahead: &mut u64) -> Next<'a> {
+    /// Returns whether there is anything to write. If not, stops waiting for buffer space.
+    #[inline(always)]
+    pub(super) fn look_for_write(&mut self, raw: &mut Raw) -> bool {
         confirm_own_reads(&mut raw.raft);
-        let has_ready = self.readys.has_ready(raw);
-        if !has_ready && !self.has_bookkeeping() {
-            self.persists.leave_wait_queue();
-            return Next::Nothing;
+        if self.readys.has_ready(raw) || self.has_bookkeeping() {
+            return true;
         }
+        self.persists.leave_wait_queue();
+        false
+    }
+
+    /// Like [`ReadyWriter::take`], but submits the write in a batch of its own.
+    pub(super) fn write_alone(&mut self, raw: &mut Raw, pace: Pace) -> bool {
+        let mut writes = Vec::with_capacity(1);
+        let has_changed = self.take(raw, pace, &mut 0, &mut writes);
+        batching::submit_all(writes, if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now });
+        has_changed
+    }
+
+    /// Adds the write that [`ReadyWriter::look_for_write`] has found to `writes`, or submits it if
+    /// it cannot share a batch. `ahead` has the bytes that other groups are about to submit.
+    /// Returns whether anything has changed, which includes a failure of the writer.
+    pub(super) fn take<'a>(
+        &'a mut self,
+        raw: &'a mut Raw,
+        pace: Pace,
+        ahead: &mut u64,
+        writes: &mut Vec<Taken<'a>>,
+    ) -> bool {
         let may_block = pace == Pace::Wait || !self.persists.is_async(self.storage.shared());
         let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
-        let taken = if has_ready && self.may_take(raw, may_block, ahead) {
-            self.take_content(raw)
-        } else if self.has_bookkeeping() {
-            match self.write_bookkeeping(may_block) {
-                Ok(false) => return Next::Nothing,
-                // A refused compaction is no reason to stop: the next checkpoint includes it.
-                Err(e) if e.is_full() && self.positions.forget_checkpoint() => Ok(None),
-                written => written.map(|_| None),
+        let has_ready = !self.has_bookkeeping() || self.readys.has_ready(raw);
+        if has_ready && self.may_take(raw, may_block, ahead) {
+            match self.take_content(raw) {
+                Ok(Some(content)) => writes.push(Taken { writer: self, raw, content, may_block }),
+                Ok(None) => {}
+                Err(e) => drop(self.fail(e)),
             }
-        } else {
-            return Next::Nothing;
-        };
-        match taken {
-            Ok(Some(content)) => Next::Shared(Taken { writer: self, raw, content, may_block }),
-            Ok(None) => Next::Done,
-            Err(e) => {
-                self.fail(e);
-                Next::Done
-            }
+            return true;
         }
+        if !self.has_bookkeeping() {
+            return false;
+        }
+        match self.write_bookkeeping(may_block) {
+            Ok(is_submitted) => return is_submitted,
+            // A refused compaction is no reason to stop: the next checkpoint includes it.
+            Err(e) if e.is_full() && self.positions.forget_checkpoint() => {}
+            Err(e) => drop(self.fail(e)),
+        }
+        true
     }
 
     /// Whether raft's Ready, or its announcement, can be written now.
@@ -377,6 +414,7 @@ impl ReadyWriter {
         self.write_bookkeeping(may_block).map(drop).inspect_err(|_| self.positions = before)
     }
 
+    #[inline]
     fn has_bookkeeping(&self) -> bool {
         !(self.members.is_stored() && self.keys.is_empty() && self.positions.is_empty())
     }
@@ -498,8 +536,18 @@ impl ReadyWriter {
     }
 
     /// Completes the oldest write if it is durable. Returns whether it was.
+    #[inline(always)]
     pub(super) fn complete_oldest(&mut self, raw: &mut Raw) -> Result<bool> {
+        if self.persists.len() == 0 {
+            return Ok(false);
+        }
         let Some(write) = self.persists.pop_durable()? else { return Ok(false) };
+        self.complete(raw, write);
+        Ok(true)
+    }
+
+    /// Tells raft that a write is durable, and queues the work that has waited for it.
+    fn complete(&mut self, raw: &mut Raw, write: InFlight<Announced>) {
         if let Some(number) = write.number {
             raw.on_persist_ready(number);
         }
@@ -513,8 +561,14 @@ impl ReadyWriter {
             }
             Some(_) => {}
         }
-        Ok(true)
     }
+}
+
+/// Cloning an error takes much code, which would keep a check from being inlined.
+#[cold]
+#[inline(never)]
+fn repeat(error: &Error) -> Result<()> {
+    Err(error.clone())
 }
 
 /// Whether a tick could make this member the leader at once.
