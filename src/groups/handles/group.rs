@@ -335,12 +335,14 @@ impl Group {
         Ok(self.group.contents.read())
     }
 
-    /// The group's indexes, even after its removal.
+    /// The group's indexes, without its lock. `None` whenever [`Group::read`] would fail.
     #[inline]
     #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(crate) fn bounds(&self) -> Result<Bounds> {
-        self.shared.store().check_opener()?;
-        Ok(self.group.bounds())
+    pub(crate) fn bounds(&self) -> Option<Bounds> {
+        if !self.shared.store().wal.opener().is_here() {
+            return None;
+        }
+        Some(self.group.bounds()).filter(|bounds| !bounds.is_gone)
     }
 
     /// Calls `read` until no truncation has run concurrently. Otherwise its result could mix

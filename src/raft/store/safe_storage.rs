@@ -23,9 +23,9 @@ use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
 use super::async_fetch::Fetcher;
-use super::storage::{GroupStorage, term_in};
+use super::storage::{GroupStorage, last, term_in};
 use super::written_entries::WrittenEntries;
-use crate::groups::raft_interface::{Bounds, GroupContents};
+use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{Error, Result};
 use crate::util::mutant::mutant;
 
@@ -222,24 +222,27 @@ impl SafeStorage {
     fn read(&self) -> Result<RwLockReadGuard<'_, GroupContents>> {
         let group = self.group.read_last()?;
         if group.is_gone() {
-            self.record_removal();
+            self.error.get_or_init(|| Error::NoSuchGroup { group: self.group.id() });
         }
         Ok(group)
     }
 
-    /// Like [`SafeStorage::read`], for the indexes alone.
-    #[inline]
-    fn bounds(&self) -> Result<Bounds> {
-        let bounds = self.group.as_group().bounds()?;
-        if bounds.is_gone {
-            self.record_removal();
-        }
-        Ok(bounds)
+    /// Answers raft if there are no [`GroupStorage::bounds`].
+    #[cold]
+    fn index_under_lock(&self, index: fn(&GroupContents) -> u64) -> ::raft::Result<u64> {
+        Ok(index(&*self.read()?))
     }
 
-    #[cold]
-    fn record_removal(&self) {
-        self.error.get_or_init(|| Error::NoSuchGroup { group: self.group.id() });
+    #[inline(never)]
+    fn term_under_lock(&self, index: u64) -> ::raft::Result<u64> {
+        term_in(&*self.read()?, index)
+    }
+
+    /// Whether the log still has this entry. The application may compact it, or remove the group,
+    /// without the driver's knowledge.
+    #[inline]
+    fn has_entry(&self, index: u64) -> bool {
+        self.group.bounds().is_some_and(|bounds| (bounds.first_index..bounds.end_index).contains(&index))
     }
 }
 
@@ -260,8 +263,8 @@ impl Storage for SafeStorage {
         if context.can_async() {
             return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
         }
-        if let Some(entries) = self.written.get(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
-            && self.group.bounds().is_ok_and(|bounds| bounds.first_index <= low)
+        if self.has_entry(low)
+            && let Some(entries) = self.written.take(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
         {
             return Ok(entries);
         }
@@ -272,18 +275,28 @@ impl Storage for SafeStorage {
         }
     }
 
+    #[inline]
     fn term(&self, idx: u64) -> ::raft::Result<u64> {
-        term_in(&*self.read()?, idx)
+        match self.written.term(idx) {
+            Some(term) if self.has_entry(idx) => Ok(term),
+            _ => self.term_under_lock(idx),
+        }
     }
 
     #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.first_index)
+        match self.group.bounds() {
+            Some(bounds) => Ok(bounds.first_index),
+            None => self.index_under_lock(GroupContents::first_index),
+        }
     }
 
     #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.end_index.saturating_sub(1))
+        match self.group.bounds() {
+            Some(bounds) => Ok(bounds.end_index.saturating_sub(1)),
+            None => self.index_under_lock(|group| last(group).index),
+        }
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {

@@ -314,14 +314,17 @@ impl GroupStorage {
         Ok(self.group.read()?)
     }
 
-    /// The group's indexes, without its lock. Fails like [`GroupStorage::read`].
+    /// The group's indexes, without its lock. `None` whenever [`GroupStorage::read`] would fail,
+    /// because even an error that is never built makes this several times as slow.
     #[inline]
-    pub(in crate::raft) fn bounds(&self) -> Result<Bounds> {
-        let bounds = self.group.bounds()?;
-        if bounds.is_gone {
-            return Err(Error::NoSuchGroup { group: self.id() });
-        }
-        Ok(bounds)
+    pub(in crate::raft) fn bounds(&self) -> Option<Bounds> {
+        self.group.bounds()
+    }
+
+    /// Answers raft if there are no [`GroupStorage::bounds`].
+    #[cold]
+    fn index_under_lock(&self, index: fn(&GroupContents) -> u64) -> ::raft::Result<u64> {
+        Ok(index(&*self.read()?))
     }
 
     /// Locks the group for reading. A removed group shows its last state.
@@ -492,7 +495,7 @@ impl Storage for GroupStorage {
         max_size: impl Into<Option<u64>>,
         context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        if high > self.bounds()?.end_index {
+        if self.bounds().is_some_and(|bounds| high > bounds.end_index) {
             return Err(StorageError::Unavailable.into());
         }
         let entries = self.entries_for(low..high, max_size.into(), context)?;
@@ -505,12 +508,18 @@ impl Storage for GroupStorage {
 
     #[inline]
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.first_index)
+        match self.bounds() {
+            Some(bounds) => Ok(bounds.first_index),
+            None => self.index_under_lock(GroupContents::first_index),
+        }
     }
 
     #[inline]
     fn last_index(&self) -> ::raft::Result<u64> {
-        Ok(self.bounds()?.end_index.saturating_sub(1))
+        match self.bounds() {
+            Some(bounds) => Ok(bounds.end_index.saturating_sub(1)),
+            None => self.index_under_lock(|group| last(group).index),
+        }
     }
 
     /// The newest snapshot stored beside the log, or one made on demand

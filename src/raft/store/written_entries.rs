@@ -7,13 +7,26 @@ use std::ops::Range;
 
 use ::raft::Ready;
 use ::raft::eraftpb::Entry;
+use parking_lot::Mutex;
 
 /// Entries beyond this many bytes are read from the log.
 const MAX_BYTES: usize = 2 << 20;
 
-/// Consecutive entries that equal those in the log.
+/// What a driver has written last.
 #[derive(Default)]
 pub(in crate::raft) struct WrittenEntries {
+    /// Raft reads through a shared reference. The lock is never contended, and costs far less than
+    /// a copy of the entries.
+    unapplied: Mutex<Unapplied>,
+    /// The term of the last entry, for which raft asks several times with each append.
+    last_term: u64,
+    /// Indexes at the end of the log that have `last_term`.
+    of_last_term: Range<u64>,
+}
+
+/// Consecutive entries that equal those in the log.
+#[derive(Default)]
+struct Unapplied {
     entries: VecDeque<Entry>,
     bytes: usize,
 }
@@ -27,7 +40,7 @@ impl Clone for WrittenEntries {
 
 impl fmt::Debug for WrittenEntries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WrittenEntries").field("bytes", &self.bytes).finish_non_exhaustive()
+        f.debug_struct("WrittenEntries").field("last_term", &self.last_term).finish_non_exhaustive()
     }
 }
 
@@ -43,7 +56,7 @@ impl WrittenEntries {
         }
         self.append(ready.take_entries());
         if let Some(handed_out) = ready.committed_entries().last() {
-            self.release(handed_out.index);
+            self.unapplied.get_mut().release(handed_out.index);
         }
     }
 
@@ -56,7 +69,30 @@ impl WrittenEntries {
 
     /// Takes the entries of a write, which replace all entries from the first one's index on.
     fn append(&mut self, entries: Vec<Entry>) {
-        let Some(first) = entries.first().map(|entry| entry.index) else { return };
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        if first.index != self.of_last_term.end || last.term != self.last_term {
+            self.last_term = last.term;
+            self.of_last_term.start = last.index;
+        }
+        self.of_last_term.end = last.index + 1;
+        self.unapplied.get_mut().append(first.index, entries);
+    }
+
+    /// The term of a recent entry.
+    #[inline]
+    pub(in crate::raft) fn term(&self, index: u64) -> Option<u64> {
+        if self.of_last_term.contains(&index) { Some(self.last_term) } else { None }
+    }
+
+    /// Moves out the entries of `range`, if they are the first ones here and have at most
+    /// `max_size` bytes. Raft seldom asks for an entry twice, and then gets it from the log.
+    pub(in crate::raft) fn take(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
+        self.unapplied.try_lock()?.take(range, max_size)
+    }
+}
+
+impl Unapplied {
+    fn append(&mut self, first: u64, entries: Vec<Entry>) {
         while let Some(replaced) = self.entries.back().filter(|last| last.index >= first) {
             self.bytes -= memory(replaced);
             self.entries.pop_back();
@@ -80,21 +116,28 @@ impl WrittenEntries {
             self.bytes -= memory(released);
             self.entries.pop_front();
         }
-        if self.entries.is_empty() {
+        if self.entries.is_empty() && self.entries.capacity() > 0 {
             // An idle group holds no memory.
             self.entries = VecDeque::new();
         }
     }
 
-    /// The entries of `range`, if all of them are here and have at most `max_size` bytes.
-    pub(in crate::raft) fn get(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
-        let first = self.entries.front()?.index;
-        let start = usize::try_from(range.start.checked_sub(first)?).ok()?;
-        let end = usize::try_from(range.end.checked_sub(first)?).ok()?;
-        let wanted = (start < end && end <= self.entries.len()).then(|| self.entries.range(start..end))?;
+    fn take(&mut self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
+        let count = usize::try_from(range.end.checked_sub(range.start)?).ok()?;
+        if self.entries.front()?.index != range.start || count > self.entries.len() {
+            return None;
+        }
+        let is_all = count == self.entries.len();
+        let bytes = if is_all { self.bytes } else { self.entries.range(..count).map(memory).sum() };
         // An entry takes more memory than its encoding, by which raft counts.
-        let fits = wanted.clone().map(memory).sum::<usize>() as u64 <= max_size;
-        fits.then(|| wanted.cloned().collect())
+        if bytes as u64 > max_size {
+            return None;
+        }
+        self.bytes -= bytes;
+        if is_all {
+            return Some(std::mem::take(&mut self.entries).into());
+        }
+        Some(self.entries.drain(..count).collect())
     }
 }
 
@@ -115,7 +158,7 @@ mod tests {
     }
 
     fn terms(written: &WrittenEntries, range: Range<u64>) -> Option<Vec<u64>> {
-        Some(written.get(range, u64::MAX)?.iter().map(|entry| entry.term).collect())
+        Some(written.take(range, u64::MAX)?.iter().map(|entry| entry.term).collect())
     }
 
     #[test]
@@ -123,14 +166,17 @@ mod tests {
         let mut written = WrittenEntries::default();
         written.append(entries(5..9, 1, 10));
         written.append(entries(7..8, 2, 10));
-        assert_eq!(terms(&written, 5..8), Some(vec![1, 1, 2]));
         assert_eq!(terms(&written, 5..9), None);
+        assert_eq!(terms(&written, 5..8), Some(vec![1, 1, 2]));
+        written.append(entries(5..8, 2, 10));
         written.append(entries(6..7, 3, MAX_BYTES));
         written.append(entries(7..8, 3, 10));
-        assert_eq!(terms(&written, 5..6), Some(vec![1]));
         assert_eq!(terms(&written, 5..7), None);
-        assert_eq!(written.get(5..6, 10), None);
-        written.release(5);
-        assert_eq!((written.bytes, written.entries.capacity()), (0, 0));
+        assert_eq!(written.take(5..6, 10), None);
+        assert_eq!(terms(&written, 5..6), Some(vec![2]));
+        written.append(entries(8..9, 3, 10));
+        let unapplied = written.unapplied.get_mut();
+        unapplied.release(8);
+        assert_eq!((unapplied.bytes, unapplied.entries.capacity()), (0, 0));
     }
 }

@@ -489,7 +489,7 @@ impl Storage for NodeLog {
         let max_size = max_size.into();
         let is_applying = !context.can_async() && !self.guarded.is_some_and(|reads| reads.lacks_state);
         if let Some(max_size) = max_size.filter(|_| is_applying)
-            && let Some(entries) = self.group.written().get(low..high, max_size)
+            && let Some(entries) = self.group.written().take(low..high, max_size)
         {
             return Ok(entries);
         }

@@ -251,7 +251,7 @@ impl ReadyLoop {
         if has_timer && self.clock.has_ticks(&raw.raft) {
             return false;
         }
-        let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_err();
+        let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_none();
         self.is_drained && self.writer.is_idle(raw) && !has_error
     }
 
@@ -352,7 +352,7 @@ impl ReadyLoop {
     #[inline]
     fn must_prepare(&self, raw: &RawNode<SafeStorage>) -> bool {
         let storage = self.writer.storage();
-        storage.bounds().is_err()
+        storage.bounds().is_none()
             || !self.drives(raw)
             || self.writer.has_failed(raw)
             || storage.shared().wal().has_stopped()
@@ -370,7 +370,9 @@ impl ReadyLoop {
         self.check(raw)?;
         let storage = self.writer.storage();
         // A batch finds its group by id, which may belong to a new group by now.
-        storage.bounds()?;
+        if storage.bounds().is_none() {
+            return Err(Error::NoSuchGroup { group: storage.id() });
+        }
         let wal = storage.shared().wal();
         // Another group's write may have poisoned the log. A leader would keep sending heartbeats
         // without ever committing again.
