@@ -70,6 +70,11 @@ impl WriteBatch {
         self.unsynced_files = Some(NewFiles::default());
     }
 
+    /// Allocates for changes to this many groups.
+    pub(crate) fn expect_groups(&mut self, count: usize) {
+        self.views.reserve_exact(count);
+    }
+
     pub(crate) fn size_in_log(&self) -> u64 {
         self.groups.size_in_log()
     }

@@ -43,6 +43,7 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let log = first.storage().log();
         let mut batch = log.batch();
         batch.share_file_syncs();
+        batch.expect_groups(writes.len());
         let was_full = batch.is_disk_full();
         writes.retain_mut(|write| write.stage(&mut batch).map_err(|e| write.fail(e)).is_ok());
         if batch.is_empty() {

@@ -86,6 +86,7 @@ impl<'a, S: Storage> InputGuard<'a, S> {
 impl<S: Storage> InputGuard<'_, S> {
     /// Checks what every message has: its type, its addresses and its numbers. Call it before
     /// anything else looks at the message.
+    #[inline]
     pub(in crate::raft) fn check_envelope(&self, m: &Message) -> Checked {
         #[cfg(not(feature = "raft-protobuf"))]
         self.check_types(m)?;
@@ -123,6 +124,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Checks a message that has passed [`InputGuard::check_envelope`] against raft's state.
+    #[inline]
     pub(in crate::raft) fn check_content(&self, m: &Message) -> Checked {
         self.check_kind(m)?;
         // Raft answers or ignores messages of an older term based on the term alone.
@@ -146,6 +148,7 @@ impl<S: Storage> InputGuard<'_, S> {
 
     /// Whether a valid message must be dropped, because raft would mishandle it. Its sender has
     /// done nothing wrong.
+    #[inline]
     pub(in crate::raft) fn must_ignore(&self, m: &Message) -> bool {
         match m.get_msg_type() {
             MessageType::MsgRequestPreVote => self.raft.term == 0 && !self.grants_pre_vote(m),
@@ -156,6 +159,7 @@ impl<S: Storage> InputGuard<'_, S> {
 
     /// Raft's condition in `Raft::step`. A rejection has the member's own term, and
     /// `RaftCore::send` panics if that is still 0. To the candidate, silence is as good.
+    #[cold]
     fn grants_pre_vote(&self, m: &Message) -> bool {
         let log = &self.raft.raft_log;
         let priority = match m.priority {
@@ -173,6 +177,7 @@ impl<S: Storage> InputGuard<'_, S> {
         requested != INVALID_INDEX && (self.raft.raft_log.committed..requested).contains(&index)
     }
 
+    #[cold]
     pub(in crate::raft) fn refuse(&self, m: &Message, why: &'static str) -> Checked {
         Err(Refusal::InvalidMessage { group: self.group(), from: m.from, kind: m.get_msg_type(), why })
     }
@@ -217,6 +222,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Guards `Raft::step_leader`, for a proposal that a follower has forwarded.
+    #[inline(never)]
     fn check_proposal(&self, m: &Message) -> Checked {
         if m.entries.is_empty() {
             return self.refuse(m, "the proposal has no entry");
@@ -270,6 +276,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Guards `Raft::restore` and `RawNode::ready`.
+    #[cold]
     pub(in crate::raft) fn check_snapshot(&self, m: &Message, senders_term: u64) -> Checked {
         let meta = m.get_snapshot().get_metadata();
         if meta.index == 0 || meta.term == 0 || meta.index > MAX_INDEX_OR_TERM || meta.term > senders_term {

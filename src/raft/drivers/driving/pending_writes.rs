@@ -49,6 +49,8 @@ pub(in crate::raft) struct SharedTicket {
     /// Whether the log will wake this ticket. Until it does, another poll would only compete with
     /// the log's thread for the commit lock.
     is_polled: AtomicBool,
+    /// Whether `state` is a success. Each group of the batch asks, and need not take the lock.
+    is_durable: AtomicBool,
 }
 
 enum TicketState {
@@ -78,6 +80,7 @@ impl SharedTicket {
             state: Mutex::new(TicketState::Waiting(ticket)),
             wakers: Mutex::default(),
             is_polled: AtomicBool::new(false),
+            is_durable: AtomicBool::new(false),
         })
     }
 
@@ -153,6 +156,7 @@ impl SharedTicket {
             }
         };
         *state = TicketState::Done(done.clone());
+        self.is_durable.store(done.is_ok(), Ordering::Release);
         drop(state);
         // Wake the pollers whose `try_lock` failed in the meantime.
         self.notify();
@@ -168,6 +172,7 @@ impl SharedTicket {
             TicketState::Waiting(ticket) => ticket.wait().map(|_| ()),
         };
         *state = TicketState::Done(outcome.clone());
+        self.is_durable.store(outcome.is_ok(), Ordering::Release);
         drop(state);
         self.notify();
         outcome
@@ -189,8 +194,8 @@ pub(in crate::raft) struct InFlight<T> {
     pub(in crate::raft) changes_vote: bool,
     /// Bytes of entries and snapshot.
     pub(in crate::raft) bytes: u64,
-    /// When the write was submitted.
-    pub(in crate::raft) since: Instant,
+    /// When the write was submitted, if the driver traces that.
+    pub(in crate::raft) since: Option<Instant>,
     /// `None` if nothing had to be written. This queue item then completes with its predecessor in
     /// the queue.
     pub(in crate::raft) ticket: Option<Arc<SharedTicket>>,
@@ -198,6 +203,7 @@ pub(in crate::raft) struct InFlight<T> {
 
 impl<T> InFlight<T> {
     /// An item with no Ready and no held messages.
+    #[inline]
     pub(in crate::raft) fn of(bytes: u64, ticket: Option<&Arc<SharedTicket>>) -> Self {
         InFlight {
             number: None,
@@ -206,7 +212,7 @@ impl<T> InFlight<T> {
             changes_log: false,
             changes_vote: false,
             bytes,
-            since: Instant::now(),
+            since: None,
             ticket: ticket.map(Arc::clone),
         }
     }
@@ -275,18 +281,27 @@ impl<T> Persists<T> {
 
     /// Takes the messages of a submitted Ready. Returns those that may be sent now, and holds the
     /// others in `item`, the Ready's write, which the caller is about to push.
+    #[inline]
     pub(super) fn hold_messages(&self, ready: &mut Ready, item: &mut InFlight<T>) -> Vec<Message> {
         // A sole voter becomes leader without an election, so its vote is in this same Ready, and
         // its messages for the new term must wait until that is durable. Responses always wait, in
         // every role, because they assert durability.
-        let hold_all = item.changes_vote || self.queue.iter().any(|item| item.changes_vote);
         let mut early = ready.take_messages();
-        item.messages.extend(early.extract_if(.., |message| hold_all || !may_send_before_durable(message)));
-        let held = ready.take_persisted_messages();
-        mutant!(move_all(held, &mut item.messages), MessagesEarly => move_all(held, &mut early));
+        if !early.is_empty() {
+            let hold_all = item.changes_vote || self.queue.iter().any(|item| item.changes_vote);
+            let must_wait = |message: &Message| hold_all || !may_send_before_durable(message);
+            if early.iter().any(must_wait) {
+                item.messages.extend(early.extract_if(.., |message| must_wait(message)));
+            }
+        }
+        if !ready.persisted_messages().is_empty() {
+            let held = ready.take_persisted_messages();
+            mutant!(move_all(held, &mut item.messages), MessagesEarly => move_all(held, &mut early));
+        }
         early
     }
 
+    #[inline]
     pub(in crate::raft) fn push(&mut self, item: InFlight<T>) {
         debug_assert!(item.ticket.is_some() || !(item.changes_log || item.changes_vote));
         debug_assert!(
@@ -403,15 +418,22 @@ impl<T> Persists<T> {
     }
 
     /// Pops the oldest pending write if it is durable. Returns an error if it failed.
+    #[inline(always)]
     pub(in crate::raft) fn pop_durable(&mut self) -> Result<Option<InFlight<T>>> {
-        match self.queue.front() {
-            None => Ok(None),
-            Some(InFlight { ticket: None, .. }) => Ok(self.queue.pop_front()),
-            Some(InFlight { ticket: Some(ticket), .. }) => match ticket.outcome() {
-                None => Ok(None),
-                Some(Ok(())) => Ok(self.queue.pop_front()),
-                Some(Err(e)) => Err(e),
-            },
+        if self.is_oldest_durable()? { Ok(self.queue.pop_front()) } else { Ok(None) }
+    }
+
+    /// Whether there is a pending write, and the oldest is durable. Returns an error if it failed.
+    #[inline(always)]
+    fn is_oldest_durable(&self) -> Result<bool> {
+        let Some(oldest) = self.queue.front() else { return Ok(false) };
+        let Some(ticket) = &oldest.ticket else { return Ok(true) };
+        if ticket.is_durable.load(Ordering::Acquire) {
+            return Ok(true);
+        }
+        match ticket.outcome() {
+            None => Ok(false),
+            Some(outcome) => outcome.map(|()| true),
         }
     }
 
@@ -445,6 +467,7 @@ impl<T> Persists<T> {
 
 /// Appends `messages`, and reuses their allocation if it can. Messages are so large that even the
 /// smallest list of them misses the allocator's fast path.
+#[inline]
 pub(in crate::raft) fn move_all(mut messages: Vec<Message>, to: &mut Vec<Message>) {
     if to.is_empty() {
         *to = messages;

@@ -32,12 +32,9 @@ impl ReadRounds {
     }
 
     /// Relabels the reads that have arrived since the last call, and the heartbeats that raft is
-    /// about to send.
+    /// about to send. At least one read must be pending.
     pub(super) fn relabel<S: Storage>(&mut self, raft: &mut Raft<S>) {
         let reads = &mut raft.read_only;
-        if reads.read_index_queue.is_empty() {
-            return;
-        }
         // A requester may choose any context, even one that looks like a label.
         let has_own_context = |key: &&Vec<u8>| {
             let request = reads.pending_read_index.get(*key).and_then(|read| read.req.entries.first());

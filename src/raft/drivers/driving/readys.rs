@@ -74,6 +74,7 @@ pub(in crate::raft) struct Advanced<T> {
 
 /// Stages what a Ready has to store. `received` has the data of its snapshot, if that was streamed.
 /// Returns whether there was anything.
+#[inline]
 pub(in crate::raft) fn stage(
     batch: &mut WriteBatch,
     group: u64,
@@ -183,11 +184,14 @@ impl Readys {
         Ok(())
     }
 
+    #[inline(always)]
     pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Result<Ready> {
         if std::mem::take(&mut self.has_proposals) && raw.raft.state == StateRole::Leader {
             send_new_entries(&mut raw.raft);
         }
-        self.read_rounds.relabel(&mut raw.raft);
+        if raw.raft.pending_read_count() > 0 {
+            self.read_rounds.relabel(&mut raw.raft);
+        }
         if raw.raft.state == StateRole::Leader && self.last.role != StateRole::Leader {
             // In a new leader's first Ready, raft forgets the earlier ones, and panics if one had
             // entries. Those are the leader's own, in a Ready that was never advanced. They are not
@@ -232,6 +236,7 @@ impl Readys {
 
     /// Advances raft, because the Ready is in the log. `ticket` is that of its batch, unless the
     /// Ready needs no sync.
+    #[inline(always)]
     pub(in crate::raft) fn advance<S: Storage, T>(
         &mut self,
         raw: &mut RawNode<S>,
@@ -242,7 +247,8 @@ impl Readys {
         debug_assert_eq!(ready.number(), self.taken);
         debug_assert!(ticket.is_some() || !ready.must_sync(), "a Ready that must be synced has no write");
         debug_assert_eq!(ready.must_sync(), self.must_sync(&raw.raft));
-        let snapshot = (!ready.snapshot().is_empty()).then(|| ready.snapshot().clone());
+        debug_assert_eq!(raw.snap().is_none(), ready.snapshot().is_empty());
+        let snapshot = raw.snap().cloned();
         let before = std::mem::replace(&mut self.last, Reported::of(&raw.raft));
         let mut write = InFlight::of(0, ticket);
         write.number = Some(ready.number());
@@ -254,12 +260,15 @@ impl Readys {
             // The snapshot covers them.
             self.committed.clear();
         }
-        self.keep_committed(ready.take_committed_entries());
+        if !ready.committed_entries().is_empty() {
+            self.keep_committed(ready.take_committed_entries());
+        }
         raw.advance_append_async(ready);
         debug_assert!(!self.must_sync(&raw.raft));
         Advanced { write, messages, reads, snapshot }
     }
 
+    #[inline]
     fn keep_committed(&mut self, mut entries: Vec<Entry>) {
         let Some(last) = self.committed.last() else {
             self.committed = entries;
@@ -269,14 +278,24 @@ impl Readys {
         self.committed.append(&mut entries);
     }
 
+    /// Whether any committed entries wait for [`Readys::take_committed`].
+    #[inline]
+    pub(in crate::raft) fn has_committed(&self) -> bool {
+        !self.committed.is_empty()
+    }
+
     /// Takes the committed entries that may be applied now.
     ///
     /// Raft's master branch can hand them over before they are durable
     /// (`max_apply_unpersisted_log_limit`). A state machine would then be ahead of the log after a
     /// crash, and a checkpoint could compact entries that raft does not count as applied.
+    #[inline]
     pub(in crate::raft) fn take_committed<S: Storage>(&mut self, raft: &Raft<S>) -> Vec<Entry> {
         // The commit index of a Ready that was given back is not in the log yet.
         let limit = raft.raft_log.persisted.min(self.last.commit);
+        if self.committed.last().is_none_or(|last| last.index <= limit) {
+            return std::mem::take(&mut self.committed);
+        }
         let releasable = self.committed.partition_point(|entry| entry.index <= limit);
         let rest = self.committed.split_off(releasable);
         std::mem::replace(&mut self.committed, rest)
@@ -287,7 +306,13 @@ impl Readys {
 fn send_new_entries<S: Storage>(raft: &mut Raft<S>) {
     let own = raft.id;
     let last = raft.raft_log.last_index();
-    let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
+    // Usually each peer lacks just the unwritten entries, and one message holds them.
+    let unwritten = raft.raft_log.unstable.offset;
+    if unwritten <= last && raft.prs().iter().all(|(id, peer)| *id == own || peer.next_idx == unwritten) {
+        raft.bcast_append();
+    }
+    let behind = raft.prs().iter().filter(|(id, peer)| **id != own && peer.next_idx <= last);
+    let peers: Vec<u64> = behind.map(|(id, _)| *id).collect();
     for peer in peers {
         let mut sent_from = 0;
         while let Some(next) = raft.prs().get(peer).map(|progress| progress.next_idx)

@@ -2,6 +2,7 @@
 //! durable.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use ::raft::eraftpb::{HardState, Message, MessageType};
 use ::raft::{Ready, SnapshotStatus, Storage as _};
@@ -205,8 +206,11 @@ impl GroupWrite for PendingWrite<'_> {
         let done = match taken {
             Taken::Announcement(metadata) => {
                 node.install.begin(metadata);
-                node.persists
-                    .push(InFlight { follow_up: Some(FollowUp::Announced), ..InFlight::of(0, ticket) });
+                node.persists.push(InFlight {
+                    follow_up: Some(FollowUp::Announced),
+                    since: Some(Instant::now()),
+                    ..InFlight::of(0, ticket)
+                });
                 Ok(())
             }
             Taken::Ready(ready) if must_sync => node.submitted(Some(ready), bytes, ticket),
@@ -384,6 +388,7 @@ impl Node {
             None => InFlight::of(0, ticket),
         };
         item.bytes = bytes;
+        item.since = Some(Instant::now());
         self.persists.push(item);
         Ok(())
     }
@@ -487,7 +492,7 @@ impl Node {
             debug,
             group = self.group,
             bytes = item.bytes,
-            micros = item.since.elapsed().as_micros(),
+            micros = item.since.map_or(0, |since| since.elapsed().as_micros()),
             "durable"
         );
         if let Some(number) = item.number {

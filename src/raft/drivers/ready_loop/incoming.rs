@@ -24,10 +24,13 @@ pub(super) fn lacks_data(storage: &GroupStorage, snapshot: &Snapshot, is_empty_s
 /// After `request_snapshot`, raft accepts any snapshot from its commit index on, even a late copy
 /// of an earlier one, and discards the whole log. This member may have acknowledged the later
 /// entries. `ReadyLoop::step` ignores such a copy, so this is for direct calls of `RawNode::step`.
+#[inline]
 pub(super) fn keep_later_entries(raft: &mut Raft<SafeStorage>) -> Result<()> {
-    if raft.snap().is_none() {
-        return Ok(());
-    }
+    if raft.snap().is_some() { append_stored_entries(raft) } else { Ok(()) }
+}
+
+#[cold]
+fn append_stored_entries(raft: &mut Raft<SafeStorage>) -> Result<()> {
     let storage = raft.store().group();
     let kept = raft.raft_log.last_index();
     let stored = storage.read()?;

@@ -105,6 +105,7 @@ impl ReadyLoop {
     }
 
     /// Steps a message whose envelope was checked.
+    #[inline(always)]
     fn step_content(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
         // The checks need the whole log, also after a direct call of `RawNode::step`.
         incoming::keep_later_entries(&mut raw.raft).map_err(|e| self.stop(e))?;
@@ -124,6 +125,7 @@ impl ReadyLoop {
     }
 
     /// Makes a call that may restart the timer from which the loop reads the ticks.
+    #[inline(always)]
     fn call_raft(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
@@ -138,6 +140,7 @@ impl ReadyLoop {
     }
 
     /// Durably marks the group, so that a service manager cannot restart it into an election.
+    #[cold]
     fn mark_data_loss(&self, proof: Proof, term: u64) -> Result<(), Error> {
         let storage = self.writer.storage();
         let forgotten = Forgotten { index: proof.index, term: proof.term.max(term), is_final: false };
@@ -148,10 +151,12 @@ impl ReadyLoop {
         Ok(())
     }
 
+    #[inline]
     fn check_running(&mut self, raw: &RawNode<SafeStorage>) -> Result<(), Refusal> {
         self.check(raw).map_err(|e| self.stop(e))
     }
 
+    #[cold]
     fn stop(&mut self, error: Error) -> Refusal {
         Refusal::Stopped(self.writer.fail(error))
     }

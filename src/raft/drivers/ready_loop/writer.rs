@@ -306,6 +306,7 @@ impl ReadyWriter {
         !is_held_back
     }
 
+    #[cold]
     fn must_hold_back(&self, pending: &Snapshot) -> bool {
         // The application reads a streamed snapshot from the group's newest file.
         let is_restore_queued = self.work.iter().any(|work| matches!(work, Work::Restore(_)));
@@ -334,6 +335,7 @@ impl ReadyWriter {
     }
 
     /// `None` if the writer has made a write of its own instead.
+    #[inline(always)]
     fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
         incoming::keep_later_entries(&mut raw.raft)?;
         if let Some(pending) = raw.snap() {
@@ -366,9 +368,9 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline]
     fn received_for(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
-        let index = snapshot.get_metadata().index;
-        self.received.as_ref().filter(|received| received.file().at.index == index)
+        self.received.as_ref().filter(|received| received.file().at.index == snapshot.get_metadata().index)
     }
 
     /// Submits a batch of the loop's own records. `None` if the log has no buffer space for it.
@@ -471,6 +473,7 @@ impl ReadyWriter {
 /// Releasing work.
 impl ReadyWriter {
     /// Advances raft after its Ready was submitted, and queues the work that need not wait.
+    #[inline(always)]
     fn advance(&mut self, raw: &mut Raw, mut ready: Ready, ticket: Option<&Arc<SharedTicket>>) -> Result<()> {
         raw.mut_store().written_mut().advance(&mut ready);
         if let Some(&SoftState { leader_id, raft_state }) = ready.ss() {
@@ -484,7 +487,12 @@ impl ReadyWriter {
                 || raw.raft.raft_log.unstable.offset == self.storage.recovered().last_index + 1
         );
         self.queue_messages(messages);
-        self.persists.push(write);
+        // Only a write that waits for a sync, its own or an earlier one, needs the queue.
+        if ticket.is_none() && self.persists.len() == 0 {
+            self.complete(raw, write);
+        } else {
+            self.persists.push(write);
+        }
         if let Some(snapshot) = snapshot {
             self.finish_install(raw, snapshot)?;
         }
@@ -498,7 +506,11 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline(always)]
     fn queue_committed(&mut self, raw: &mut Raw) {
+        if !self.readys.has_committed() {
+            return;
+        }
         let committed = self.readys.take_committed(&raw.raft);
         if !committed.is_empty() {
             self.members.apply_changes(raw, &committed);
@@ -506,6 +518,7 @@ impl ReadyWriter {
         }
     }
 
+    #[cold]
     fn finish_install(&mut self, raw: &mut Raw, snapshot: Snapshot) -> Result<()> {
         while self.wait_for_oldest(raw)? {}
         self.storage.shared().sweep_snapshots();
@@ -521,8 +534,11 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline(always)]
     fn queue_messages(&mut self, mut messages: Vec<Message>) {
-        messages.retain(|message| !is_wrongly_batched(message));
+        if messages.iter().any(is_wrongly_batched) {
+            messages.retain(|message| !is_wrongly_batched(message));
+        }
         if !messages.is_empty() {
             self.work.push_back(Work::Send(messages));
         }
@@ -538,9 +554,6 @@ impl ReadyWriter {
     /// Completes the oldest write if it is durable. Returns whether it was.
     #[inline(always)]
     pub(super) fn complete_oldest(&mut self, raw: &mut Raw) -> Result<bool> {
-        if self.persists.len() == 0 {
-            return Ok(false);
-        }
         let Some(write) = self.persists.pop_durable()? else { return Ok(false) };
         self.complete(raw, write);
         Ok(true)
@@ -648,6 +661,7 @@ impl GroupWrite for Taken<'_> {
         self.writer.fail(error);
     }
 
+    #[inline(always)]
     fn submitted(self, ticket: Option<&Arc<SharedTicket>>) {
         let Taken { writer, raw, content, .. } = self;
         writer.keys.clear();
