@@ -128,8 +128,7 @@ impl WriteBatch {
         let snapshot = rd.snapshot();
         let has_snapshot = snapshot.get_metadata().index != 0 || received.is_some();
         let hard = rd.hs().map(Hard::of);
-        let (nth, before) = self.view(group)?;
-        let mut view = before;
+        let (nth, mut view) = self.view(group)?;
         if has_snapshot {
             let (at, conf) = position_and_members(snapshot.get_metadata());
             if let Some(received) = &received {
@@ -142,6 +141,7 @@ impl WriteBatch {
             view.set_hard(hard)?;
         }
         if has_snapshot {
+            let (_, before) = self.view(group)?;
             self.stage_install(group, snapshot, received, &before, &mut view)?;
         }
         self.stage_entries(nth, rd.entries())?;

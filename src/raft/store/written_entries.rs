@@ -50,6 +50,7 @@ fn memory(entry: &Entry) -> usize {
 
 impl WrittenEntries {
     /// Takes the entries out of a Ready that is in the log, and drops those that it hands out.
+    #[inline]
     pub(in crate::raft) fn advance(&mut self, ready: &mut Ready) {
         if !ready.snapshot().is_empty() {
             *self = WrittenEntries::default();
@@ -68,6 +69,7 @@ impl WrittenEntries {
     }
 
     /// Takes the entries of a write, which replace all entries from the first one's index on.
+    #[inline]
     fn append(&mut self, entries: Vec<Entry>) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         if first.index != self.of_last_term.end || last.term != self.last_term {
@@ -86,6 +88,7 @@ impl WrittenEntries {
 
     /// Moves out the entries of `range`, if they are the first ones here and have at most
     /// `max_size` bytes. Raft seldom asks for an entry twice, and then gets it from the log.
+    #[inline]
     pub(in crate::raft) fn take(&self, range: Range<u64>, max_size: u64) -> Option<Vec<Entry>> {
         self.unapplied.try_lock()?.take(range, max_size)
     }

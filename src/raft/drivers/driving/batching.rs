@@ -1,5 +1,7 @@
 //! Writes the Readys of any number of groups with as few batches as possible.
 
+use std::sync::Arc;
+
 use super::group_write::{GroupWrite, Submission, submit_batch};
 use super::parts;
 use super::pending_writes::SharedTicket;
@@ -47,7 +49,7 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let was_full = batch.is_disk_full();
         writes.retain_mut(|write| write.stage(&mut batch).map_err(|e| write.fail(e)).is_ok());
         if batch.is_empty() {
-            return writes.into_iter().for_each(|write| write.submitted(None));
+            return advance_all(writes, None);
         }
         let must_sync = writes.iter().any(W::must_sync);
         // The ticket must be polled anyway. If that starts the flush, the log's thread does not
@@ -65,7 +67,7 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
                 if is_started_by_ticket {
                     ticket.start_flush();
                 }
-                return writes.into_iter().for_each(|write| write.submitted(Some(&ticket)));
+                return advance_all(writes, Some(&ticket));
             }
             Err(Error::BatchConflict { .. }) => {}
             // A commit index asks for the reserve only once the disk is known to be full.
@@ -87,6 +89,12 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
     for write in &mut writes {
         let group = write.storage().id();
         write.fail(Error::BatchConflict { group });
+    }
+}
+
+fn advance_all<W: GroupWrite>(writes: Vec<W>, ticket: Option<&Arc<SharedTicket>>) {
+    for write in writes {
+        write.submitted(ticket);
     }
 }
 

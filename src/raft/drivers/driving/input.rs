@@ -124,7 +124,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Checks a message that has passed [`InputGuard::check_envelope`] against raft's state.
-    #[inline]
+    #[inline(always)]
     pub(in crate::raft) fn check_content(&self, m: &Message) -> Checked {
         self.check_kind(m)?;
         // Raft answers or ignores messages of an older term based on the term alone.
@@ -260,6 +260,9 @@ impl<S: Storage> InputGuard<'_, S> {
     /// acknowledge entries that it does not have, or stall forever without reporting an error.
     fn check_committed_prefix(&self, m: &Message) -> Checked {
         let log = &self.raft.raft_log;
+        if m.index > log.committed {
+            return Ok(());
+        }
         // `term_at` returns 0 for a compacted entry. Such an entry is contradicted only if the
         // leader gives it a higher term than that of the last entry committed here.
         let term_at = |index| log.term(index).unwrap_or(0);

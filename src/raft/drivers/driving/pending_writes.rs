@@ -93,6 +93,7 @@ impl SharedTicket {
 
     /// Lets the next poll start the flush, and wakes those who would poll. Their wakers stay
     /// registered, because the outcome is still to come.
+    #[cold]
     fn ask_for_poll(&self) {
         self.is_polled.store(false, Ordering::SeqCst);
         let wakers = self.wakers.lock().clone();
@@ -223,6 +224,7 @@ impl<T> InFlight<T> {
     }
 
     /// Merges a later item that waits for the same writes.
+    #[cold]
     fn join(&mut self, later: Self) {
         self.number = later.number.or(self.number);
         self.changes_log |= later.changes_log;
@@ -281,7 +283,7 @@ impl<T> Persists<T> {
 
     /// Takes the messages of a submitted Ready. Returns those that may be sent now, and holds the
     /// others in `item`, the Ready's write, which the caller is about to push.
-    #[inline]
+    #[inline(always)]
     pub(super) fn hold_messages(&self, ready: &mut Ready, item: &mut InFlight<T>) -> Vec<Message> {
         // A sole voter becomes leader without an election, so its vote is in this same Ready, and
         // its messages for the new term must wait until that is durable. Responses always wait, in
@@ -332,7 +334,7 @@ impl<T> Persists<T> {
     }
 
     /// Records that the driver has no more work for now. Wakes the waker if another turn is needed.
-    #[inline]
+    #[inline(always)]
     pub(in crate::raft) fn end_turn(&mut self) {
         if let Some(ticket) = self.unrequested.take() {
             ticket.ask_for_poll();

@@ -184,8 +184,10 @@ impl Readys {
         Ok(())
     }
 
-    #[inline(always)]
-    pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Result<Ready> {
+    /// Takes raft's Ready, which must pass [`Readys::check_taken`] next. A Ready is large, and
+    /// wrapping it in a `Result` would copy it twice.
+    #[inline]
+    pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Ready {
         if std::mem::take(&mut self.has_proposals) && raw.raft.state == StateRole::Leader {
             send_new_entries(&mut raw.raft);
         }
@@ -198,7 +200,12 @@ impl Readys {
             // in the log, so this call cannot count them as durable.
             raw.on_persist_ready(u64::MAX);
         }
-        let ready = raw.ready();
+        raw.ready()
+    }
+
+    /// Counts a Ready. Fails if the application has taken one itself.
+    #[inline]
+    pub(in crate::raft) fn check_taken(&mut self, ready: &Ready) -> Result<()> {
         if let Some(last) = ready.committed_entries().last() {
             self.handed_over = last.index;
         }
@@ -207,7 +214,7 @@ impl Readys {
         if ready.number() != self.taken {
             return Err(Error::ReadyTakenElsewhere { group: self.group });
         }
-        Ok(ready)
+        Ok(())
     }
 
     /// Undoes [`Readys::take`]. Raft keeps a Ready's entries and states until it is advanced, so

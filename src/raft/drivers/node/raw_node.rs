@@ -167,7 +167,8 @@ impl Raw {
     pub(super) fn ready_with(&mut self, committed: u64) -> NodeResult<Ready> {
         let taken = self.enter_with_readys(|node, readys| {
             node.raft.set_max_committed_size_per_ready(committed);
-            readys.take(node)
+            let ready = readys.take(node);
+            readys.check_taken(&ready).map(|()| ready)
         })?;
         Ok(taken?)
     }

@@ -101,7 +101,9 @@ impl ReadyLoop {
         let guard = self.writer.guard(raw);
         guard.check_is_voter()?;
         guard.check_may_elect()?;
-        self.call_raft(raw, RawNode::campaign)
+        self.clock.count(&raw.raft);
+        let outcome = raw.campaign();
+        self.end_call(raw, outcome)
     }
 
     /// Steps a message whose envelope was checked.
@@ -121,18 +123,15 @@ impl ReadyLoop {
             self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
             return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
         }
-        self.call_raft(raw, |raw| raw.step(message))
+        // `RawNode::step` would only repeat the checks for a local type and for an unknown peer.
+        self.clock.count(&raw.raft);
+        let outcome = raw.raft.step(message);
+        self.end_call(raw, outcome)
     }
 
-    /// Makes a call that may restart the timer from which the loop reads the ticks.
+    /// Follows a call that may have restarted the timer from which the loop reads the ticks.
     #[inline(always)]
-    fn call_raft(
-        &mut self,
-        raw: &mut RawNode<SafeStorage>,
-        call: impl FnOnce(&mut RawNode<SafeStorage>) -> ::raft::Result<()>,
-    ) -> Result<(), Refusal> {
-        self.clock.count(&raw.raft);
-        let outcome = call(raw);
+    fn end_call(&mut self, raw: &RawNode<SafeStorage>, outcome: ::raft::Result<()>) -> Result<(), Refusal> {
         self.clock.skip(&raw.raft);
         // The checks leave raft no other error.
         debug_assert!(matches!(outcome, Ok(()) | Err(::raft::Error::ProposalDropped)), "{outcome:?}");

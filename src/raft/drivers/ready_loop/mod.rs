@@ -313,7 +313,7 @@ impl ReadyLoop {
             Ok(has_work) => self.is_drained = !has_work,
             Err(e) => return Err(self.writer.fail(e)),
         }
-        self.clock.skip(&raw.raft);
+        debug_assert!(self.clock.is_current(&raw.raft));
         if self.is_drained {
             return Ok(None);
         }
@@ -343,13 +343,14 @@ impl ReadyLoop {
                 self.writer.end_turn();
                 return self.writer.check(raw).map(|()| false);
             }
+            self.clock.skip(&raw.raft);
             self.writer.check(raw)?;
         }
     }
 
     /// Whether [`ReadyLoop::prepare`] would fail or do anything. The loop is called about five
     /// times for each Ready, so this only reads flags.
-    #[inline]
+    #[inline(always)]
     fn must_prepare(&self, raw: &RawNode<SafeStorage>) -> bool {
         let storage = self.writer.storage();
         storage.bounds().is_none()
@@ -415,6 +416,7 @@ impl ReadyLoop {
     }
 
     /// Records that the oldest work is about to be handed out.
+    #[inline(always)]
     fn note_oldest_work(&mut self, raw: &mut RawNode<SafeStorage>) {
         let Some(work) = self.writer.oldest_work() else { return };
         match work {
@@ -463,7 +465,7 @@ impl ReadyLoop {
 }
 
 /// Submits the group's next write in a batch of its own. Returns whether anything has changed.
-#[inline]
+#[inline(always)]
 fn write_next(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> bool {
     writer.look_for_write(raw) && writer.write_alone(raw, pace)
 }

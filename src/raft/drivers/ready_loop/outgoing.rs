@@ -74,6 +74,7 @@ pub(super) fn waiting_for_snapshot(raft: &Raft<SafeStorage>) -> impl Iterator<It
 
 impl Outgoing {
     /// Starts the transfer of a snapshot whose message is about to be sent.
+    #[cold]
     pub(super) fn send(&mut self, raft: &mut Raft<SafeStorage>, message: &mut Message) {
         let to = message.to;
         let storage = raft.store().group();

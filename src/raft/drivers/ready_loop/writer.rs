@@ -70,6 +70,15 @@ pub(super) struct ReadyWriter {
     failed: Option<Error>,
 }
 
+/// What a pending snapshot needs next.
+#[allow(clippy::large_enum_variant)] // under the prost codec
+enum Prepared {
+    TakeReady,
+    Announce(SnapshotMetadata),
+    /// The writer has completed the installation of an older snapshot, in a write of its own.
+    FinishedOlder,
+}
+
 /// A write that can share its batch with those of other groups.
 pub(super) struct Taken<'a> {
     writer: &'a mut ReadyWriter,
@@ -274,11 +283,7 @@ impl ReadyWriter {
         let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
         let has_ready = !self.has_bookkeeping() || self.readys.has_ready(raw);
         if has_ready && self.may_take(raw, may_block, ahead) {
-            match self.take_content(raw) {
-                Ok(Some(content)) => writes.push(Taken { writer: self, raw, content, may_block }),
-                Ok(None) => {}
-                Err(e) => drop(self.fail(e)),
-            }
+            self.take_ready(raw, may_block, writes);
             return true;
         }
         if !self.has_bookkeeping() {
@@ -334,32 +339,49 @@ impl ReadyWriter {
         }
     }
 
-    /// `None` if the writer has made a write of its own instead.
-    #[inline(always)]
-    fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
-        incoming::keep_later_entries(&mut raw.raft)?;
-        if let Some(pending) = raw.snap() {
-            // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
-            // state.
-            let is_empty_state = !streamed::is_marked(pending);
-            if self.received_for(pending).is_none()
-                && incoming::lacks_data(&self.storage, pending, is_empty_state)
-            {
-                let index = pending.get_metadata().index;
-                return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
-            }
-            if self.storage.snapshot_policy() == SnapshotPolicy::OnDemand {
-                match self.install.next_step(pending) {
-                    Step::Announce => return Ok(Some(Content::Announcement(pending.get_metadata().clone()))),
-                    Step::FinishOlder(older) => return self.finish_older_install(&older).map(|()| None),
-                    Step::Wait | Step::TakeReady => {}
+    /// Adds raft's Ready to `writes`, unless its snapshot needs another write first.
+    fn take_ready<'a>(&'a mut self, raw: &'a mut Raw, may_block: bool, writes: &mut Vec<Taken<'a>>) {
+        if raw.snap().is_some() {
+            match self.prepare_install(raw) {
+                Ok(Prepared::TakeReady) => {}
+                Ok(Prepared::FinishedOlder) => return,
+                Ok(Prepared::Announce(metadata)) => {
+                    let content = Content::Announcement(metadata);
+                    return writes.push(Taken { writer: self, raw, content, may_block });
                 }
+                Err(e) => return drop(self.fail(e)),
             }
         }
         joining::drop_log_without_members(raw);
-        let ready = self.readys.take(raw)?;
-        self.check(raw)?;
-        Ok(Some(Content::Ready(ready)))
+        let ready = self.readys.take(raw);
+        match self.readys.check_taken(&ready).and_then(|()| self.check(raw)) {
+            Ok(()) => writes.push(Taken { writer: self, raw, content: Content::Ready(ready), may_block }),
+            Err(e) => drop(self.fail(e)),
+        }
+    }
+
+    /// Checks raft's pending snapshot, and finds the next step of its installation.
+    #[cold]
+    fn prepare_install(&mut self, raw: &mut Raw) -> Result<Prepared> {
+        incoming::keep_later_entries(&mut raw.raft)?;
+        let Some(pending) = raw.snap() else { return Ok(Prepared::TakeReady) };
+        // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
+        // state.
+        let is_empty_state = !streamed::is_marked(pending);
+        if self.received_for(pending).is_none()
+            && incoming::lacks_data(&self.storage, pending, is_empty_state)
+        {
+            let index = pending.get_metadata().index;
+            return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
+        }
+        if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
+            return Ok(Prepared::TakeReady);
+        }
+        match self.install.next_step(pending) {
+            Step::Announce => Ok(Prepared::Announce(pending.get_metadata().clone())),
+            Step::FinishOlder(older) => self.finish_older_install(&older).map(|()| Prepared::FinishedOlder),
+            Step::Wait | Step::TakeReady => Ok(Prepared::TakeReady),
+        }
     }
 
     fn finish_older_install(&mut self, older: &SnapshotMetadata) -> Result<()> {
@@ -585,6 +607,7 @@ fn repeat(error: &Error) -> Result<()> {
 }
 
 /// Whether a tick could make this member the leader at once.
+#[inline]
 fn may_elect_itself(raw: &Raw) -> bool {
     raw.raft.state != StateRole::Leader && is_only_voter(&raw.raft)
 }
@@ -596,6 +619,19 @@ fn may_elect_itself(raw: &Raw) -> bool {
 fn is_wrongly_batched(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend
         && message.entries.first().is_some_and(|first| first.index != message.index + 1)
+}
+
+impl Taken<'_> {
+    #[inline(always)]
+    fn stage_content(&self, batch: &mut WriteBatch) -> Result<()> {
+        let group = self.writer.storage.id();
+        match &self.content {
+            Content::Ready(ready) => {
+                readys::stage(batch, group, ready, self.writer.received_for(ready.snapshot())).map(drop)
+            }
+            Content::Announcement(metadata) => batch.announce_snapshot(group, metadata),
+        }
+    }
 }
 
 impl GroupWrite for Taken<'_> {
@@ -614,6 +650,7 @@ impl GroupWrite for Taken<'_> {
         self.raw.raft.hard_state()
     }
 
+    #[inline]
     fn bytes(&self) -> u64 {
         let Some(ready) = self.ready() else { return 0 };
         ready.entries().iter().map(size_in_log).sum::<u64>() + self.writer.keys.size_in_log()
@@ -627,16 +664,14 @@ impl GroupWrite for Taken<'_> {
         self.may_block
     }
 
+    #[inline]
     fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
         let writer = &*self.writer;
-        let group = writer.storage.id();
+        if !writer.has_bookkeeping() {
+            return self.stage_content(batch);
+        }
         writer.positions.stage_commit(batch, &writer.storage)?;
-        writer.keys.stage_with(batch, &writer.storage, |batch| match &self.content {
-            Content::Ready(ready) => {
-                readys::stage(batch, group, ready, writer.received_for(ready.snapshot())).map(drop)
-            }
-            Content::Announcement(metadata) => batch.announce_snapshot(group, metadata),
-        })
+        writer.keys.stage_with(batch, &writer.storage, |batch| self.stage_content(batch))
     }
 
     fn stage_own(&self, batch: &mut WriteBatch) -> Result<()> {
@@ -663,9 +698,11 @@ impl GroupWrite for Taken<'_> {
 
     #[inline(always)]
     fn submitted(self, ticket: Option<&Arc<SharedTicket>>) {
-        let Taken { writer, raw, content, .. } = self;
-        writer.keys.clear();
-        match content {
+        let Taken { writer, raw, .. } = self;
+        if !writer.keys.is_empty() {
+            writer.keys.clear();
+        }
+        match self.content {
             Content::Ready(ready) => {
                 if let Err(e) = writer.advance(raw, ready, ticket) {
                     writer.fail(e);
