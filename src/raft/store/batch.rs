@@ -108,6 +108,7 @@ impl WriteBatch {
     /// # Errors
     /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
     /// [`WriteBatch::set_hard_state`].
+    #[inline]
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
         self.stage_ready(group, rd, None)
     }

@@ -52,10 +52,12 @@ impl WrittenEntries {
     /// Takes the entries out of a Ready that is in the log, and drops those that it hands out.
     #[inline]
     pub(in crate::raft) fn advance(&mut self, ready: &mut Ready) {
-        if !ready.snapshot().is_empty() {
+        if ready.snapshot().has_metadata() {
             *self = WrittenEntries::default();
         }
-        self.append(ready.take_entries());
+        if !ready.entries().is_empty() {
+            self.append(ready.take_entries());
+        }
         if let Some(handed_out) = ready.committed_entries().last() {
             self.unapplied.get_mut().release(handed_out.index);
         }
@@ -95,6 +97,7 @@ impl WrittenEntries {
 }
 
 impl Unapplied {
+    #[inline]
     fn append(&mut self, first: u64, entries: Vec<Entry>) {
         while let Some(replaced) = self.entries.back().filter(|last| last.index >= first) {
             self.bytes -= memory(replaced);
@@ -114,6 +117,7 @@ impl Unapplied {
     }
 
     /// Drops the entries up to and including `index`.
+    #[inline]
     fn release(&mut self, index: u64) {
         while let Some(released) = self.entries.front().filter(|first| first.index <= index) {
             self.bytes -= memory(released);

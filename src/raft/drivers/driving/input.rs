@@ -182,6 +182,7 @@ impl<S: Storage> InputGuard<'_, S> {
         Err(Refusal::InvalidMessage { group: self.group(), from: m.from, kind: m.get_msg_type(), why })
     }
 
+    #[inline(always)]
     fn check_kind(&self, m: &Message) -> Checked {
         match m.get_msg_type() {
             MessageType::MsgHup
@@ -235,6 +236,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Guards `RaftLog::maybe_append` and `Unstable::truncate_and_append`.
+    #[inline(always)]
     fn check_append(&self, m: &Message) -> Checked {
         if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
             return self.refuse(m, "its previous index and term are inconsistent");
@@ -296,6 +298,7 @@ impl<S: Storage> InputGuard<'_, S> {
     }
 
     /// Guards `Progress::maybe_update`, which accepts any index.
+    #[inline(always)]
     fn check_append_response(&self, m: &Message) -> Checked {
         // A member that has lost entries may reject the index one past the leader's last (see
         // `node/data_loss.rs`).

@@ -303,7 +303,7 @@ impl<T> Persists<T> {
         early
     }
 
-    #[inline]
+    #[inline(always)]
     pub(in crate::raft) fn push(&mut self, item: InFlight<T>) {
         debug_assert!(item.ticket.is_some() || !(item.changes_log || item.changes_vote));
         debug_assert!(

@@ -241,13 +241,13 @@ impl Readys {
         unstable.offset += written as u64;
     }
 
-    /// Advances raft, because the Ready is in the log. `ticket` is that of its batch, unless the
-    /// Ready needs no sync.
+    /// Takes the output of a Ready that is in the log, which the caller must then pass to
+    /// `RawNode::advance_append_async`. `ticket` is that of its batch, unless it needs no sync.
     #[inline(always)]
     pub(in crate::raft) fn advance<S: Storage, T>(
         &mut self,
-        raw: &mut RawNode<S>,
-        mut ready: Ready,
+        raw: &RawNode<S>,
+        ready: &mut Ready,
         ticket: Option<&Arc<SharedTicket>>,
         persists: &Persists<T>,
     ) -> Advanced<T> {
@@ -261,7 +261,7 @@ impl Readys {
         write.number = Some(ready.number());
         write.changes_log = snapshot.is_some() || !raw.raft.raft_log.unstable_entries().is_empty();
         write.changes_vote = (before.term, before.vote) != (self.last.term, self.last.vote);
-        let messages = persists.hold_messages(&mut ready, &mut write);
+        let messages = persists.hold_messages(ready, &mut write);
         let reads = ready.take_read_states();
         if snapshot.is_some() {
             // The snapshot covers them.
@@ -270,8 +270,6 @@ impl Readys {
         if !ready.committed_entries().is_empty() {
             self.keep_committed(ready.take_committed_entries());
         }
-        raw.advance_append_async(ready);
-        debug_assert!(!self.must_sync(&raw.raft));
         Advanced { write, messages, reads, snapshot }
     }
 
@@ -317,6 +315,9 @@ fn send_new_entries<S: Storage>(raft: &mut Raft<S>) {
     let unwritten = raft.raft_log.unstable.offset;
     if unwritten <= last && raft.prs().iter().all(|(id, peer)| *id == own || peer.next_idx == unwritten) {
         raft.bcast_append();
+        if unwritten == last {
+            return;
+        }
     }
     let behind = raft.prs().iter().filter(|(id, peer)| **id != own && peer.next_idx <= last);
     let peers: Vec<u64> = behind.map(|(id, _)| *id).collect();

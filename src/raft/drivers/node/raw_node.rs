@@ -246,7 +246,11 @@ impl Raw {
         }
         log.note_written(ready.entries());
         log.group.written_mut().advance(&mut ready);
-        self.enter_with_readys(|node, readys| readys.advance(node, ready, ticket, persists))
+        self.enter_with_readys(|node, readys| {
+            let advanced = readys.advance(node, &mut ready, ticket, persists);
+            node.advance_append_async(ready);
+            advanced
+        })
     }
 
     /// See [`Readys::take_committed`].

@@ -34,7 +34,10 @@ impl ReadyLoop {
                 return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
             }
         }
-        self.step_content(raw, message)
+        if !self.admits(raw, &message)? {
+            return Ok(());
+        }
+        self.step_admitted(raw, message)
     }
 
     /// Like [`ReadyLoop::step`], for a snapshot whose data was
@@ -58,8 +61,9 @@ impl ReadyLoop {
         if self.check_running(raw).is_err() {
             return Ok(());
         }
-        let stepped =
-            self.writer.guard(raw).check_envelope(&message).and_then(|()| self.step_content(raw, message));
+        let stepped = self.writer.guard(raw).check_envelope(&message).and_then(|()| {
+            if self.admits(raw, &message)? { self.step_admitted(raw, message) } else { Ok(()) }
+        });
         stepped.map_err(|refusal| StorageError::Other(Box::new(refusal)))?;
         if raw.snap().is_some_and(|pending| pending.get_metadata().index == at.index) {
             self.writer.set_received(received);
@@ -106,23 +110,28 @@ impl ReadyLoop {
         self.end_call(raw, outcome)
     }
 
-    /// Steps a message whose envelope was checked.
+    /// Checks a message whose envelope was checked. `false` if it is valid, but must be ignored.
     #[inline(always)]
-    fn step_content(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
+    fn admits(&mut self, raw: &mut RawNode<SafeStorage>, message: &Message) -> Result<bool, Refusal> {
         // The checks need the whole log, also after a direct call of `RawNode::step`.
         incoming::keep_later_entries(&mut raw.raft).map_err(|e| self.stop(e))?;
         let guard = self.writer.guard(raw);
-        guard.check_content(&message)?;
-        if guard.must_ignore(&message) {
-            return Ok(());
+        guard.check_content(message)?;
+        if guard.must_ignore(message) {
+            return Ok(false);
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
             guard.check_may_elect()?;
         }
-        if let Some(proof) = find_proof(&raw.raft, &message) {
+        if let Some(proof) = find_proof(&raw.raft, message) {
             self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
             return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
         }
+        Ok(true)
+    }
+
+    #[inline(always)]
+    fn step_admitted(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
         // `RawNode::step` would only repeat the checks for a local type and for an unknown peer.
         self.clock.count(&raw.raft);
         let outcome = raw.raft.step(message);

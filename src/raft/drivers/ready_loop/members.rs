@@ -122,6 +122,7 @@ impl Members {
 
     /// Passes the changes among these committed entries to raft. A replay passes changes that the
     /// stored ConfState already includes.
+    #[inline]
     pub(super) fn apply_changes<S: Storage>(&mut self, raw: &mut RawNode<S>, committed: &[Entry]) {
         for entry in committed.iter().filter(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
             if entry.index <= self.newest_index() {

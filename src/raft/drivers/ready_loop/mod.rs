@@ -295,6 +295,7 @@ impl ReadyLoop {
         self.writer.look_for_write(raw)
     }
 
+    #[inline(always)]
     fn complete_writes(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<()> {
         if self.must_prepare(raw) {
             self.prepare(raw)?;

@@ -503,7 +503,9 @@ impl ReadyWriter {
         }
         let ticket = ticket.filter(|_| ready.must_sync());
         let Advanced { write, messages, reads, snapshot } =
-            self.readys.advance(raw, ready, ticket, &self.persists);
+            self.readys.advance(raw, &mut ready, ticket, &self.persists);
+        raw.advance_append_async(ready);
+        debug_assert!(!self.readys.must_sync(&raw.raft));
         debug_assert!(
             self.storage.read().is_err()
                 || raw.raft.raft_log.unstable.offset == self.storage.recovered().last_index + 1
@@ -522,7 +524,7 @@ impl ReadyWriter {
         if !reads.is_empty() {
             self.work.push_back(Work::Reads(reads));
         }
-        if self.persists.any_log_change() && may_elect_itself(raw) {
+        if may_elect_itself(raw) && self.persists.any_log_change() {
             while self.wait_for_oldest(raw)? {}
         }
         Ok(())
@@ -582,6 +584,7 @@ impl ReadyWriter {
     }
 
     /// Tells raft that a write is durable, and queues the work that has waited for it.
+    #[inline(always)]
     fn complete(&mut self, raw: &mut Raw, write: InFlight<Announced>) {
         if let Some(number) = write.number {
             raw.on_persist_ready(number);
