@@ -5,6 +5,7 @@ mod arbitrary_messages;
 mod backpressure;
 mod cases;
 mod checkpoints;
+mod fast_paths;
 mod input;
 mod many_groups;
 mod member;
