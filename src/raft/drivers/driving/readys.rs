@@ -315,6 +315,7 @@ fn send_new_entries<S: Storage>(raft: &mut Raft<S>) {
     let unwritten = raft.raft_log.unstable.offset;
     if unwritten <= last && raft.prs().iter().all(|(id, peer)| *id == own || peer.next_idx == unwritten) {
         raft.bcast_append();
+        // A message holds at least one entry.
         if unwritten == last {
             return;
         }
