@@ -70,6 +70,11 @@ impl WriteBatch {
         self.unsynced_files = Some(NewFiles::default());
     }
 
+    /// Allocates for changes to this many groups.
+    pub(crate) fn expect_groups(&mut self, count: usize) {
+        self.views.reserve_exact(count);
+    }
+
     pub(crate) fn size_in_log(&self) -> u64 {
         self.groups.size_in_log()
     }
@@ -103,6 +108,7 @@ impl WriteBatch {
     /// # Errors
     /// As [`WriteBatch::install_snapshot`], [`WriteBatch::append`] and
     /// [`WriteBatch::set_hard_state`].
+    #[inline]
     pub fn ready(&mut self, group: u64, rd: &Ready) -> Result<()> {
         self.stage_ready(group, rd, None)
     }
@@ -123,8 +129,7 @@ impl WriteBatch {
         let snapshot = rd.snapshot();
         let has_snapshot = snapshot.get_metadata().index != 0 || received.is_some();
         let hard = rd.hs().map(Hard::of);
-        let (nth, before) = self.view(group)?;
-        let mut view = before;
+        let (nth, mut view) = self.view(group)?;
         if has_snapshot {
             let (at, conf) = position_and_members(snapshot.get_metadata());
             if let Some(received) = &received {
@@ -137,6 +142,7 @@ impl WriteBatch {
             view.set_hard(hard)?;
         }
         if has_snapshot {
+            let (_, before) = self.view(group)?;
             self.stage_install(group, snapshot, received, &before, &mut view)?;
         }
         self.stage_entries(nth, rd.entries())?;

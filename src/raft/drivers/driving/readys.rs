@@ -74,6 +74,7 @@ pub(in crate::raft) struct Advanced<T> {
 
 /// Stages what a Ready has to store. `received` has the data of its snapshot, if that was streamed.
 /// Returns whether there was anything.
+#[inline]
 pub(in crate::raft) fn stage(
     batch: &mut WriteBatch,
     group: u64,
@@ -122,6 +123,7 @@ impl Readys {
         }
     }
 
+    #[inline]
     pub(in crate::raft) fn has_ready<S: Storage>(&self, raw: &RawNode<S>) -> bool {
         // Raft asks the storage for its first index before it says no, which is the usual answer.
         let log = &raw.raft.raft_log;
@@ -131,6 +133,7 @@ impl Readys {
     }
 
     /// Whether the next Ready has entries, a snapshot, a term or a vote, which must be synced.
+    #[inline]
     pub(in crate::raft) fn must_sync<S: Storage>(&self, raft: &Raft<S>) -> bool {
         !raft.raft_log.unstable_entries().is_empty()
             || raft.snap().is_some()
@@ -143,6 +146,7 @@ impl Readys {
     }
 
     /// Whether the next Ready has something besides committed entries.
+    #[inline]
     pub(in crate::raft) fn has_more_than_committed<S: Storage>(&self, raft: &Raft<S>) -> bool {
         let is_quiet = raft.msgs.is_empty() && raft.read_states.is_empty();
         !is_quiet || self.must_sync(raft) || Reported::of(raft) != self.last
@@ -180,18 +184,28 @@ impl Readys {
         Ok(())
     }
 
-    pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Result<Ready> {
+    /// Takes raft's Ready, which must pass [`Readys::check_taken`] next. A Ready is large, and
+    /// wrapping it in a `Result` would copy it twice.
+    #[inline]
+    pub(in crate::raft) fn take<S: Storage>(&mut self, raw: &mut RawNode<S>) -> Ready {
         if std::mem::take(&mut self.has_proposals) && raw.raft.state == StateRole::Leader {
             send_new_entries(&mut raw.raft);
         }
-        self.read_rounds.relabel(&mut raw.raft);
+        if raw.raft.pending_read_count() > 0 {
+            self.read_rounds.relabel(&mut raw.raft);
+        }
         if raw.raft.state == StateRole::Leader && self.last.role != StateRole::Leader {
             // In a new leader's first Ready, raft forgets the earlier ones, and panics if one had
             // entries. Those are the leader's own, in a Ready that was never advanced. They are not
             // in the log, so this call cannot count them as durable.
             raw.on_persist_ready(u64::MAX);
         }
-        let ready = raw.ready();
+        raw.ready()
+    }
+
+    /// Counts a Ready. Fails if the application has taken one itself.
+    #[inline]
+    pub(in crate::raft) fn check_taken(&mut self, ready: &Ready) -> Result<()> {
         if let Some(last) = ready.committed_entries().last() {
             self.handed_over = last.index;
         }
@@ -200,7 +214,7 @@ impl Readys {
         if ready.number() != self.taken {
             return Err(Error::ReadyTakenElsewhere { group: self.group });
         }
-        Ok(ready)
+        Ok(())
     }
 
     /// Undoes [`Readys::take`]. Raft keeps a Ready's entries and states until it is advanced, so
@@ -227,36 +241,39 @@ impl Readys {
         unstable.offset += written as u64;
     }
 
-    /// Advances raft, because the Ready is in the log. `ticket` is that of its batch, unless the
-    /// Ready needs no sync.
+    /// Takes the output of a Ready that is in the log, which the caller must then pass to
+    /// `RawNode::advance_append_async`. `ticket` is that of its batch, unless it needs no sync.
+    #[inline(always)]
     pub(in crate::raft) fn advance<S: Storage, T>(
         &mut self,
-        raw: &mut RawNode<S>,
-        mut ready: Ready,
+        raw: &RawNode<S>,
+        ready: &mut Ready,
         ticket: Option<&Arc<SharedTicket>>,
         persists: &Persists<T>,
     ) -> Advanced<T> {
         debug_assert_eq!(ready.number(), self.taken);
         debug_assert!(ticket.is_some() || !ready.must_sync(), "a Ready that must be synced has no write");
         debug_assert_eq!(ready.must_sync(), self.must_sync(&raw.raft));
-        let snapshot = (!ready.snapshot().is_empty()).then(|| ready.snapshot().clone());
+        debug_assert_eq!(raw.snap().is_none(), ready.snapshot().is_empty());
+        let snapshot = raw.snap().cloned();
         let before = std::mem::replace(&mut self.last, Reported::of(&raw.raft));
         let mut write = InFlight::of(0, ticket);
         write.number = Some(ready.number());
         write.changes_log = snapshot.is_some() || !raw.raft.raft_log.unstable_entries().is_empty();
         write.changes_vote = (before.term, before.vote) != (self.last.term, self.last.vote);
-        let messages = persists.hold_messages(&mut ready, &mut write);
+        let messages = persists.hold_messages(ready, &mut write);
         let reads = ready.take_read_states();
         if snapshot.is_some() {
             // The snapshot covers them.
             self.committed.clear();
         }
-        self.keep_committed(ready.take_committed_entries());
-        raw.advance_append_async(ready);
-        debug_assert!(!self.must_sync(&raw.raft));
+        if !ready.committed_entries().is_empty() {
+            self.keep_committed(ready.take_committed_entries());
+        }
         Advanced { write, messages, reads, snapshot }
     }
 
+    #[inline]
     fn keep_committed(&mut self, mut entries: Vec<Entry>) {
         let Some(last) = self.committed.last() else {
             self.committed = entries;
@@ -266,14 +283,24 @@ impl Readys {
         self.committed.append(&mut entries);
     }
 
+    /// Whether any committed entries wait for [`Readys::take_committed`].
+    #[inline]
+    pub(in crate::raft) fn has_committed(&self) -> bool {
+        !self.committed.is_empty()
+    }
+
     /// Takes the committed entries that may be applied now.
     ///
     /// Raft's master branch can hand them over before they are durable
     /// (`max_apply_unpersisted_log_limit`). A state machine would then be ahead of the log after a
     /// crash, and a checkpoint could compact entries that raft does not count as applied.
+    #[inline]
     pub(in crate::raft) fn take_committed<S: Storage>(&mut self, raft: &Raft<S>) -> Vec<Entry> {
         // The commit index of a Ready that was given back is not in the log yet.
         let limit = raft.raft_log.persisted.min(self.last.commit);
+        if self.committed.last().is_none_or(|last| last.index <= limit) {
+            return std::mem::take(&mut self.committed);
+        }
         let releasable = self.committed.partition_point(|entry| entry.index <= limit);
         let rest = self.committed.split_off(releasable);
         std::mem::replace(&mut self.committed, rest)
@@ -284,7 +311,17 @@ impl Readys {
 fn send_new_entries<S: Storage>(raft: &mut Raft<S>) {
     let own = raft.id;
     let last = raft.raft_log.last_index();
-    let peers: Vec<u64> = raft.prs().iter().map(|(id, _)| *id).filter(|id| *id != own).collect();
+    // Usually each peer lacks just the unwritten entries, and one message holds them.
+    let unwritten = raft.raft_log.unstable.offset;
+    if unwritten <= last && raft.prs().iter().all(|(id, peer)| *id == own || peer.next_idx == unwritten) {
+        raft.bcast_append();
+        // A message holds at least one entry.
+        if unwritten == last {
+            return;
+        }
+    }
+    let behind = raft.prs().iter().filter(|(id, peer)| **id != own && peer.next_idx <= last);
+    let peers: Vec<u64> = behind.map(|(id, _)| *id).collect();
     for peer in peers {
         let mut sent_from = 0;
         while let Some(next) = raft.prs().get(peer).map(|progress| progress.next_idx)

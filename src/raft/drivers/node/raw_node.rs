@@ -167,7 +167,8 @@ impl Raw {
     pub(super) fn ready_with(&mut self, committed: u64) -> NodeResult<Ready> {
         let taken = self.enter_with_readys(|node, readys| {
             node.raft.set_max_committed_size_per_ready(committed);
-            readys.take(node)
+            let ready = readys.take(node);
+            readys.check_taken(&ready).map(|()| ready)
         })?;
         Ok(taken?)
     }
@@ -245,7 +246,11 @@ impl Raw {
         }
         log.note_written(ready.entries());
         log.group.written_mut().advance(&mut ready);
-        self.enter_with_readys(|node, readys| readys.advance(node, ready, ticket, persists))
+        self.enter_with_readys(|node, readys| {
+            let advanced = readys.advance(node, &mut ready, ticket, persists);
+            node.advance_append_async(ready);
+            advanced
+        })
     }
 
     /// See [`Readys::take_committed`].
@@ -489,7 +494,7 @@ impl Storage for NodeLog {
         let max_size = max_size.into();
         let is_applying = !context.can_async() && !self.guarded.is_some_and(|reads| reads.lacks_state);
         if let Some(max_size) = max_size.filter(|_| is_applying)
-            && let Some(entries) = self.group.written().get(low..high, max_size)
+            && let Some(entries) = self.group.written().take(low..high, max_size)
         {
             return Ok(entries);
         }

@@ -34,7 +34,10 @@ impl ReadyLoop {
                 return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
             }
         }
-        self.step_content(raw, message)
+        if !self.admits(raw, &message)? {
+            return Ok(());
+        }
+        self.step_admitted(raw, message)
     }
 
     /// Like [`ReadyLoop::step`], for a snapshot whose data was
@@ -58,8 +61,9 @@ impl ReadyLoop {
         if self.check_running(raw).is_err() {
             return Ok(());
         }
-        let stepped =
-            self.writer.guard(raw).check_envelope(&message).and_then(|()| self.step_content(raw, message));
+        let stepped = self.writer.guard(raw).check_envelope(&message).and_then(|()| {
+            if self.admits(raw, &message)? { self.step_admitted(raw, message) } else { Ok(()) }
+        });
         stepped.map_err(|refusal| StorageError::Other(Box::new(refusal)))?;
         if raw.snap().is_some_and(|pending| pending.get_metadata().index == at.index) {
             self.writer.set_received(received);
@@ -101,36 +105,42 @@ impl ReadyLoop {
         let guard = self.writer.guard(raw);
         guard.check_is_voter()?;
         guard.check_may_elect()?;
-        self.call_raft(raw, RawNode::campaign)
+        self.clock.count(&raw.raft);
+        let outcome = raw.campaign();
+        self.end_call(raw, outcome)
     }
 
-    /// Steps a message whose envelope was checked.
-    fn step_content(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
+    /// Checks a message whose envelope was checked. `false` if it is valid, but must be ignored.
+    #[inline(always)]
+    fn admits(&mut self, raw: &mut RawNode<SafeStorage>, message: &Message) -> Result<bool, Refusal> {
         // The checks need the whole log, also after a direct call of `RawNode::step`.
         incoming::keep_later_entries(&mut raw.raft).map_err(|e| self.stop(e))?;
         let guard = self.writer.guard(raw);
-        guard.check_content(&message)?;
-        if guard.must_ignore(&message) {
-            return Ok(());
+        guard.check_content(message)?;
+        if guard.must_ignore(message) {
+            return Ok(false);
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
             guard.check_may_elect()?;
         }
-        if let Some(proof) = find_proof(&raw.raft, &message) {
+        if let Some(proof) = find_proof(&raw.raft, message) {
             self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
             return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
         }
-        self.call_raft(raw, |raw| raw.step(message))
+        Ok(true)
     }
 
-    /// Makes a call that may restart the timer from which the loop reads the ticks.
-    fn call_raft(
-        &mut self,
-        raw: &mut RawNode<SafeStorage>,
-        call: impl FnOnce(&mut RawNode<SafeStorage>) -> ::raft::Result<()>,
-    ) -> Result<(), Refusal> {
+    #[inline(always)]
+    fn step_admitted(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
+        // `RawNode::step` would only repeat the checks for a local type and for an unknown peer.
         self.clock.count(&raw.raft);
-        let outcome = call(raw);
+        let outcome = raw.raft.step(message);
+        self.end_call(raw, outcome)
+    }
+
+    /// Follows a call that may have restarted the timer from which the loop reads the ticks.
+    #[inline(always)]
+    fn end_call(&mut self, raw: &RawNode<SafeStorage>, outcome: ::raft::Result<()>) -> Result<(), Refusal> {
         self.clock.skip(&raw.raft);
         // The checks leave raft no other error.
         debug_assert!(matches!(outcome, Ok(()) | Err(::raft::Error::ProposalDropped)), "{outcome:?}");
@@ -138,6 +148,7 @@ impl ReadyLoop {
     }
 
     /// Durably marks the group, so that a service manager cannot restart it into an election.
+    #[cold]
     fn mark_data_loss(&self, proof: Proof, term: u64) -> Result<(), Error> {
         let storage = self.writer.storage();
         let forgotten = Forgotten { index: proof.index, term: proof.term.max(term), is_final: false };
@@ -148,10 +159,12 @@ impl ReadyLoop {
         Ok(())
     }
 
+    #[inline]
     fn check_running(&mut self, raw: &RawNode<SafeStorage>) -> Result<(), Refusal> {
         self.check(raw).map_err(|e| self.stop(e))
     }
 
+    #[cold]
     fn stop(&mut self, error: Error) -> Refusal {
         Refusal::Stopped(self.writer.fail(error))
     }

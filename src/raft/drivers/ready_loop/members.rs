@@ -96,12 +96,14 @@ impl Members {
     }
 
     /// The index from which the present members hold.
+    #[inline]
     pub(super) fn newest_index(&self) -> u64 {
         self.configurations.newest_index()
     }
 
+    #[inline]
     pub(super) fn is_stored(&self) -> bool {
-        self.configurations.unstored().is_none()
+        self.configurations.is_stored()
     }
 
     /// The outcome of the change at `index`, which raft has seen.
@@ -120,6 +122,7 @@ impl Members {
 
     /// Passes the changes among these committed entries to raft. A replay passes changes that the
     /// stored ConfState already includes.
+    #[inline]
     pub(super) fn apply_changes<S: Storage>(&mut self, raw: &mut RawNode<S>, committed: &[Entry]) {
         for entry in committed.iter().filter(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
             if entry.index <= self.newest_index() {

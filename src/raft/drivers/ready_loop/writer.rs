@@ -27,6 +27,7 @@ use super::members::Members;
 use super::work::Work;
 use super::{incoming, joining, streamed};
 use crate::groups::{KeyScope, Position};
+use crate::raft::drivers::driving::batching;
 use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
 use crate::raft::drivers::driving::input::InputGuard;
@@ -69,14 +70,13 @@ pub(super) struct ReadyWriter {
     failed: Option<Error>,
 }
 
-/// The result of looking for something to write.
-#[allow(clippy::large_enum_variant)] // a box would cost an allocation for each Ready
-pub(super) enum Next<'a> {
-    /// There is nothing to write, or it has to wait.
-    Nothing,
-    /// The writer has made a write of its own, or has failed.
-    Done,
-    Shared(Taken<'a>),
+/// What a pending snapshot needs next.
+#[allow(clippy::large_enum_variant)] // under the prost codec
+enum Prepared {
+    TakeReady,
+    Announce(SnapshotMetadata),
+    /// The writer has completed the installation of an older snapshot, in a write of its own.
+    FinishedOlder,
 }
 
 /// A write that can share its batch with those of other groups.
@@ -170,10 +170,20 @@ impl ReadyWriter {
     /// has failed and raft has continued without the data.
     #[inline]
     pub(super) fn check(&self, raw: &Raw) -> Result<()> {
-        match self.failed.as_ref().or_else(|| raw.store().error()) {
+        match self.error(raw) {
             None => Ok(()),
-            Some(e) => Err(e.clone()),
+            Some(e) => repeat(e),
         }
+    }
+
+    #[inline]
+    pub(super) fn has_failed(&self, raw: &Raw) -> bool {
+        self.error(raw).is_some()
+    }
+
+    #[inline]
+    fn error<'a>(&'a self, raw: &'a Raw) -> Option<&'a Error> {
+        self.failed.as_ref().or_else(|| raw.store().error())
     }
 
     /// Discards all held messages and queued work. Returns the error of this and all later calls.
@@ -185,6 +195,7 @@ impl ReadyWriter {
     }
 
     /// Whether nothing is queued, to be written, or in flight.
+    #[inline]
     pub(super) fn is_idle(&self, raw: &Raw) -> bool {
         let has_ready = self.readys.has_ready(raw) && !self.is_in_database();
         !has_ready && self.work.is_empty() && !self.has_bookkeeping() && self.persists.len() == 0
@@ -197,63 +208,94 @@ impl ReadyWriter {
     /// Must precede [`ReadyWriter::pop_work`]. Unless there is backpressure, the application then
     /// never sees other members in the log than in raft.
     #[inline]
-    pub(super) fn store_members(&mut self, raw: &Raw) -> Result<()> {
-        self.check(raw)?;
+    pub(super) fn store_members(&mut self) -> Result<()> {
         if !self.members.is_stored() {
             self.write_bookkeeping(!self.persists.is_async(self.storage.shared()))?;
         }
         Ok(())
     }
 
-    /// Takes the oldest work, and counts its entries as applied.
-    pub(super) fn pop_work(&mut self, raw: &mut Raw) -> Option<Work> {
-        let applied = match self.work.front()? {
-            Work::Apply(_) if !self.members.is_stored() => return None,
-            Work::Apply(entries) => entries.last().map_or(self.applied, |last| last.index),
-            Work::Restore(snapshot) => snapshot.get_metadata().index,
-            _ => return self.work.pop_front(),
-        };
+    /// Whether there is work that may be handed out now.
+    #[inline]
+    pub(super) fn may_pop_work(&self) -> bool {
+        self.has_work() && (self.members.is_stored() || !matches!(self.work.front(), Some(Work::Apply(_))))
+    }
+
+    #[inline]
+    pub(super) fn oldest_work(&mut self) -> Option<&mut Work> {
+        self.work.front_mut()
+    }
+
+    #[inline]
+    pub(super) fn pop_work(&mut self) -> Option<Work> {
+        debug_assert!(self.may_pop_work());
+        self.work.pop_front()
+    }
+
+    pub(super) fn queue_checkpoint(&mut self) {
+        debug_assert!(!self.has_work());
+        self.work.push_back(Work::Checkpoint(self.applied));
+    }
+
+    /// Records that the entries or the snapshot up to this index are handed out.
+    #[inline]
+    pub(super) fn note_applied(&mut self, raw: &mut Raw, applied: u64) {
         debug_assert!(applied >= self.applied);
         self.applied = applied;
         if may_advance_apply(&raw.raft, applied) {
             raw.advance_apply_to(applied);
         }
-        self.work.pop_front()
     }
 }
 
 /// Taking and submitting.
 impl ReadyWriter {
-    /// Takes the next thing to write. `ahead` has the bytes that other groups are about to submit.
-    pub(super) fn take<'a>(&'a mut self, raw: &'a mut Raw, pace: Pace, ahead: &mut u64) -> Next<'a> {
+    /// Returns whether there is anything to write. If not, stops waiting for buffer space.
+    #[inline(always)]
+    pub(super) fn look_for_write(&mut self, raw: &mut Raw) -> bool {
         confirm_own_reads(&mut raw.raft);
-        let has_ready = self.readys.has_ready(raw);
-        if !has_ready && !self.has_bookkeeping() {
-            self.persists.leave_wait_queue();
-            return Next::Nothing;
+        if self.readys.has_ready(raw) || self.has_bookkeeping() {
+            return true;
         }
+        self.persists.leave_wait_queue();
+        false
+    }
+
+    /// Like [`ReadyWriter::take`], but submits the write in a batch of its own.
+    pub(super) fn write_alone(&mut self, raw: &mut Raw, pace: Pace) -> bool {
+        let mut writes = Vec::with_capacity(1);
+        let has_changed = self.take(raw, pace, &mut 0, &mut writes);
+        batching::submit_all(writes, if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now });
+        has_changed
+    }
+
+    /// Adds the write that [`ReadyWriter::look_for_write`] has found to `writes`, or submits it if
+    /// it cannot share a batch. `ahead` has the bytes that other groups are about to submit.
+    /// Returns whether anything has changed, which includes a failure of the writer.
+    pub(super) fn take<'a>(
+        &'a mut self,
+        raw: &'a mut Raw,
+        pace: Pace,
+        ahead: &mut u64,
+        writes: &mut Vec<Taken<'a>>,
+    ) -> bool {
         let may_block = pace == Pace::Wait || !self.persists.is_async(self.storage.shared());
         let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
-        let taken = if has_ready && self.may_take(raw, may_block, ahead) {
-            self.take_content(raw)
-        } else if self.has_bookkeeping() {
-            match self.write_bookkeeping(may_block) {
-                Ok(false) => return Next::Nothing,
-                // A refused compaction is no reason to stop: the next checkpoint includes it.
-                Err(e) if e.is_full() && self.positions.forget_checkpoint() => Ok(None),
-                written => written.map(|_| None),
-            }
-        } else {
-            return Next::Nothing;
-        };
-        match taken {
-            Ok(Some(content)) => Next::Shared(Taken { writer: self, raw, content, may_block }),
-            Ok(None) => Next::Done,
-            Err(e) => {
-                self.fail(e);
-                Next::Done
-            }
+        let has_ready = !self.has_bookkeeping() || self.readys.has_ready(raw);
+        if has_ready && self.may_take(raw, may_block, ahead) {
+            self.take_ready(raw, may_block, writes);
+            return true;
         }
+        if !self.has_bookkeeping() {
+            return false;
+        }
+        match self.write_bookkeeping(may_block) {
+            Ok(is_submitted) => return is_submitted,
+            // A refused compaction is no reason to stop: the next checkpoint includes it.
+            Err(e) if e.is_full() && self.positions.forget_checkpoint() => {}
+            Err(e) => drop(self.fail(e)),
+        }
+        true
     }
 
     /// Whether raft's Ready, or its announcement, can be written now.
@@ -269,6 +311,7 @@ impl ReadyWriter {
         !is_held_back
     }
 
+    #[cold]
     fn must_hold_back(&self, pending: &Snapshot) -> bool {
         // The application reads a streamed snapshot from the group's newest file.
         let is_restore_queued = self.work.iter().any(|work| matches!(work, Work::Restore(_)));
@@ -296,31 +339,49 @@ impl ReadyWriter {
         }
     }
 
-    /// `None` if the writer has made a write of its own instead.
-    fn take_content(&mut self, raw: &mut Raw) -> Result<Option<Content>> {
-        incoming::keep_later_entries(&mut raw.raft)?;
-        if let Some(pending) = raw.snap() {
-            // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
-            // state.
-            let is_empty_state = !streamed::is_marked(pending);
-            if self.received_for(pending).is_none()
-                && incoming::lacks_data(&self.storage, pending, is_empty_state)
-            {
-                let index = pending.get_metadata().index;
-                return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
-            }
-            if self.storage.snapshot_policy() == SnapshotPolicy::OnDemand {
-                match self.install.next_step(pending) {
-                    Step::Announce => return Ok(Some(Content::Announcement(pending.get_metadata().clone()))),
-                    Step::FinishOlder(older) => return self.finish_older_install(&older).map(|()| None),
-                    Step::Wait | Step::TakeReady => {}
+    /// Adds raft's Ready to `writes`, unless its snapshot needs another write first.
+    fn take_ready<'a>(&'a mut self, raw: &'a mut Raw, may_block: bool, writes: &mut Vec<Taken<'a>>) {
+        if raw.snap().is_some() {
+            match self.prepare_install(raw) {
+                Ok(Prepared::TakeReady) => {}
+                Ok(Prepared::FinishedOlder) => return,
+                Ok(Prepared::Announce(metadata)) => {
+                    let content = Content::Announcement(metadata);
+                    return writes.push(Taken { writer: self, raw, content, may_block });
                 }
+                Err(e) => return drop(self.fail(e)),
             }
         }
         joining::drop_log_without_members(raw);
-        let ready = self.readys.take(raw)?;
-        self.check(raw)?;
-        Ok(Some(Content::Ready(ready)))
+        let ready = self.readys.take(raw);
+        match self.readys.check_taken(&ready).and_then(|()| self.check(raw)) {
+            Ok(()) => writes.push(Taken { writer: self, raw, content: Content::Ready(ready), may_block }),
+            Err(e) => drop(self.fail(e)),
+        }
+    }
+
+    /// Checks raft's pending snapshot, and finds the next step of its installation.
+    #[cold]
+    fn prepare_install(&mut self, raw: &mut Raw) -> Result<Prepared> {
+        incoming::keep_later_entries(&mut raw.raft)?;
+        let Some(pending) = raw.snap() else { return Ok(Prepared::TakeReady) };
+        // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
+        // state.
+        let is_empty_state = !streamed::is_marked(pending);
+        if self.received_for(pending).is_none()
+            && incoming::lacks_data(&self.storage, pending, is_empty_state)
+        {
+            let index = pending.get_metadata().index;
+            return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
+        }
+        if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
+            return Ok(Prepared::TakeReady);
+        }
+        match self.install.next_step(pending) {
+            Step::Announce => Ok(Prepared::Announce(pending.get_metadata().clone())),
+            Step::FinishOlder(older) => self.finish_older_install(&older).map(|()| Prepared::FinishedOlder),
+            Step::Wait | Step::TakeReady => Ok(Prepared::TakeReady),
+        }
     }
 
     fn finish_older_install(&mut self, older: &SnapshotMetadata) -> Result<()> {
@@ -329,9 +390,9 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline]
     fn received_for(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
-        let index = snapshot.get_metadata().index;
-        self.received.as_ref().filter(|received| received.file().at.index == index)
+        self.received.as_ref().filter(|received| received.file().at.index == snapshot.get_metadata().index)
     }
 
     /// Submits a batch of the loop's own records. `None` if the log has no buffer space for it.
@@ -377,6 +438,7 @@ impl ReadyWriter {
         self.write_bookkeeping(may_block).map(drop).inspect_err(|_| self.positions = before)
     }
 
+    #[inline]
     fn has_bookkeeping(&self) -> bool {
         !(self.members.is_stored() && self.keys.is_empty() && self.positions.is_empty())
     }
@@ -433,6 +495,7 @@ impl ReadyWriter {
 /// Releasing work.
 impl ReadyWriter {
     /// Advances raft after its Ready was submitted, and queues the work that need not wait.
+    #[inline(always)]
     fn advance(&mut self, raw: &mut Raw, mut ready: Ready, ticket: Option<&Arc<SharedTicket>>) -> Result<()> {
         raw.mut_store().written_mut().advance(&mut ready);
         if let Some(&SoftState { leader_id, raft_state }) = ready.ss() {
@@ -440,13 +503,20 @@ impl ReadyWriter {
         }
         let ticket = ticket.filter(|_| ready.must_sync());
         let Advanced { write, messages, reads, snapshot } =
-            self.readys.advance(raw, ready, ticket, &self.persists);
+            self.readys.advance(raw, &mut ready, ticket, &self.persists);
+        raw.advance_append_async(ready);
+        debug_assert!(!self.readys.must_sync(&raw.raft));
         debug_assert!(
             self.storage.read().is_err()
                 || raw.raft.raft_log.unstable.offset == self.storage.recovered().last_index + 1
         );
         self.queue_messages(messages);
-        self.persists.push(write);
+        // Only a write that waits for a sync, its own or an earlier one, needs the queue.
+        if ticket.is_none() && self.persists.len() == 0 {
+            self.complete(raw, write);
+        } else {
+            self.persists.push(write);
+        }
         if let Some(snapshot) = snapshot {
             self.finish_install(raw, snapshot)?;
         }
@@ -454,13 +524,17 @@ impl ReadyWriter {
         if !reads.is_empty() {
             self.work.push_back(Work::Reads(reads));
         }
-        if self.persists.any_log_change() && may_elect_itself(raw) {
+        if may_elect_itself(raw) && self.persists.any_log_change() {
             while self.wait_for_oldest(raw)? {}
         }
         Ok(())
     }
 
+    #[inline(always)]
     fn queue_committed(&mut self, raw: &mut Raw) {
+        if !self.readys.has_committed() {
+            return;
+        }
         let committed = self.readys.take_committed(&raw.raft);
         if !committed.is_empty() {
             self.members.apply_changes(raw, &committed);
@@ -468,6 +542,7 @@ impl ReadyWriter {
         }
     }
 
+    #[cold]
     fn finish_install(&mut self, raw: &mut Raw, snapshot: Snapshot) -> Result<()> {
         while self.wait_for_oldest(raw)? {}
         self.storage.shared().sweep_snapshots();
@@ -483,8 +558,11 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline(always)]
     fn queue_messages(&mut self, mut messages: Vec<Message>) {
-        messages.retain(|message| !is_wrongly_batched(message));
+        if messages.iter().any(is_wrongly_batched) {
+            messages.retain(|message| !is_wrongly_batched(message));
+        }
         if !messages.is_empty() {
             self.work.push_back(Work::Send(messages));
         }
@@ -498,8 +576,16 @@ impl ReadyWriter {
     }
 
     /// Completes the oldest write if it is durable. Returns whether it was.
+    #[inline(always)]
     pub(super) fn complete_oldest(&mut self, raw: &mut Raw) -> Result<bool> {
         let Some(write) = self.persists.pop_durable()? else { return Ok(false) };
+        self.complete(raw, write);
+        Ok(true)
+    }
+
+    /// Tells raft that a write is durable, and queues the work that has waited for it.
+    #[inline(always)]
+    fn complete(&mut self, raw: &mut Raw, write: InFlight<Announced>) {
         if let Some(number) = write.number {
             raw.on_persist_ready(number);
         }
@@ -513,11 +599,18 @@ impl ReadyWriter {
             }
             Some(_) => {}
         }
-        Ok(true)
     }
 }
 
+/// Cloning an error takes much code, which would keep a check from being inlined.
+#[cold]
+#[inline(never)]
+fn repeat(error: &Error) -> Result<()> {
+    Err(error.clone())
+}
+
 /// Whether a tick could make this member the leader at once.
+#[inline]
 fn may_elect_itself(raw: &Raw) -> bool {
     raw.raft.state != StateRole::Leader && is_only_voter(&raw.raft)
 }
@@ -529,6 +622,19 @@ fn may_elect_itself(raw: &Raw) -> bool {
 fn is_wrongly_batched(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend
         && message.entries.first().is_some_and(|first| first.index != message.index + 1)
+}
+
+impl Taken<'_> {
+    #[inline(always)]
+    fn stage_content(&self, batch: &mut WriteBatch) -> Result<()> {
+        let group = self.writer.storage.id();
+        match &self.content {
+            Content::Ready(ready) => {
+                readys::stage(batch, group, ready, self.writer.received_for(ready.snapshot())).map(drop)
+            }
+            Content::Announcement(metadata) => batch.announce_snapshot(group, metadata),
+        }
+    }
 }
 
 impl GroupWrite for Taken<'_> {
@@ -547,6 +653,7 @@ impl GroupWrite for Taken<'_> {
         self.raw.raft.hard_state()
     }
 
+    #[inline]
     fn bytes(&self) -> u64 {
         let Some(ready) = self.ready() else { return 0 };
         ready.entries().iter().map(size_in_log).sum::<u64>() + self.writer.keys.size_in_log()
@@ -560,16 +667,14 @@ impl GroupWrite for Taken<'_> {
         self.may_block
     }
 
+    #[inline]
     fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
         let writer = &*self.writer;
-        let group = writer.storage.id();
+        if !writer.has_bookkeeping() {
+            return self.stage_content(batch);
+        }
         writer.positions.stage_commit(batch, &writer.storage)?;
-        writer.keys.stage_with(batch, &writer.storage, |batch| match &self.content {
-            Content::Ready(ready) => {
-                readys::stage(batch, group, ready, writer.received_for(ready.snapshot())).map(drop)
-            }
-            Content::Announcement(metadata) => batch.announce_snapshot(group, metadata),
-        })
+        writer.keys.stage_with(batch, &writer.storage, |batch| self.stage_content(batch))
     }
 
     fn stage_own(&self, batch: &mut WriteBatch) -> Result<()> {
@@ -594,10 +699,13 @@ impl GroupWrite for Taken<'_> {
         self.writer.fail(error);
     }
 
+    #[inline(always)]
     fn submitted(self, ticket: Option<&Arc<SharedTicket>>) {
-        let Taken { writer, raw, content, .. } = self;
-        writer.keys.clear();
-        match content {
+        let Taken { writer, raw, .. } = self;
+        if !writer.keys.is_empty() {
+            writer.keys.clear();
+        }
+        match self.content {
             Content::Ready(ready) => {
                 if let Err(e) = writer.advance(raw, ready, ticket) {
                     writer.fail(e);
