@@ -52,11 +52,10 @@ fn open_with(plan: &Plan, entries: u64) -> Vec<Row> {
                 for (subject, from) in &filled {
                     let place = plan.place();
                     copy(from.path(), place.path());
-                    let before = heap::in_use();
                     let start = Instant::now();
-                    let store = (subject.open)(place.path(), groups);
+                    let (store, bytes) = heap::growth_during(|| (subject.open)(place.path(), groups));
                     time.add(subject.name, start.elapsed().as_secs_f64() * 1000.0);
-                    heap.add(subject.name, heap::in_use().saturating_sub(before) as f64 / entries as f64);
+                    heap.add(subject.name, bytes as f64 / entries as f64);
                     assert!(store.read(groups, 1, 2) > 0);
                     store.close();
                 }

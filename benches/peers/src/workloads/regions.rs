@@ -116,11 +116,12 @@ impl<'a> Traffic<'a> {
             self.store.append(some, 1, 1, &self.data);
         }
         self.next.fill(2);
-        let before = heap::in_use();
-        for key in 1..=3 {
-            groups.chunks(GROUPS_PER_BATCH).for_each(|some| self.write(some.iter().copied(), 0, &[key]));
-        }
-        heap::in_use().saturating_sub(before) as f64 / (3 * GROUPS) as f64
+        let ((), bytes) = heap::growth_during(|| {
+            for key in 1..=3 {
+                groups.chunks(GROUPS_PER_BATCH).for_each(|some| self.write(some.iter().copied(), 0, &[key]));
+            }
+        });
+        bytes as f64 / (3 * GROUPS) as f64
     }
 
     /// Writes `PERIOD` batches, and compacts the groups that have grown. Returns the nanoseconds
