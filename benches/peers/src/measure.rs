@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The measurements of one subject in one setting, one value per round.
 #[derive(Clone, Debug, Default)]
@@ -78,6 +78,39 @@ impl Row {
         }
         self.subjects.entry(subject).or_default().0.push(value);
     }
+}
+
+/// The latency percentiles of one setting.
+pub struct Latencies([(f64, Row); 3]);
+
+impl Latencies {
+    pub fn new(workload: &'static str, setting: &str) -> Latencies {
+        let shares = [(0.5, "us, median"), (0.99, "us, p99"), (0.999, "us, p99.9")];
+        Latencies(shares.map(|(share, unit)| (share, Row::new(workload, setting, unit, false))))
+    }
+
+    /// Adds a round, given the latency of each commit.
+    pub fn add(&mut self, subject: &'static str, mut nanos: Vec<u64>) {
+        nanos.sort_unstable();
+        for (share, row) in &mut self.0 {
+            row.add(subject, percentile(&nanos, *share) as f64 / 1000.0);
+        }
+    }
+
+    pub fn into_rows(self) -> [Row; 3] {
+        self.0.map(|(_, row)| row)
+    }
+}
+
+/// The nanoseconds that `commit` takes. A `getpid` before it and a `getppid` after it delimit the
+/// commit in the kernel trace that `slowest.py` reads.
+pub fn time_commit(commit: impl FnOnce()) -> u64 {
+    std::hint::black_box(std::process::id());
+    let begun = Instant::now();
+    commit();
+    let took = begun.elapsed();
+    std::hint::black_box(std::os::unix::process::parent_id());
+    took.as_nanos() as u64
 }
 
 /// The value below which the given share of the sorted values lies.

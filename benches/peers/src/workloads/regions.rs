@@ -1,14 +1,19 @@
 //! (n) A store shaped like TiKV's: many groups with skewed traffic, where each write has entries
 //! and a state key, and the busy groups are compacted.
+//!
+//! Seawall relocates entries in most purges, but raft-engine at 512 MB rewrites them only in every
+//! fifteenth. Its rate and its tail depend on whether a measurement includes that purge. So this
+//! workload counts periods instead of time, and reports one window without it and one with it.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use super::Plan;
 use crate::heap;
-use crate::measure::{Pool, Row, percentile, processor};
+use crate::measure::{Latencies, Pool, Row, processor, time_commit};
 use crate::subject::{GroupWrite, Groups};
 use crate::subjects::LIKE_TIKV;
 
@@ -23,6 +28,12 @@ const PERIOD: usize = 1000;
 /// After this many periods, every store is freeing files.
 const WARM_PERIODS: usize = 20;
 
+/// The periods from the warm-up to raft-engine's next rewrite, at its threshold of 512 MB.
+const BETWEEN_REWRITES: usize = 10;
+
+/// The periods from one such rewrite to the next.
+const CYCLE: usize = 15;
+
 /// A compaction keeps this many entries of a group.
 const KEPT: u64 = 16;
 
@@ -31,15 +42,12 @@ const STATE_KEY: &[u8] = &[1];
 const STATE_LEN: usize = 24;
 
 pub fn regions(plan: &Plan) -> Vec<Row> {
+    let warm = if plan.quick { 1 } else { WARM_PERIODS };
     let setting = format!(
         "{GROUPS} groups, skewed, {GROUPS_PER_BATCH} x ({ENTRIES} entries of {DATA} B and a key) a batch"
     );
-    let row = |unit, more| Row::new("n", format!("{setting}, another thread purges"), unit, more);
-    let mut rate = row("k entries/s", true);
-    let mut cpu_time = row("us of processor an entry, all threads", false);
-    let mut tail = row("us, p99.9 of a batch", false);
-    let mut disk = row("MB, most disk space", false);
-    let mut inline_rate = Row::new("n", format!("{setting}, the writer purges"), "k entries/s", true);
+    let mut windows = [BETWEEN_REWRITES, CYCLE].map(|periods| Window::new(&setting, warm, periods));
+    let mut disk = Row::new("n", &setting, "MB, most disk space", false);
     let mut memory =
         Row::new("n", format!("{GROUPS} groups with 3 keys each"), "heap bytes for a key", false);
     for _ in 0..plan.rounds {
@@ -48,28 +56,60 @@ pub fn regions(plan: &Plan) -> Vec<Row> {
             let store = (subject.open)(place.path(), GROUPS);
             let mut traffic = Traffic::new(&*store);
             memory.add(subject.name, traffic.heap_per_key());
-            for _ in 0..if plan.quick { 1 } else { WARM_PERIODS } {
-                traffic.period();
-                store.purge();
+            let (periods, most_bytes) = traffic.run(warm, place.path());
+            for window in &mut windows {
+                window.add(subject.name, &periods);
             }
-            inline_rate.add(subject.name, traffic.measure(plan.span, || store.purge()).rate);
-            let (measured, most_bytes) = traffic.measure_beside_purges(plan.span, place.path());
-            rate.add(subject.name, measured.rate);
-            cpu_time.add(subject.name, measured.cpu_micros_per_entry);
-            tail.add(subject.name, measured.tail.as_secs_f64() * 1e6);
             disk.add(subject.name, most_bytes as f64 / 1e6);
             store.close();
         }
     }
-    vec![rate, cpu_time, tail, disk, inline_rate, memory]
+    windows.into_iter().flat_map(Window::into_rows).chain([disk, memory]).collect()
 }
 
-struct Measured {
-    /// Thousands of entries per second.
-    rate: f64,
-    cpu_micros_per_entry: f64,
-    /// The p99.9 of a batch.
-    tail: Duration,
+/// The measurements from one purge request to the next.
+struct Period {
+    /// The latency of each batch.
+    nanos: Vec<u64>,
+    /// The time for the batches, and for which the writer then waited for the purge thread.
+    elapsed: Duration,
+    /// The CPU time of all threads, with the compaction.
+    cpu_time: Duration,
+}
+
+/// The results of the first `periods` after the warm-up.
+struct Window {
+    periods: usize,
+    rate: Row,
+    cpu_time: Row,
+    latencies: Latencies,
+}
+
+impl Window {
+    fn new(setting: &str, warm: usize, periods: usize) -> Window {
+        let setting = format!("{setting}, periods {} to {}", warm + 1, warm + periods);
+        Window {
+            periods,
+            rate: Row::new("n", &setting, "k entries/s", true),
+            cpu_time: Row::new("n", &setting, "us of processor an entry, all threads", false),
+            latencies: Latencies::new("n", &setting),
+        }
+    }
+
+    fn add(&mut self, subject: &'static str, periods: &[Period]) {
+        let periods = &periods[..self.periods];
+        let elapsed: Duration = periods.iter().map(|period| period.elapsed).sum();
+        let cpu_time: Duration = periods.iter().map(|period| period.cpu_time).sum();
+        let nanos: Vec<u64> = periods.iter().flat_map(|period| &period.nanos).copied().collect();
+        let entries = (nanos.len() * GROUPS_PER_BATCH) as f64 * ENTRIES as f64;
+        self.rate.add(subject, entries / elapsed.as_secs_f64() / 1000.0);
+        self.cpu_time.add(subject, cpu_time.as_secs_f64() * 1e6 / entries);
+        self.latencies.add(subject, nanos);
+    }
+
+    fn into_rows(self) -> impl Iterator<Item = Row> {
+        [self.rate, self.cpu_time].into_iter().chain(self.latencies.into_rows())
+    }
 }
 
 struct Traffic<'a> {
@@ -124,19 +164,17 @@ impl<'a> Traffic<'a> {
         bytes as f64 / (3 * GROUPS) as f64
     }
 
-    /// Writes `PERIOD` batches, and compacts the groups that have grown. Returns the nanoseconds
-    /// that each batch took.
-    fn period(&mut self) -> Vec<u64> {
-        let mut nanos = Vec::with_capacity(PERIOD);
-        for _ in 0..PERIOD {
-            let mut groups = BTreeSet::new();
-            while groups.len() < GROUPS_PER_BATCH {
-                groups.insert(self.skewed_group());
-            }
-            let begun = Instant::now();
-            self.write(groups, ENTRIES, STATE_KEY);
-            nanos.push(begun.elapsed().as_nanos() as u64);
+    /// The groups of the next batch.
+    fn draw_groups(&mut self) -> BTreeSet<u64> {
+        let mut groups = BTreeSet::new();
+        while groups.len() < GROUPS_PER_BATCH {
+            groups.insert(self.skewed_group());
         }
+        groups
+    }
+
+    /// Compacts the groups that have grown.
+    fn compact(&mut self) {
         let mut compactions = Vec::new();
         for (group, (next, compacted)) in (0..).zip(self.next.iter().zip(&mut self.compacted)) {
             if next - *compacted > 2 * KEPT {
@@ -145,44 +183,57 @@ impl<'a> Traffic<'a> {
             }
         }
         self.store.compact_each(&compactions);
-        nanos
     }
 
-    /// Like [`Traffic::measure`], with the purges on a thread of their own, as in TiKV. The writer
-    /// waits if that thread falls a period behind. Also returns the most space that `dir` has
-    /// taken.
-    fn measure_beside_purges(&mut self, span: Duration, dir: &Path) -> (Measured, u64) {
+    /// Writes `warm` periods, and then measures a [`CYCLE`]. The purges run on a thread of their
+    /// own, as in TiKV, and the writer waits if that thread falls a period behind. Also returns the
+    /// most space that `dir` has taken after the warm-up.
+    fn run(&mut self, warm: usize, dir: &Path) -> (Vec<Period>, u64) {
         let store = self.store;
-        let (purge, requests) = std::sync::mpsc::sync_channel(0);
-        let space_then_purge = |()| {
-            let bytes = allocated_in(dir);
-            store.purge();
-            bytes
+        let (purge, requests) = sync_channel(0);
+        let serve_requests = move || {
+            let mut sizes = Vec::new();
+            for () in requests {
+                sizes.push(allocated_in(dir));
+                store.purge();
+            }
+            sizes
         };
         std::thread::scope(|scope| {
-            let purging = scope.spawn(move || requests.into_iter().map(space_then_purge).max());
-            // The first period has no purge beside it, so it is not timed.
-            self.period();
-            purge.send(()).expect("the purge thread runs");
-            let measured = self.measure(span, move || purge.send(()).expect("the purge thread runs"));
-            (measured, purging.join().expect("the purge thread ends").unwrap_or(0))
+            let thread = std::thread::Builder::new().name("seawall-purge".into());
+            let purging = thread.spawn_scoped(scope, serve_requests).expect("a thread");
+            for _ in 0..warm {
+                self.warm_period(&purge);
+            }
+            let periods = (0..CYCLE).map(|_| self.timed_period(&purge)).collect();
+            drop(purge);
+            let sizes = purging.join().expect("the purge thread ends");
+            (periods, sizes.into_iter().skip(warm).max().unwrap_or(0))
         })
     }
 
-    /// Writes for `span`, with a call of `purge` after each period.
-    fn measure(&mut self, span: Duration, purge: impl Fn()) -> Measured {
-        let start = Instant::now();
-        let cpu_before = processor();
-        let mut nanos = Vec::new();
-        while start.elapsed() < span {
-            nanos.extend(self.period());
-            purge();
+    fn warm_period(&mut self, purge: &SyncSender<()>) {
+        for _ in 0..PERIOD {
+            let groups = self.draw_groups();
+            self.write(groups, ENTRIES, STATE_KEY);
         }
-        let entries = (nanos.len() * GROUPS_PER_BATCH) as f64 * ENTRIES as f64;
-        let rate = entries / start.elapsed().as_secs_f64() / 1000.0;
-        let cpu_micros_per_entry = (processor() - cpu_before).as_secs_f64() * 1e6 / entries;
-        nanos.sort_unstable();
-        Measured { rate, cpu_micros_per_entry, tail: Duration::from_nanos(percentile(&nanos, 0.999)) }
+        self.compact();
+        purge.send(()).expect("the purge thread runs");
+    }
+
+    fn timed_period(&mut self, purge: &SyncSender<()>) -> Period {
+        let cpu_before = processor();
+        let start = Instant::now();
+        let mut nanos = Vec::with_capacity(PERIOD);
+        for _ in 0..PERIOD {
+            let groups = self.draw_groups();
+            nanos.push(time_commit(|| self.write(groups, ENTRIES, STATE_KEY)));
+        }
+        let writing = start.elapsed();
+        self.compact();
+        let compacted = Instant::now();
+        purge.send(()).expect("the purge thread runs");
+        Period { nanos, elapsed: writing + compacted.elapsed(), cpu_time: processor() - cpu_before }
     }
 }
 
