@@ -18,7 +18,8 @@ use std::time::Duration;
 use clap::Parser;
 use measure::Row;
 use workloads::{
-    Plan, append, compression, groups, one_writer, open, regions, small, steady_state, tail, tasks, unsynced,
+    Plan, append, compression, groups, growing, one_writer, open, regions, small, steady_state, tail, tasks,
+    unsynced,
 };
 
 #[global_allocator]
@@ -28,16 +29,16 @@ static HEAP: heap::Counting = heap::Counting;
 /// sequential and random entry reads, f = opening, g = append tail latency, h = write and space
 /// amplification, i = groups in steady state, j = async tasks, k = compressing a batch, l = writes
 /// without sync, m = a new log and a small service, n = a store shaped like TiKV's, o = one
-/// blocking writer in steady state.
+/// blocking writer in steady state, p = one blocking writer on a growing log.
 #[derive(Parser)]
 struct Args {
     /// The workloads to run, by their letters
-    #[arg(long, default_value = "abcdefghijklmno")]
+    #[arg(long, default_value = "abcdefghijklmnop")]
     only: String,
     /// Number of rounds
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Milliseconds per subject, setting and round
+    /// Milliseconds per subject, setting and round; workload n writes a fixed amount instead
     #[arg(long, default_value_t = 1000)]
     millis: u64,
     /// Fewer settings and smaller logs
@@ -46,13 +47,14 @@ struct Args {
     /// Blocking writers in workload a
     #[arg(long, value_delimiter = ',', default_values_t = [1, 8, 64, 256])]
     writers: Vec<usize>,
-    /// Record sizes in workloads a and o, in bytes
+    /// Record sizes in workloads a, o and p, in bytes
     #[arg(long, value_delimiter = ',', default_values_t = [64, 256, 4 << 10, 64 << 10])]
     sizes: Vec<usize>,
     /// In workload i, write at most this many entries per second, so that all logs have one load
     #[arg(long)]
     pace: Option<NonZeroU64>,
-    /// In workloads a, c, g, i, n and o, only the subjects whose names end with one of these words
+    /// In workloads a, c, g, i, n, o and p, only the subjects whose names end with one of these
+    /// words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
     /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat
@@ -87,6 +89,7 @@ const WORKLOADS: &[Workload] = &[
     ('m', small::small),
     ('n', regions::regions),
     ('o', one_writer::steady),
+    ('p', growing::growing),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -3,6 +3,7 @@
 pub mod append;
 pub mod compression;
 pub mod groups;
+pub mod growing;
 pub mod one_writer;
 pub mod open;
 pub mod regions;

@@ -3,7 +3,7 @@
 //!
 //! The logs differ by a few per cent here, and a disk's speed can drift by more within a second.
 //! All logs therefore stay open, and take many short turns in each round. That is fair only because
-//! no log has much background work in this state. Workload a measures a log that still grows.
+//! no log has much background work in this state. Workload p measures a log that still grows.
 
 use std::time::{Duration, Instant};
 
