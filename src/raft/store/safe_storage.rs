@@ -64,6 +64,9 @@ pub struct SafeStorage {
     waker: Option<Arc<Waker>>,
     /// Empty unless a driver fills it.
     written: WrittenEntries,
+    /// Lives as long as the `ReadyLoop` that keeps `written` current. The application may drop
+    /// that, and write its Readys by hand.
+    ready_loop: Weak<()>,
 }
 
 /// The log holds a waker weakly. The waker may own the log, which would otherwise never close.
@@ -114,7 +117,13 @@ impl SafeStorage {
     /// Wraps a group for a new `RawNode`.
     #[must_use]
     pub fn new(group: GroupStorage) -> SafeStorage {
-        SafeStorage { group, error: Arc::default(), waker: None, written: WrittenEntries::default() }
+        SafeStorage {
+            group,
+            error: Arc::default(),
+            waker: None,
+            written: WrittenEntries::default(),
+            ready_loop: Weak::new(),
+        }
     }
 
     /// The group.
@@ -166,6 +175,13 @@ impl SafeStorage {
 
     pub(in crate::raft) fn written(&self) -> &WrittenEntries {
         &self.written
+    }
+
+    /// Answers raft from the written entries until the result is dropped.
+    pub(in crate::raft) fn answer_from_memory(&mut self) -> Arc<()> {
+        let guard = Arc::new(());
+        self.ready_loop = Arc::downgrade(&guard);
+        guard
     }
 
     /// The caller must pass it every write of entries.
@@ -238,11 +254,15 @@ impl SafeStorage {
         term_in(&*self.read()?, index)
     }
 
-    /// Whether the log still has this entry. The application may compact it, or remove the group,
-    /// without the driver's knowledge.
+    /// Whether `written` may answer for this entry. The application may compact it, or remove the
+    /// group, without the driver's knowledge.
     #[inline]
-    fn has_entry(&self, index: u64) -> bool {
-        self.group.bounds().is_some_and(|bounds| (bounds.first_index..bounds.end_index).contains(&index))
+    fn is_current(&self, index: u64) -> bool {
+        self.ready_loop.strong_count() > 0
+            && self
+                .group
+                .bounds()
+                .is_some_and(|bounds| (bounds.first_index..bounds.end_index).contains(&index))
     }
 }
 
@@ -263,7 +283,7 @@ impl Storage for SafeStorage {
         if context.can_async() {
             return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
         }
-        if self.has_entry(low)
+        if self.is_current(low)
             && let Some(entries) = self.written.take(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
         {
             return Ok(entries);
@@ -278,7 +298,7 @@ impl Storage for SafeStorage {
     #[inline]
     fn term(&self, idx: u64) -> ::raft::Result<u64> {
         match self.written.term(idx) {
-            Some(term) if self.has_entry(idx) => Ok(term),
+            Some(term) if self.is_current(idx) => Ok(term),
             _ => self.term_under_lock(idx),
         }
     }

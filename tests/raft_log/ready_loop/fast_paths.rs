@@ -8,7 +8,7 @@ use raft::{Config, GetEntriesContext, Storage, StorageError};
 use seawall::io::sim::{FaultPlan, SimDisk};
 use seawall::raft::{Error, GroupStorage, SafeStorage, Work};
 use seawall_test_support::gated_disk::HangingDisk;
-use seawall_test_support::raft::{conf, entry, snapshot};
+use seawall_test_support::raft::{conf, entry, hard, snapshot};
 
 use super::member::{Member, append_after, from_leader, settle, voter_and_learner};
 use super::{GROUP, options};
@@ -79,6 +79,23 @@ fn indexes_terms_and_entries_follow_a_new_leader_a_compaction_and_a_snapshot() {
     append.log_term = 4;
     assert_eq!(applied_after(&mut member, append), [entry(7, 4)]);
     assert_indexes_and_terms(member.raw.store(), 7, 7);
+}
+
+#[test]
+fn a_raw_node_that_outlives_its_loop_reads_the_log() {
+    let mut member = follower();
+    applied_after(&mut member, append_after(0, &[entry(1, 1)], 0));
+    let log = member.raw.store().group().log();
+    drop(member.ready_loop);
+    let mut batch = log.batch();
+    batch.set_hard_state(GROUP, &hard(2, 0, 0)).unwrap();
+    batch.append(GROUP, &[entry(1, 2)]).unwrap();
+    log.commit(batch).unwrap();
+    assert_eq!(member.raw.store().term(1), Ok(2));
+    assert_eq!(
+        member.raw.store().entries(1, 2, None, GetEntriesContext::empty(false)),
+        Ok(vec![entry(1, 2)])
+    );
 }
 
 #[test]

@@ -37,6 +37,7 @@ mod writer;
 
 use std::fmt;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use ::raft::eraftpb::{Entry, EntryType, MessageType, Snapshot, SnapshotMetadata};
@@ -89,6 +90,7 @@ pub struct ReadyLoop {
     unsaved: Vec<Compaction>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
+    _answers_from_memory: Arc<()>,
     /// The exclusive right to drive the group. Declared last so that it is released last.
     _drive: Drive,
 }
@@ -185,6 +187,7 @@ impl ReadyLoop {
             snapshot_request: SnapshotRequest::default(),
             unsaved: Vec::new(),
             deferred: None,
+            _answers_from_memory: raw.mut_store().answer_from_memory(),
             _drive: drive,
         };
         Ok((raw, ready_loop))
