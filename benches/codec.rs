@@ -32,6 +32,9 @@ fn record(c: &mut Criterion) {
         });
     });
     group.bench_function("seal", |b| {
+        // A filter may have skipped `encode`.
+        out.clear();
+        encode_unmasked(&mut out, Some(label), None, &[&payload], RECORD as u32);
         b.iter(|| black_box(remask(&mut out, lsn, |l| identity.mask(l))));
     });
     out.clear();
