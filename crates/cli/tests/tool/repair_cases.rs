@@ -104,6 +104,7 @@ fn the_newest_segment_is_repaired_from_a_peer() {
         [&ours, &peer].iter().for_each(|log| append(log, 8, index, 100));
     }
     ours.close().unwrap();
+    drop(ours);
     flip_in(site.segments().last().unwrap(), b"entry 42.");
     site.says(0, "repair ours --from peer --yes", &["entry 42 (term 3): replaced"]);
     assert_eq!(site.open().group(8).unwrap().recovered(), peer.group(8).unwrap().recovered());
@@ -131,6 +132,7 @@ fn padding_and_the_head_of_a_footer_are_repaired_without_a_source() {
     let log = LogView::open(site.path("ours")).unwrap();
     let oldest = &log.segments()[0];
     let footer = 8192 + usize::try_from(oldest.end_lsn().distance_from(oldest.first_lsn()).unwrap()).unwrap();
+    drop(log);
     for (at, step) in [(footer - 1, "zero the padding"), (footer + 2, "footer to be rewritten")] {
         edit(&site.segments()[0], |bytes| bytes[at] ^= 1);
         site.says(1, "verify ours", &["seawall repair ours"]);
@@ -147,6 +149,7 @@ fn a_superblock_is_rebuilt_beside_a_standby() {
     log.create_group(7, ConfState::from((vec![3], vec![]))).unwrap();
     append(&log, 7, 1, 100);
     log.close().unwrap();
+    drop(log);
     std::fs::remove_file(site.path("ours/superblock")).unwrap();
     site.says(1, "repair ours --rebuild-superblock --standby standby", &["write a new superblock"]);
     site.run(0, "repair ours --standby standby --owner 3 --yes");
@@ -172,6 +175,7 @@ fn the_applications_own_records_move_only_with_consent() {
     let log = site.open();
     log.wal().append(b"the application's own").unwrap();
     log.close().unwrap();
+    drop(log);
     damage_an_entry(&site.path("ours"), 0);
     site.says(1, "repair ours --from peer --yes", &["entry 2 (term 2): replaced", "get new LSNs"]);
     let plan = site.run(0, "repair ours --yes --accept-loss");
@@ -241,6 +245,7 @@ fn a_torn_tail_is_truncated_so_that_the_log_verifies() {
     let site = Site::new();
     let log = LogView::open(site.path("ours")).unwrap();
     let end = usize::try_from(log.segments().last().unwrap().used_bytes()).unwrap();
+    drop(log);
     edit(site.segments().last().unwrap(), |bytes| bytes[end..end + 20].fill(0x77));
     site.run(3, "verify ours");
     site.says(0, "repair ours --yes", &["truncate the torn tail"]);
@@ -270,6 +275,7 @@ fn a_log_that_has_lost_its_end_keeps_all_that_its_backup_has() {
         wal.backup(site.path("backup")).unwrap();
         (100..102).for_each(|number| _ = wal.append([number; 100]).unwrap());
         wal.close().unwrap();
+        drop(wal);
         site.segments().iter().skip(kept_files).for_each(|file| std::fs::remove_file(file).unwrap());
         site.says(1, "repair ours --from backup --yes", &["--accept-loss"]);
         site.run(0, "repair ours --from backup --yes --accept-loss");

@@ -246,8 +246,9 @@ fn a_superblock_that_begins_after_released_segments_marks_no_group() {
     drop(log);
     let view = LogView::open(dir.path()).unwrap();
     assert!(view.segments()[0].first_lsn().get() > 0);
-    std::fs::remove_file(dir.path().join("superblock")).unwrap();
     let oldest = view.oldest().get().to_string();
+    drop(view);
+    std::fs::remove_file(dir.path().join("superblock")).unwrap();
     run(0, "repair", &dir, &["--rebuild-superblock", "--owner", "1", "--oldest", &oldest, "--yes"]);
     assert_eq!(refused(&dir), [0; 0]);
 }

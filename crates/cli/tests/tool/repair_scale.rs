@@ -53,6 +53,7 @@ fn a_plan_for_many_groups_is_short_and_ends_with_the_certain_loss() {
     (1..=300).for_each(|group| drop(log.create_group(group, None).unwrap()));
     (0..20).for_each(|index| append(&log, 150, &format!("entry {index}.").repeat(800)));
     log.close().unwrap();
+    drop(log);
     let files = segments(dir.path());
     std::fs::remove_file(&files[files.len() - 3]).unwrap();
     let said = text(&seawall(&["repair", dir.path().to_str().unwrap()]));
