@@ -210,6 +210,7 @@ fn recover_beside_a_corrupt_entry(index: u64) {
         log.commit(batch).unwrap();
     }
     log.close().unwrap();
+    drop(log);
     let needle = format!("entry {index} of group 2.").into_bytes();
     for segment in crate::tool_support::segments(dir.path()) {
         crate::tool_support::edit(&segment, |bytes| {

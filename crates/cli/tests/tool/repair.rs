@@ -222,6 +222,7 @@ fn a_group_left_incomplete_by_a_truncation_is_named() {
     }
     let first = log.wal().first_lsn();
     log.close().unwrap();
+    drop(log);
     let head = LogView::open(dir.path())
         .unwrap()
         .segments()
@@ -387,6 +388,7 @@ fn a_group_without_its_snapshot_can_be_dropped() {
     let log = RaftOptions::new().node_id(3).wal(options()).open(dir.path()).unwrap();
     assert!(log.group(8).unwrap().snapshot_data().is_err());
     log.close().unwrap();
+    drop(log);
     let output = seawall(&["repair", &at, "--drop-groups", "--yes"]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     for word in
