@@ -98,6 +98,24 @@ fn a_member_that_may_have_lost_a_vote_starts_only_alone_or_after_a_forced_recove
     }
 }
 
+/// These files are empty, so their names are their whole format. A later release must find them.
+#[test]
+fn the_names_of_the_files_that_record_a_loss_never_change() {
+    let dir = member_that_lost_its_vote();
+    let exists = |name: &str| dir.path().join(name).is_file();
+    run(0, "repair", &dir, &["--cut", "--yes"]);
+    let end = LogView::open(dir.path()).unwrap().end_lsn().get();
+    assert!(exists("lost-data"));
+    assert!(exists("repair-1/has-groups"));
+    assert!(exists(&format!("repair-1/end-{end}")));
+
+    session(1, &dir, |log| append(log, ALONE, 11, "later"));
+    assert!(!exists("lost-data"));
+    run(0, "repair", &dir, &["--undo", "--yes", "--accept-loss"]);
+    assert!(exists("lost-data"));
+    assert!(exists("repair-1/written-since"));
+}
+
 #[test]
 fn a_forced_recovery_may_directly_follow_a_cut() {
     let dir = member_that_lost_its_vote();
