@@ -246,9 +246,9 @@ peers() {
 long+=(fuzz-targets)
 fuzz-targets() {
     local check=(cargo check --manifest-path fuzz/Cargo.toml --locked --target-dir "$target/fuzz")
+    "${check[@]}" --no-default-features
+    "${check[@]}" --no-default-features --features raft
     "${check[@]}"
-    "${check[@]}" --features raft
-    "${check[@]}" --all-features
 }
 
 # All code compiles with the oldest Rust that Cargo.toml promises.

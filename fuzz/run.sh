@@ -39,7 +39,8 @@ for target in "$@"; do
         *) max_len=2048 sanitizer=none ;;
     esac
     echo "$target: built, then fuzzed for $minutes minutes; the output is in $log"
-    cargo $toolchain fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" "$features" "$target" -- \
+    cargo $toolchain fuzz run -O -s $sanitizer --target-dir "target/$sanitizer" \
+        --no-default-features "$features" "$target" -- \
         -max_total_time=$((minutes * 60)) -max_len=$max_len -timeout=20 -rss_limit_mb=2048 \
         -malloc_limit_mb=$malloc_limit_mb -print_final_stats=1 >"$log" 2>&1
     status=$?
