@@ -100,9 +100,12 @@ impl SegmentManager {
     /// that segment.
     pub(super) fn unshare_superblock(&self) -> Result<()> {
         let mut superblock = self.superblock.lock();
-        match superblock.write_again() {
-            Err(e) if e.is_full() && self.reserve.free_for_superblock()? => superblock.write_again(),
-            done => done,
+        loop {
+            match superblock.write_again() {
+                // One cut is too little if the volume is over its quota.
+                Err(e) if e.is_full() && self.reserve.free_for_superblock()? => {}
+                done => return done,
+            }
         }
     }
 }
