@@ -43,8 +43,8 @@ use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::BlockTimes;
 use crate::{
-    Lsn, Placement, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange, SubmitOptions, Ticket,
-    Wal,
+    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
+    SubmitOptions, Ticket, Wal,
 };
 
 /// The maximum batch size, unless a single record is larger. It bounds how long a commit waits for
@@ -301,11 +301,27 @@ impl<'a> Relocation<'a> {
         index: u64,
     ) -> Result<Content> {
         match self.stored_form {
-            StoredForm::Copy => Ok(Content::of(segment, record)),
+            StoredForm::Copy if self.planned.is_none() => Ok(Content::of(segment, record)),
+            // The reserve was planned for the stored sizes.
+            StoredForm::Copy => Ok(match Content::of(segment, record.clone()) {
+                Content::Decoded(decoded) if self.loses_compression(&decoded) => Content::Stored(record),
+                content => content,
+            }),
             StoredForm::Refuse => {
                 Content::decoded(segment, record).map_err(|source| not_reencrypted(group, index, source))
             }
         }
+    }
+
+    /// Whether the record is compressed, and the present codec would make it larger.
+    fn loses_compression(&self, record: &Record) -> bool {
+        let stored = u64::from(record.stored_len());
+        if record.payload().len() as u64 <= stored {
+            return false;
+        }
+        let mut trial = self.store.wal.batch();
+        trial.push(record.payload());
+        trial.size_in_log() > Batch::record_size(stored, true)
     }
 
     /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.
