@@ -29,13 +29,14 @@ pub(in crate::groups) enum Decision<'a> {
 }
 
 /// The totals that decide how much of the reserve a full disk must keep.
-fn contents_of(groups: &GroupTable, live: u64) -> Contents {
+fn contents_of(groups: &GroupTable, log_len: u64) -> Contents {
     Contents {
         groups: groups.count(),
         state_bytes: groups.state_bytes(),
         key_bytes: mutant!(groups.key_bytes(), KeyHeadroom => 0),
         raft_groups: if groups.has_raft_groups() { groups.with_entries() } else { 0 },
-        live,
+        live: log_len,
+        log_len,
     }
 }
 
@@ -45,13 +46,10 @@ fn densest_packing(groups: &GroupTable, max_batch: u64) -> Packing {
 
 /// The bytes by which the reserve should exceed its basic size.
 pub(in crate::groups) fn headroom(groups: &GroupTable, demand: ReserveDemand) -> u64 {
-    let mut contents = contents_of(groups, groups.live_when_full());
+    let mut contents = contents_of(groups, demand.log_len.unwrap_or(groups.live_when_full()));
     // By the end of the next segment, every group may have entries, and all of them may be live.
-    if let Some(log_len) = demand.log_len
-        && groups.has_raft_groups()
-    {
+    if demand.log_len.is_some() && groups.has_raft_groups() {
         contents.raft_groups = contents.groups;
-        contents.live = log_len;
     }
     contents.headroom(demand.base, demand.segment, densest_packing(groups, demand.max_batch))
 }
@@ -191,11 +189,12 @@ impl<'a> Admission<'a> {
     }
 
     pub(in crate::groups) fn contents(self) -> Contents {
-        let mut live = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
+        let log_len = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
+        let mut contents = contents_of(self.groups, log_len);
         if self.groups.has_raft_groups() && self.wal.is_disk_full() {
-            live = live.min(self.with_bound(LiveBound::total));
+            contents.live = log_len.min(self.with_bound(LiveBound::total));
         }
-        contents_of(self.groups, live)
+        contents
     }
 
     /// The totals by which a write of this purpose is judged. For a final write they have no Raft
@@ -278,7 +277,7 @@ impl<'a> Admission<'a> {
         if !is_small {
             return Err(full);
         }
-        self.ledger.set_refused(file_bytes);
+        self.ledger.set_refused(file_bytes + self.state().share_beyond_drops(self.contents(), purpose));
         Err(self.explain(full))
     }
 

@@ -14,7 +14,8 @@ use crate::groups::table::GroupTable;
 pub(in crate::groups) struct ReserveLedger {
     /// The bytes that were promised to writes which may not have reached the log yet.
     claimed: AtomicU64,
-    /// The size of the last write that was refused, or 0 if one was admitted since.
+    /// The bytes that the last refused write needs beyond the share of a drop, or 0 if a write was
+    /// admitted since.
     refused: AtomicU64,
     /// Whether a purge is relocating into the reserve, whose level is then lower than it will be.
     is_relocating: AtomicBool,

@@ -65,6 +65,8 @@ pub(in crate::groups) struct Contents {
     pub(in crate::groups) raft_groups: u64,
     /// An upper bound on the size of all live records.
     pub(in crate::groups) live: u64,
+    /// The size of all records, live or dead.
+    pub(in crate::groups) log_len: u64,
 }
 
 impl Contents {
@@ -86,7 +88,14 @@ impl Contents {
         let in_segment = self.live.min(segment.saturating_sub(DATA_START + BLOCK_HEADER as u64));
         let growth = packing.growth(self.live, in_segment);
         let relocation = packing.level(in_segment) + growth;
-        Share { checkpoints: last_checkpoints(self.raft_groups), relocation, growth }
+        Share { checkpoints: self.worst_checkpoints(self.raft_groups), relocation, growth }
+    }
+
+    /// The space for the final writes of so many Raft groups, with large snapshots and a restart
+    /// before each commit. A short log pays for a part only, or no small volume could hold one.
+    fn worst_checkpoints(&self, groups: u64) -> u64 {
+        let extra = groups * SMALL_SNAPSHOT as u64 + interruptions(5 * groups) - interruptions(groups);
+        plain_checkpoints(groups) + extra.min(self.log_len / 4)
     }
 
     /// The bytes by which the reserve should exceed `base`, the size that it has without groups.
@@ -102,15 +111,18 @@ impl Contents {
     }
 }
 
-/// The space for the final writes of so many Raft groups.
-fn last_checkpoints(groups: u64) -> u64 {
+/// The space for the final writes of so many Raft groups, with snapshots of one page.
+fn plain_checkpoints(groups: u64) -> u64 {
     /// A file, the commits of a snapshot and of a compaction at each of a group's two ends, and
     /// that of the commit index between them. The second file replaces the first.
     const CHECKPOINTS: u64 = 6 * PAGE;
-    /// A restart between two of these commits also ends their piece.
-    const INTERRUPTION: u64 = RESTART + DATA_START + PAGE;
-    const MAX_INTERRUPTIONS: u64 = 16;
-    groups * CHECKPOINTS + (5 * groups).min(MAX_INTERRUPTIONS) * INTERRUPTION
+    groups * CHECKPOINTS + interruptions(groups)
+}
+
+/// The space that so many restarts between final writes take. Each also ends a piece.
+fn interruptions(restarts: u64) -> u64 {
+    const MAX_RESTARTS: u64 = 16;
+    restarts.min(MAX_RESTARTS) * (RESTART + DATA_START + PAGE)
 }
 
 /// The two ways to provide for the final writes of Raft groups, in bytes above the floor.
@@ -238,8 +250,8 @@ impl Reserve {
     /// The bytes above the floor that a write of this purpose must leave.
     fn share(&self, contents: Contents, purpose: Purpose) -> u64 {
         let share = contents.share(self.segment, self.packing);
-        // A final snapshot that is larger than a page gets its group's part and this margin.
-        let of_others = share.whole().saturating_sub(last_checkpoints(1));
+        // A final snapshot for which the share has not paid gets its group's part and this margin.
+        let of_others = share.whole().saturating_sub(contents.worst_checkpoints(1));
         let margin =
             self.target.saturating_sub(contents.floor(self.segment) + of_others).min(self.segment) / 4;
         let is_paid = share.pays_for_each_group();
@@ -250,12 +262,19 @@ impl Reserve {
             Purpose::FinalSnapshot { bytes, replaced } if replaced < bytes => {
                 self.share(contents, Purpose::Drops)
             }
-            Purpose::FinalSnapshot { .. } if is_paid => of_others,
+            Purpose::FinalSnapshot { .. } if is_paid => {
+                plain_checkpoints(contents.raft_groups.saturating_sub(1))
+            }
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
             Purpose::Final if is_paid => 0,
             Purpose::Final => share.relocation,
             Purpose::Shrinks => 0,
         }
+    }
+
+    /// The bytes that a write of this purpose must leave beyond those that a drop must.
+    pub(in crate::groups) fn share_beyond_drops(&self, contents: Contents, purpose: Purpose) -> u64 {
+        self.share(contents, purpose).saturating_sub(self.share(contents, Purpose::Drops))
     }
 
     /// Whether a final commit can leave its share, now or after a purge. If not, refusing final
@@ -420,8 +439,14 @@ mod tests {
 
     #[test]
     fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
-        let contents =
-            Contents { groups: 50, state_bytes: 10_000, key_bytes: 0, raft_groups: 50, live: 8 << 20 };
+        let contents = Contents {
+            groups: 50,
+            state_bytes: 10_000,
+            key_bytes: 0,
+            raft_groups: 50,
+            live: 8 << 20,
+            log_len: 8 << 20,
+        };
         let segment = 1 << 20;
         let packing = Packing::dense(segment);
         let target = segment + contents.headroom(segment, segment, packing);

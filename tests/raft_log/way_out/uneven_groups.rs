@@ -173,6 +173,48 @@ fn more_groups_than_the_reserve_pays_for_follow_each_other() {
     assert_way_out(&log, 0, 3800);
 }
 
+/// The reserve cannot relocate a segment until nearly all groups have dropped their part of it.
+#[test]
+fn few_groups_in_large_segments_save_large_snapshots() {
+    let disk = SimDisk::new();
+    let wal = Options::new().segment_size(16 << 20).max_staged_size(256 << 10).threads(false).mmap(false);
+    let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let mut batch = log.batch();
+    (0..40).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
+    log.commit(batch).unwrap();
+    while log.wal().segments().last().unwrap().file_bytes < 16 << 20 {
+        append(&log, 0..40, 1, 6000, 0).unwrap();
+    }
+    assert_way_out(&log, 0, 100);
+    take_free_space(&disk);
+    while append(&log, 0..40, 1, 6000, 0).is_ok() {}
+    take_free_space(&disk);
+    assert_way_out(&log, 0, 64 << 10);
+}
+
+/// The log cannot know that these checkpoints are the last ones.
+#[test]
+fn checkpoints_that_keep_a_third_of_the_entries_follow_each_other() {
+    let disk = SimDisk::new();
+    let log = create(&disk, 8 << 20, 100);
+    (0..100).step_by(10).cycle().find(|first| append(&log, *first..first + 10, 1, 8000, u64::MAX).is_err());
+    take_free_space(&disk);
+    assert_way_out(&log, 3, 100);
+}
+
+#[cfg(feature = "lz4")]
+#[test]
+fn entries_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(2 << 20));
+    let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
+    let (log, _) = dense_log(&disk, options().wal(wal.clone().codec(Arc::new(seawall::Lz4))), 100, 2000);
+    log.close().unwrap();
+    drop(log);
+    let log = options().wal(wal.decode_with(Arc::new(seawall::Lz4))).open_on(Arc::new(disk)).unwrap();
+    assert_way_out(&log, 0, 100);
+}
+
 #[test]
 fn a_neighbour_takes_the_rest_of_three_loans() {
     neighbour_takes_loans(3);
