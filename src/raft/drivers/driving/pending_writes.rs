@@ -141,9 +141,17 @@ impl SharedTicket {
 
     /// The outcome, if known. Does not block.
     fn outcome(self: &Arc<Self>) -> Option<Result<()>> {
-        // The lock is held only by a thread that polls or waits, and that notifies once it has the
-        // outcome. So returning `None` when the lock is taken loses no wakeup.
-        let mut state = self.state.try_lock()?;
+        self.outcome_for(None)
+    }
+
+    /// The outcome for a driver that otherwise waits for `waker`.
+    fn outcome_for(self: &Arc<Self>, waker: Option<&Waker>) -> Option<Result<()>> {
+        let Some(mut state) = self.state.try_lock() else {
+            // The thread that holds the lock notifies once it has the outcome, but the log's wakeup
+            // may have used up this driver's registration.
+            self.register(waker?);
+            return None;
+        };
         let done = match &mut *state {
             TicketState::Done(outcome) => return Some(outcome.clone()),
             TicketState::Waiting(ticket) if ticket.is_durable() => Ok(()),
@@ -433,7 +441,7 @@ impl<T> Persists<T> {
         if ticket.is_durable.load(Ordering::Acquire) {
             return Ok(true);
         }
-        match ticket.outcome() {
+        match ticket.outcome_for(self.waker.as_ref()) {
             None => Ok(false),
             Some(outcome) => outcome.map(|()| true),
         }
@@ -494,6 +502,34 @@ fn may_send_before_durable(message: &Message) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Default)]
+    struct Flag(AtomicBool);
+
+    impl Wake for Flag {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+
+    #[test]
+    fn a_group_is_woken_again_if_another_thread_was_taking_the_outcome() {
+        let dir = tempfile::tempdir().unwrap();
+        let wal = crate::Options::new().open(dir.path()).unwrap();
+        let ticket = SharedTicket::new(wal.submit(crate::Batch::new()).unwrap());
+        let other_thread = ticket.state.lock();
+        let woken = Arc::new(Flag::default());
+        let mut writes = Persists::<()>::new();
+        writes.set_waker(&Waker::from(Arc::clone(&woken)));
+        writes.push(InFlight::of(0, Some(&ticket)));
+
+        ticket.wake_by_ref();
+        assert!(woken.0.swap(false, Ordering::SeqCst));
+        assert!(writes.pop_durable().unwrap().is_none());
+        drop(other_thread);
+        ticket.wait().unwrap();
+        assert!(woken.0.load(Ordering::SeqCst));
+    }
 
     #[test]
     fn only_the_last_heartbeat_responses_per_peer_are_kept() {
