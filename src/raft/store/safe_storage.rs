@@ -192,7 +192,7 @@ impl SafeStorage {
     /// Whether [`SafeStorage::take_fetched`] may return anything.
     #[inline]
     pub(in crate::raft) fn may_have_fetched(&self) -> bool {
-        self.waker.is_some() && self.group.shared().fetcher().is_some_and(Fetcher::has_answers)
+        self.group.fetches() && self.group.shared().fetcher().is_some_and(Fetcher::has_answers)
     }
 
     /// Records the error, and returns `answer` to raft instead.

@@ -136,6 +136,11 @@ impl GroupStorage {
         GroupStorage { fetches: true, ..self.clone() }
     }
 
+    #[inline]
+    pub(super) fn fetches(&self) -> bool {
+        self.fetches
+    }
+
     /// A handle for the `RawNode` of a `ReadyLoop`. That loop stores a ConfState before the state
     /// machine can apply its entry, and replaces a corrupt snapshot by a checkpoint.
     pub(in crate::raft) fn for_ready_loop(&self) -> GroupStorage {

@@ -105,7 +105,9 @@ impl Unapplied {
         }
         let is_next = self.entries.back().is_none_or(|last| last.index + 1 == first);
         let bytes = self.bytes + entries.iter().map(memory).sum::<usize>();
-        if !is_next || bytes > MAX_BYTES {
+        // The log does not store that field, and a replay must hand out the same entries.
+        let differs = entries.iter().any(|entry| entry.sync_log);
+        if !is_next || differs || bytes > MAX_BYTES {
             return;
         }
         self.bytes = bytes;

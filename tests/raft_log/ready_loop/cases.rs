@@ -135,12 +135,11 @@ fn a_leader_replicates_before_its_own_sync_and_is_woken_by_it() {
     }
 }
 
-#[test]
-fn with_a_waker_old_entries_are_read_in_the_background() {
+/// A leader with 20 commands, most of them in sealed segments, which the hold keeps there.
+fn voter_with_old_entries() -> (Member, impl Sized) {
     let mut voter = Member::new(1, &voter_and_learner());
-    let mut learner = Member::new(2, &voter_and_learner());
     let log = voter.storage().log();
-    let _unmoved = log.wal().hold(log.wal().first_lsn()).unwrap();
+    let hold = log.wal().hold(log.wal().first_lsn()).unwrap();
     voter.lead();
     (0..20).for_each(|_| voter.commit(&[1; 16 << 10]));
     let begun = Instant::now();
@@ -148,6 +147,34 @@ fn with_a_waker_old_entries_are_read_in_the_background() {
         assert!(begun.elapsed() < Duration::from_secs(60));
         std::thread::sleep(Duration::from_millis(1));
     }
+    (voter, hold)
+}
+
+#[test]
+fn a_loop_without_a_waker_takes_the_background_reads_of_an_inherited_handle() {
+    let (mut first, _hold) = voter_with_old_entries();
+    first.ready_loop.set_waker(&mut first.raw, Waker::noop());
+    let storage = first.storage();
+    drop(first);
+    let mut voter = Member::start(&Config::new(1), storage);
+    let mut learner = Member::new(2, &voter_and_learner());
+    voter.run();
+    voter.lead();
+    // Without ticks, raft repeats no read by itself.
+    let begun = Instant::now();
+    while learner.state.len() < 20 {
+        assert!(begun.elapsed() < Duration::from_secs(60));
+        voter.send_to(&mut learner);
+        learner.run();
+        learner.send_to(&mut voter);
+        voter.run();
+    }
+}
+
+#[test]
+fn with_a_waker_old_entries_are_read_in_the_background() {
+    let (mut voter, _hold) = voter_with_old_entries();
+    let mut learner = Member::new(2, &voter_and_learner());
     let wakes = Arc::new(Wakes::default());
     voter.ready_loop.set_waker(&mut voter.raw, &Waker::from(Arc::clone(&wakes)));
     // The leader neither ticks nor writes from here on, so only a fetch can wake it.

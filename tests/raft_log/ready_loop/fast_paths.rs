@@ -82,6 +82,15 @@ fn indexes_terms_and_entries_follow_a_new_leader_a_compaction_and_a_snapshot() {
 }
 
 #[test]
+fn an_entry_is_applied_as_the_log_stores_it() {
+    let mut flagged = entry(1, 1);
+    flagged.sync_log = true;
+    let mut member = follower();
+    applied_after(&mut member, append_after(0, &[flagged], 0));
+    assert_eq!(applied_after(&mut member, heartbeat(1, 1)), [entry(1, 1)]);
+}
+
+#[test]
 fn a_raw_node_that_outlives_its_loop_reads_the_log() {
     let mut member = follower();
     applied_after(&mut member, append_after(0, &[entry(1, 1)], 0));
