@@ -14,14 +14,14 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Instant;
 
 use ::raft::Ready;
 use ::raft::eraftpb::{Entry, Message, MessageType};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::raft::store::raft_shared::RaftShared;
 use crate::util::mutant::mutant;
@@ -43,28 +43,14 @@ pub(in crate::raft) fn size_in_log(entry: &Entry) -> u64 {
 /// A ticket shared by all groups whose Readys went into one batch.
 #[derive(Debug)]
 pub(in crate::raft) struct SharedTicket {
-    state: Mutex<TicketState>,
+    /// Locked by the thread that polls or waits. `None` once there is an outcome.
+    ticket: Mutex<Option<Ticket>>,
+    outcome: OnceLock<Result<()>>,
     /// The wakers to wake when the ticket resolves.
     wakers: Mutex<Vec<Waker>>,
     /// Whether the log will wake this ticket. Until it does, another poll would only compete with
     /// the log's thread for the commit lock.
     is_polled: AtomicBool,
-    /// Whether `state` is a success. Each group of the batch asks, and need not take the lock.
-    is_durable: AtomicBool,
-}
-
-enum TicketState {
-    Waiting(Ticket),
-    Done(Result<()>),
-}
-
-impl std::fmt::Debug for TicketState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            TicketState::Waiting(_) => f.write_str("Waiting"),
-            TicketState::Done(outcome) => f.debug_tuple("Done").field(outcome).finish(),
-        }
-    }
 }
 
 impl Wake for SharedTicket {
@@ -77,10 +63,10 @@ impl Wake for SharedTicket {
 impl SharedTicket {
     pub(in crate::raft) fn new(ticket: Ticket) -> Arc<Self> {
         Arc::new(SharedTicket {
-            state: Mutex::new(TicketState::Waiting(ticket)),
+            ticket: Mutex::new(Some(ticket)),
+            outcome: OnceLock::new(),
             wakers: Mutex::default(),
             is_polled: AtomicBool::new(false),
-            is_durable: AtomicBool::new(false),
         })
     }
 
@@ -146,17 +132,20 @@ impl SharedTicket {
 
     /// The outcome for a driver that otherwise waits for `waker`.
     fn outcome_for(self: &Arc<Self>, waker: Option<&Waker>) -> Option<Result<()>> {
-        let Some(mut state) = self.state.try_lock() else {
+        if let Some(outcome) = self.outcome.get() {
+            return Some(outcome.clone());
+        }
+        let Some(mut ticket) = self.ticket.try_lock() else {
             // The thread that holds the lock notifies once it has the outcome, but the log's wakeup
             // may have used up this driver's registration.
             self.register(waker?);
             return None;
         };
-        let done = match &mut *state {
-            TicketState::Done(outcome) => return Some(outcome.clone()),
-            TicketState::Waiting(ticket) if ticket.is_durable() => Ok(()),
-            TicketState::Waiting(_) if self.is_polled.swap(true, Ordering::SeqCst) => return None,
-            TicketState::Waiting(ticket) => {
+        let outcome = match &mut *ticket {
+            None => return self.outcome.get().cloned(),
+            Some(ticket) if ticket.is_durable() => Ok(()),
+            Some(_) if self.is_polled.swap(true, Ordering::SeqCst) => return None,
+            Some(ticket) => {
                 let waker = Waker::from(Arc::clone(self));
                 match Pin::new(ticket).poll(&mut Context::from_waker(&waker)) {
                     Poll::Ready(outcome) => outcome.map(|_| ()),
@@ -164,27 +153,23 @@ impl SharedTicket {
                 }
             }
         };
-        *state = TicketState::Done(done.clone());
-        self.is_durable.store(done.is_ok(), Ordering::Release);
-        drop(state);
-        // Wake the pollers whose `try_lock` failed in the meantime.
-        self.notify();
-        Some(done)
+        Some(self.resolve(ticket, outcome))
     }
 
     /// Blocks until there is an outcome.
     fn wait(&self) -> Result<()> {
-        let mut state = self.state.lock();
-        let waiting = std::mem::replace(&mut *state, TicketState::Done(Err(Error::Closed)));
-        let outcome = match waiting {
-            TicketState::Done(outcome) => outcome,
-            TicketState::Waiting(ticket) => ticket.wait().map(|_| ()),
-        };
-        *state = TicketState::Done(outcome.clone());
-        self.is_durable.store(outcome.is_ok(), Ordering::Release);
-        drop(state);
+        let mut ticket = self.ticket.lock();
+        let outcome = ticket.take().map_or(Err(Error::Closed), |ticket| ticket.wait().map(|_| ()));
+        self.resolve(ticket, outcome)
+    }
+
+    /// Keeps and returns the first outcome, and wakes the pollers that have found the lock taken.
+    fn resolve(&self, mut ticket: MutexGuard<'_, Option<Ticket>>, outcome: Result<()>) -> Result<()> {
+        let first = self.outcome.get_or_init(|| outcome);
+        *ticket = None;
+        drop(ticket);
         self.notify();
-        outcome
+        first.clone()
     }
 }
 
@@ -438,7 +423,7 @@ impl<T> Persists<T> {
     fn is_oldest_durable(&self) -> Result<bool> {
         let Some(oldest) = self.queue.front() else { return Ok(false) };
         let Some(ticket) = &oldest.ticket else { return Ok(true) };
-        if ticket.is_durable.load(Ordering::Acquire) {
+        if matches!(ticket.outcome.get(), Some(Ok(()))) {
             return Ok(true);
         }
         match ticket.outcome_for(self.waker.as_ref()) {
@@ -517,7 +502,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wal = crate::Options::new().open(dir.path()).unwrap();
         let ticket = SharedTicket::new(wal.submit(crate::Batch::new()).unwrap());
-        let other_thread = ticket.state.lock();
+        let other_thread = ticket.ticket.lock();
         let woken = Arc::new(Flag::default());
         let mut writes = Persists::<()>::new();
         writes.set_waker(&Waker::from(Arc::clone(&woken)));
