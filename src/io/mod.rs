@@ -183,6 +183,12 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Any OS error.
     fn free_space(&self) -> io::Result<u64>;
+
+    /// The size of the file system in bytes, if it is known.
+    #[doc(hidden)]
+    fn volume_size(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A held lock. Dropping it releases it, in the process that took it.

@@ -262,6 +262,10 @@ impl Disk for RealDisk {
         }
     }
 
+    fn volume_size(&self) -> Option<u64> {
+        fs2::total_space(&self.place).ok()
+    }
+
     fn free_space(&self) -> io::Result<u64> {
         fs2::available_space(&self.place)
     }

@@ -446,6 +446,10 @@ impl Disk for Pair {
         Ok(Box::new(lock))
     }
 
+    fn volume_size(&self) -> Option<u64> {
+        self.at(self.active()).volume_size()
+    }
+
     fn free_space(&self) -> io::Result<u64> {
         self.at(self.active()).free_space()
     }

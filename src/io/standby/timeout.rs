@@ -474,6 +474,10 @@ impl Disk for TimedDisk {
         Ok(Box::new(DeferredLock { lock: Some(lock), calls: Arc::clone(&self.calls) }))
     }
 
+    fn volume_size(&self) -> Option<u64> {
+        self.call(|disk| Ok(disk.volume_size())).ok()?
+    }
+
     fn free_space(&self) -> io::Result<u64> {
         self.call(|disk| disk.free_space())
     }

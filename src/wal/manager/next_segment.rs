@@ -21,6 +21,9 @@ use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
 use crate::wal::segment::{Plan, RESERVE_FILE, ReserveDemand, Segment, SpacePool, Unprepared, prepare};
 
+/// Larger segments may add at most this fraction of the volume to the reserve.
+const VOLUME_FRACTION: u64 = 32;
+
 impl SegmentManager {
     /// Prepares the segment that the commit path requested, failing over if necessary.
     pub(super) fn prepare_requested(
@@ -261,31 +264,43 @@ impl SegmentManager {
     pub(super) fn next_capacity(&self, first_lsn: Lsn) -> u64 {
         let demand =
             Demand::new(self.log_len(first_lsn), self.progress.largest_batch(), self.progress.block_len());
-        let capacity = self.preallocator.next_capacity(&demand, &self.options);
-        let present = self.preallocator.current_capacity();
-        if capacity <= present || self.can_afford_growth(first_lsn, present, capacity) {
-            return capacity;
+        let mut capacity = self.preallocator.next_capacity(&demand, &self.options);
+        loop {
+            let size = DATA_START + capacity;
+            let half = demand.at_most(size.next_power_of_two() / 2);
+            let smaller = self.preallocator.next_capacity(&half, &self.options);
+            if smaller >= capacity || self.can_afford(first_lsn, size) {
+                return capacity;
+            }
+            capacity = smaller;
         }
-        self.preallocator.next_capacity(&demand.without_growth(), &self.options)
     }
 
     /// Larger segments can need a larger reserve, which must not take much of a small volume.
-    fn can_afford_growth(&self, first_lsn: Lsn, present: u64, capacity: u64) -> bool {
-        let log_len = self.log_len(first_lsn);
-        let headroom = |capacity| self.headroom(0, capacity, Some(log_len + capacity));
-        let needed = headroom(capacity);
-        if needed <= headroom(present) {
-            return true;
-        }
-        let free = self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
-        needed <= free.saturating_add(log_len) / 32
+    fn can_afford(&self, first_lsn: Lsn, size: u64) -> bool {
+        // With a fixed length of the log, the answer does not change as the volume fills up.
+        let headroom = |segment| self.headroom(0, segment, Some(4 * size));
+        let added = headroom(size).saturating_sub(headroom(self.options.first_size));
+        let free = || self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
+        added == 0 || added <= free().saturating_add(self.log_len(first_lsn)) / VOLUME_FRACTION
     }
 
-    /// The bytes that the layer above adds to a reserve of `base` bytes, if the log gets a segment
-    /// of this capacity.
-    fn headroom(&self, base: u64, capacity: u64, log_len: Option<u64>) -> u64 {
+    /// The size of the largest segment for which the reserve provides. A log can have larger ones
+    /// than it can afford, from before it had its groups. The limit does not depend on the free
+    /// space, so that the reserve keeps its size when another program fills the disk.
+    fn largest_affordable_segment(&self, capacity: u64) -> u64 {
+        const ON_ANY_VOLUME: u64 = 4 << 20;
+        let largest = self.table.largest().max(DATA_START + capacity);
+        if largest <= ON_ANY_VOLUME || self.summarizer.is_none() {
+            return largest;
+        }
+        let volume = self.dirs.active_disk().volume_size().unwrap_or(u64::MAX);
+        largest.min(ON_ANY_VOLUME + volume / VOLUME_FRACTION)
+    }
+
+    /// The bytes that the layer above adds to a reserve of `base` bytes, for segments of this size.
+    fn headroom(&self, base: u64, segment: u64, log_len: Option<u64>) -> u64 {
         let Some(layer) = &self.summarizer else { return 0 };
-        let segment = self.table.largest().max(DATA_START + capacity);
         layer.reserve_headroom(ReserveDemand { base, segment, max_batch: self.options.max_body, log_len })
     }
 
@@ -305,7 +320,7 @@ impl SegmentManager {
         let is_short = self.preallocator.was_disk_full() && self.log_len(next_start) <= 2 * largest;
         let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
         let base = DATA_START + largest.min(self.options.most_rewritten);
-        let wanted = base + self.headroom(base, largest, log_len);
+        let wanted = base + self.headroom(base, self.largest_affordable_segment(largest), log_len);
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
         let is_new_log = || self.table.oldest().is_none();

@@ -50,17 +50,17 @@ pub(super) struct Demand {
     batch: u64,
     /// The average length of recent blocks.
     block: u64,
-    /// Whether the segment may be larger than the newest one, even if no batch needs that.
-    may_grow: bool,
+    /// The largest file size, unless a batch needs more.
+    limit: u64,
 }
 
 impl Demand {
     pub(super) fn new(log: u64, batch: u64, block: u64) -> Self {
-        Demand { log, batch, block, may_grow: true }
+        Demand { log, batch, block, limit: u64::MAX }
     }
 
-    pub(super) fn without_growth(self) -> Self {
-        Demand { may_grow: false, ..self }
+    pub(super) fn at_most(self, limit: u64) -> Self {
+        Demand { limit, ..self }
     }
 }
 
@@ -88,8 +88,7 @@ impl SegmentSizer {
         let for_batch = DATA_START + BLOCK_HEADER as u64 + demand.batch + u64::from(options.block_align);
         // On a full disk, a small segment is better than none.
         let size = if self.was_disk_full { 0 } else { size.max(demand.log / TARGET_FILES) };
-        let size = if demand.may_grow { size } else { size.min(self.newest) };
-        let size = size.max(options.first_size).max(for_batch);
+        let size = size.min(demand.limit).max(options.first_size).max(for_batch);
         let capacity = size.next_power_of_two().saturating_sub(DATA_START);
         (capacity & !(u64::from(options.block_align) - 1)).min(options.capacity)
     }
@@ -124,7 +123,7 @@ mod tests {
     use super::*;
     use crate::Options;
 
-    const DEMAND: Demand = Demand { log: 16 << 20, batch: 0, block: 256 << 10, may_grow: true };
+    const DEMAND: Demand = Demand { log: 16 << 20, batch: 0, block: 256 << 10, limit: u64::MAX };
 
     fn ago(time: Duration) -> Option<Instant> {
         Instant::now().checked_sub(time)

@@ -260,6 +260,12 @@ impl Disk for RealDisk {
         DirectoryLock::take(name, || self.open_or_create_file(name), directory)
     }
 
+    fn volume_size(&self) -> Option<u64> {
+        let stat = retry_on_intr(|| rustix::fs::fstatvfs(&self.handle)).ok()?;
+        // A file system without a limit reports 0.
+        Some(stat.f_blocks.saturating_mul(stat.f_frsize)).filter(|size| *size > 0)
+    }
+
     fn free_space(&self) -> io::Result<u64> {
         let stat = retry_on_intr(|| rustix::fs::fstatvfs(&self.handle))?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
