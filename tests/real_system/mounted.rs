@@ -38,6 +38,7 @@ pub fn trials() -> Vec<Trial> {
         trial("checkpoint_on_full_tmpfs", tmpfs, || checkpoint_without_a_free_byte("tmpfs")),
         trial("many_checkpoints_on_full_ext4", ext4, || many_checkpoints("ext4")),
         trial("many_checkpoints_on_full_tmpfs", tmpfs, || many_checkpoints("tmpfs")),
+        trial("groups_join_large_segments_on_tmpfs", tmpfs, groups_join_large_segments),
         trial("ext4_filled_externally", ext4, || filled_by_others("ext4", Copied::Not)),
         trial("xfs_filled_externally", xfs, || filled_by_others("xfs", Copied::Not)),
         trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
@@ -307,6 +308,33 @@ fn many_checkpoints(kind: &str) -> Result<(), Failed> {
     assert!(purges > 0, "the reserve has paid for all checkpoints");
     log.purge()?;
     append(last + 1)?;
+    Ok(())
+}
+
+/// A reserve that could relocate one of these segments would take a quarter of the volume.
+fn groups_join_large_segments() -> Result<(), Failed> {
+    let mounted = Mounted::new("tmpfs").ok_or("mounting failed, although it worked earlier")?;
+    assert!(run("mount", &["-o", "remount,size=128m", mounted.at.to_str().ok_or("not UTF-8")?]));
+    let log = RaftOptions::new().open(mounted.at.join("log"))?;
+    log.create_group(0, conf(&[1]))?;
+    let append = |first: u64, count: u64| {
+        let mut batch = log.batch();
+        for index in first..first + count {
+            let mut entry = seawall_test_support::raft::entry(index, 1);
+            entry.data = vec![7; 100_000].into();
+            batch.append(0, &[entry])?;
+        }
+        log.commit(batch)
+    };
+    // This batch needs a segment of 32 MiB.
+    append(1, 200)?;
+    let mut batch = log.batch();
+    (1..1000).try_for_each(|group| batch.create_group(group, &conf(&[1])))?;
+    log.commit(batch)?;
+    // A refusal makes the next segment smaller.
+    let fits = |index: &u64| append(*index, 1).or_else(|_| append(*index, 1)).is_ok();
+    let entries = (201..).take_while(fits).last().ok_or("no space")?;
+    assert!(entries > 1000, "only {entries} entries of 100 KB fit");
     Ok(())
 }
 
