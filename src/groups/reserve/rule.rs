@@ -97,8 +97,10 @@ impl Contents {
     /// The space for the final writes of so many Raft groups, with large snapshots and a restart
     /// before each commit. A short log pays for a part only, or no small volume could hold one.
     fn worst_checkpoints(&self, groups: u64) -> u64 {
-        let extra = groups * SMALL_SNAPSHOT as u64 + interruptions(5 * groups) - interruptions(groups);
-        plain_checkpoints(groups) + extra.min(self.log_len / 4)
+        /// Coarse steps make resizing rare.
+        const STEP: u64 = 128 << 10;
+        let worst = groups * (CHECKPOINTS + SMALL_SNAPSHOT as u64) + interruptions(groups * FINAL_COMMITS);
+        worst.min(plain_checkpoints(groups) + self.log_len / 4 / STEP * STEP)
     }
 
     /// The bytes by which the reserve should exceed `base`, the size that it has without groups.
@@ -114,12 +116,17 @@ impl Contents {
     }
 }
 
-/// The space for the final writes of so many Raft groups, with snapshots of one page.
+/// A Raft group commits a snapshot and a compaction at each of its two ends, and the commit index
+/// between them.
+const FINAL_COMMITS: u64 = 5;
+
+/// The space for those commits and a small file. The group's second file replaces the first.
+const CHECKPOINTS: u64 = (FINAL_COMMITS + 1) * PAGE;
+
+/// The space for the final writes of so many Raft groups, with snapshots of one page, and a restart
+/// for each group or before each commit of one.
 fn plain_checkpoints(groups: u64) -> u64 {
-    /// A file, the commits of a snapshot and of a compaction at each of a group's two ends, and
-    /// that of the commit index between them. The second file replaces the first.
-    const CHECKPOINTS: u64 = 6 * PAGE;
-    groups * CHECKPOINTS + interruptions(groups)
+    if groups == 0 { 0 } else { groups * CHECKPOINTS + interruptions(groups.max(FINAL_COMMITS)) }
 }
 
 /// The space that so many restarts between final writes take. Each also ends a piece.
