@@ -527,7 +527,8 @@ impl<'a> Relocation<'a> {
         let rest = goal.saturating_sub(self.moved.bytes);
         let bytes = if rest > batch_bytes { self.packing.blocks_of(rest) } else { block };
         if self.planned.is_some() {
-            return self.store.admission().decide_for_purge(self.packing, batch_bytes, bytes);
+            self.store.wal.size_next_piece(bytes);
+            return Decision::Admitted(None);
         }
         self.store.admission().decide(Write { purpose: Purpose::Drops, bytes, block }, None)
     }

@@ -11,7 +11,6 @@ use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Write};
-use crate::format::DATA_START;
 use crate::groups::staged::Staged;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
@@ -38,13 +37,11 @@ fn contents_of(groups: &GroupTable, log_len: u64) -> Contents {
         raft_groups: if groups.has_raft_groups() { groups.with_entries() } else { 0 },
         live: log_len,
         log_len,
-        largest_record: groups.largest_record(),
     }
 }
 
 fn densest_packing(groups: &GroupTable, max_batch: u64) -> Packing {
-    let packing = if groups.has_raft_groups() { Packing::dense(max_batch) } else { Packing::WITH_TIMES };
-    packing.with_record(groups.largest_record())
+    if groups.has_raft_groups() { Packing::dense(max_batch) } else { Packing::WITH_TIMES }
 }
 
 /// The bytes by which the reserve should exceed its basic size.
@@ -100,26 +97,6 @@ impl<'a> Admission<'a> {
             block: block_of(size),
         };
         self.decide(write, Some(staged))
-    }
-
-    /// Decides on a batch of a purge that has planned a piece of `bytes` for it and the next ones.
-    pub(in crate::groups) fn decide_for_purge(
-        self,
-        packing: Packing,
-        batch_bytes: u64,
-        bytes: u64,
-    ) -> Decision<'a> {
-        let block = block_of(batch_bytes);
-        if block > packing.largest_block() {
-            self.groups.note_record(batch_bytes);
-            let reserve = self.state();
-            let piece = if block <= reserve.in_piece { 0 } else { DATA_START + bytes };
-            if reserve.level < piece + DATA_START + block {
-                return Decision::Refused;
-            }
-        }
-        self.wal.size_next_piece(bytes);
-        Decision::Admitted(None)
     }
 
     /// Decides on a write that applies `staged`, or that drops nothing.

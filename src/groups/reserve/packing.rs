@@ -16,33 +16,18 @@ pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
 pub(in crate::groups) struct Packing {
     block: u64,
     keeps_times: bool,
-    /// A record cannot be split, so a large one gets a larger block.
-    largest_record: u64,
 }
 
 impl Packing {
     /// Small blocks, in which each entry gains its append time.
-    pub(in crate::groups) const WITH_TIMES: Packing =
-        Packing { block: 32 << 10, keeps_times: true, largest_record: 0 };
+    pub(in crate::groups) const WITH_TIMES: Packing = Packing { block: 32 << 10, keeps_times: true };
 
     /// The packing in which a segment's records take hardly more space than they had. It is for
     /// Raft entries, whose times nothing uses.
     pub(super) fn dense(max_batch: u64) -> Packing {
         /// The capacity of a log's first segments.
         const MAX_BLOCK: u64 = (1 << 20) - DATA_START;
-        Packing {
-            block: (max_batch + BLOCK_HEADER as u64).min(MAX_BLOCK),
-            keeps_times: false,
-            largest_record: 0,
-        }
-    }
-
-    pub(super) fn with_record(self, largest_record: u64) -> Packing {
-        Packing { largest_record, ..self }
-    }
-
-    pub(in crate::groups) fn largest_block(self) -> u64 {
-        self.block.max(block_of(self.largest_record))
+        Packing { block: (max_batch + BLOCK_HEADER as u64).min(MAX_BLOCK), keeps_times: false }
     }
 
     /// The same with smaller blocks, unless they are small already.
@@ -82,7 +67,7 @@ impl Packing {
         if live == 0 {
             return 0;
         }
-        self.cost(live) + DATA_START + self.blocks_of(live).min(self.largest_block())
+        self.cost(live) + DATA_START + self.blocks_of(live).min(self.block)
     }
 
     /// The most by which the cost of relocating whole segments can exceed their size, if they have

@@ -24,8 +24,7 @@
 //! admits any smaller commit after which the oldest segments are cheap enough to free.
 //!
 //! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
-//! of a purge may leave less than a piece for that block. The size of an entry from before the
-//! log was opened is unknown, so a purge checks that again when it meets a large one.
+//! of a purge may leave less than a piece for that block.
 //!
 //! **Groups that drop one by one.** A Raft group must save a snapshot before it can drop entries,
 //! and its driver cannot share a commit with other groups. A full disk takes no new entries, so
@@ -68,7 +67,6 @@ pub(in crate::groups) struct Contents {
     pub(in crate::groups) live: u64,
     /// The size of all records, live or dead.
     pub(in crate::groups) log_len: u64,
-    pub(in crate::groups) largest_record: u64,
 }
 
 impl Contents {
@@ -80,8 +78,7 @@ impl Contents {
         // Each freed segment pays for relocating the next one, except for the added padding.
         let lasting = self.state_bytes + self.key_bytes;
         let at_once = lasting.min(segment).max(1);
-        let packing = Packing::WITH_TIMES.with_record(self.largest_record);
-        let purge = packing.level(at_once) + lasting.saturating_sub(at_once) / 4;
+        let purge = Packing::WITH_TIMES.level(at_once) + lasting.saturating_sub(at_once) / 4;
         // Recovery's copy of the commit takes as much as the commit, but only for a moment.
         drop_all + drop_all.max(RESTART + purge)
     }
@@ -453,7 +450,6 @@ mod tests {
             groups: 50,
             state_bytes: 10_000,
             key_bytes: 0,
-            largest_record: 0,
             raft_groups: 50,
             live: 8 << 20,
             log_len: 8 << 20,

@@ -27,7 +27,7 @@ use crate::groups::types::state::{EntryKind, Root, Start, State};
 use crate::groups::types::stream_owner::{Owner, VALUE, new_state, random_id};
 use crate::groups::types::stream_tag::{self, Role, Tag, end_offset};
 use crate::util::mutant::mutant;
-use crate::{Batch, Placement, SubmitOptions, Ticket, Wait};
+use crate::{Placement, SubmitOptions, Ticket, Wait};
 
 /// Operations on groups that become durable atomically.
 ///
@@ -733,7 +733,6 @@ impl WriteBatch {
         if self.staged.has_log_keys() {
             self.place_log_keys(at);
         }
-        self.store.groups.note_record(Batch::record_size(self.staged.records.largest_payload(), true));
         self.store.reserve.note_applied(&self.staged.changes);
         self.store.groups.count_applied();
     }

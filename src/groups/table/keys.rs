@@ -88,12 +88,6 @@ impl KeyTable {
         self.size
     }
 
-    /// The size of the largest record, or 0 if all keys together are small. Visits every key.
-    pub(super) fn largest_record(&self) -> u64 {
-        let Keys::Many(tree) = &self.keys else { return 0 };
-        tree.values.values().map(|stored| u64::from(stored.record.bytes)).max().unwrap_or(0)
-    }
-
     /// The memory that a change to a key probably touches, for prefetching.
     #[inline]
     pub(in crate::groups) fn addresses(&self) -> Range<usize> {

@@ -49,8 +49,6 @@ pub(crate) struct GroupTable {
     state_bytes: AtomicU64,
     /// The size of the live records when the disk was last full, or else when the log was opened.
     live_when_full: AtomicU64,
-    /// The size of the largest record that has been seen since the log was opened.
-    largest_record: AtomicU64,
     has_raft_groups: AtomicBool,
     /// The ranges of unreadable entries, as reported in
     /// [`Health::unreadable`](crate::Health::unreadable).
@@ -116,27 +114,13 @@ impl GroupTable {
         self.by_id.read().len() as u64
     }
 
-    /// Divides the totals of the replayed keys among the segments that begin at `starts`, and
-    /// notes the largest of their records.
+    /// Divides the totals of the replayed keys among the segments that begin at `starts`.
     pub(in crate::groups) fn split_key_totals(&self, starts: &[Lsn]) {
         if self.key_bytes() == 0 {
             return;
         }
         for group in self.by_id.read().values().chain([&self.log_keys]) {
-            let keys = &mut group.contents.write().keys;
-            keys.split_totals(starts);
-            self.note_record(keys.largest_record());
-        }
-    }
-
-    pub(in crate::groups) fn largest_record(&self) -> u64 {
-        self.largest_record.load(Ordering::Relaxed)
-    }
-
-    #[inline]
-    pub(in crate::groups) fn note_record(&self, bytes: u64) {
-        if bytes > self.largest_record() {
-            self.largest_record.fetch_max(bytes, Ordering::Relaxed);
+            group.contents.write().keys.split_totals(starts);
         }
     }
 

@@ -246,11 +246,6 @@ impl Batch {
         offset
     }
 
-    #[inline]
-    pub(crate) fn largest_payload(&self) -> u64 {
-        self.largest
-    }
-
     /// Encodes an older record again. An encrypted log exempts it from
     /// [`Options::max_record_size`](crate::Options::max_record_size), provided that it stays
     /// decodable: a copy of its stored form would keep its plain text or its old key.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use seawall::Options;
 use seawall::io::Disk as _;
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftLog, RaftOptions, Result};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
@@ -213,34 +213,6 @@ fn entries_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
     drop(log);
     let log = options().wal(wal.decode_with(Arc::new(seawall::Lz4))).open_on(Arc::new(disk)).unwrap();
     assert_way_out(&log, 0, 100);
-}
-
-/// Recovery needs as much of the reserve for its copy of a large entry as the purge has taken.
-#[test]
-fn the_log_opens_at_each_point_of_a_purge_that_meets_a_large_entry() {
-    for size in [100_000, 240_000] {
-        for restarts in [false, true] {
-            let disk = SimDisk::new();
-            let mut log = create(&disk, 2 << 20, 2);
-            append(&log, 0..1, 1, size, 1).unwrap();
-            if restarts {
-                log.close().unwrap();
-                log = options().open_on(Arc::new(disk.clone())).unwrap();
-            }
-            while append(&log, 1..2, 1, 20_000, 0).is_ok() {}
-            take_free_space(&disk);
-            checkpoint(&log, 1, last(&log, 1), 100).unwrap();
-            disk.keep_history();
-            let freed = log.purge().unwrap().segments_freed;
-            assert_eq!(freed > 0, size == 100_000);
-            for call in disk.history() {
-                let crashed = disk.before(call).unwrap().crash(CrashStyle::KeepAll);
-                let opened = options().open_on(Arc::new(crashed));
-                assert_eq!(last(&opened.unwrap_or_else(|e| panic!("{size}, call {call}: {e}")), 0), 1);
-            }
-            assert_way_out_for(&log, vec![0], 0, 100);
-        }
-    }
 }
 
 #[test]
