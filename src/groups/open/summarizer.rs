@@ -14,6 +14,7 @@ use crate::groups::summary::decode::Effects;
 use crate::groups::summary::{SegmentSummary, builder};
 use crate::groups::table::GroupTable;
 use crate::groups::types::error::Error;
+use crate::repair::later_writes::is_relocation;
 use crate::util::yielding::yielding;
 use crate::wal::segment::ReserveDemand;
 use crate::{Label, SegmentId, SegmentReader, StreamRange, Summarizer, Summary};
@@ -72,6 +73,10 @@ impl Summarizer for GroupSummarizer {
         // Replay needs only an entry's label, but the payload of a State or a field. It needs that
         // of a key too, and refuses the log itself so that the error can name the key.
         Some(|label| matches!(Kind::of(label), Some(Kind::Entry(_) | Kind::Relocated(_) | Kind::Key(_))))
+    }
+
+    fn is_relocation(&self, label: Label) -> bool {
+        is_relocation(label.kind)
     }
 
     fn unreadable(&self) -> Vec<StreamRange> {

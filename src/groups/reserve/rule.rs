@@ -24,7 +24,8 @@
 //! admits any smaller commit after which the oldest segments are cheap enough to free.
 //!
 //! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
-//! of a purge may leave less than a piece for that block.
+//! of a purge may leave less than a piece for that block. A relocated record can exceed the planned
+//! block, but recovery needs no space for a block that has only relocated records.
 //!
 //! **Groups that drop one by one.** A Raft group must save a snapshot before it can drop entries,
 //! and its driver cannot share a commit with other groups. A full disk takes no new entries, so
@@ -121,9 +122,10 @@ const FINAL_COMMITS: u64 = 5;
 const CHECKPOINTS: u64 = (FINAL_COMMITS + 1) * PAGE;
 
 /// The space for the final writes of so many Raft groups, with snapshots of one page, and a restart
-/// for each group or before each commit of one.
+/// for each group. A single group may be restarted before each commit.
 fn plain_checkpoints(groups: u64) -> u64 {
-    if groups == 0 { 0 } else { groups * CHECKPOINTS + interruptions(groups.max(FINAL_COMMITS)) }
+    let of_one = groups.min(1) * (CHECKPOINTS + interruptions(FINAL_COMMITS));
+    of_one.max(groups * CHECKPOINTS + interruptions(groups))
 }
 
 /// The space that so many restarts between final writes take. Each also ends a piece.

@@ -35,8 +35,7 @@ impl Log {
         let disk = dirs.disk();
         let _span = span!(INFO, "open", dir = disk.path().display().to_string());
         let recover = || -> Result<Opened, E> {
-            let is_replaceable = summarizer.as_ref().and_then(|layer| layer.replaceable());
-            let mut opened = recovery::open(&dirs, options, is_replaceable, &mut random_u64)?;
+            let mut opened = recovery::open(&dirs, options, summarizer.as_deref(), &mut random_u64)?;
             let found = FoundLog::of(disk, &opened, options);
             if options.is_encrypted() {
                 found.segments().iter().try_for_each(SegmentReader::check_keys_and_codecs)?;

@@ -68,6 +68,10 @@ impl SegmentManager {
             // If the remaining segments are lost too, only `sb.newest` shows that the log had
             // records.
             sb.newest = sb.newest.max(newest);
+            // On a full disk, recovery may overwrite relocated records that are not proven durable.
+            if self.may_be_full() {
+                sb.durable = sb.durable.max(self.progress.durable());
+            }
         };
         mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());
         let mut released = self.table.remove_oldest(count);

@@ -28,7 +28,8 @@
 //! * It wrote a block that a failover had saved on the standby back to its segment
 //!   (`restore_failover_block`).
 //! * If the disk was too full for the copy of the tail, it removed files that hold no records, and
-//!   their entries in the superblock (`Tail::copy`).
+//!   their entries in the superblock (`Tail::copy`). It may then have written a tail of relocated
+//!   records over itself.
 //!
 //! A reopened log never appends to its old tail. The previously active segment is sealed after its
 //! last valid block, and new blocks go to another file.
@@ -69,7 +70,9 @@ use crate::util::trace::span;
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::options::{Checked, ReadMode};
 use crate::wal::parallel::Cores;
-use crate::wal::segment::{Segment, SpacePool, SuperblockFile, Tip, empty_reserve};
+use crate::wal::segment::{
+    Segment, SegmentReader, SpacePool, Summarizer, SuperblockFile, Tip, empty_reserve,
+};
 use scan::BlockBoundary;
 
 pub(crate) use broken_chain::{LooseFile, Unchained, UnchainedSegment, witness};
@@ -83,7 +86,7 @@ pub(crate) use open_standby::{clear_standby, take_lock, with_standby};
 pub use open_standby::{forget_standby, open_log, open_log_with_standby, standby_of};
 pub(crate) use rebuild_pages::rebuild_pages;
 pub(crate) use rebuild_superblock::{Rebuilt, assumed, rebuild};
-pub(crate) use replaceable::{CorruptBlock, IsReplaceable};
+pub(crate) use replaceable::CorruptBlock;
 pub(crate) use restore_failover_block::restore_blocks;
 use rewrite_tail::Copied;
 pub(crate) use rewrite_tail::Rewrite;
@@ -295,12 +298,12 @@ pub(crate) struct MissingFooter {
 /// The source of UUIDs and salts. It is a parameter so that tests are repeatable.
 pub(crate) type Random<'a> = &'a mut dyn FnMut() -> u64;
 
-/// Reads the log in `disk`, or creates one. The lock must be held. Without `is_replaceable`, all
+/// Reads the log in `disk`, or creates one. The lock must be held. Without a higher `layer`, all
 /// corruption that a scan finds in durable blocks is refused.
 pub(crate) fn open(
     dirs: &Dirs,
     options: &Checked,
-    is_replaceable: Option<IsReplaceable>,
+    layer: Option<&dyn Summarizer>,
     random: Random<'_>,
 ) -> Result<Opened> {
     let _span = span!(INFO, "recovery");
@@ -321,7 +324,7 @@ pub(crate) fn open(
         read_mode: options.read_mode(),
         cores,
         newest_only: false,
-        is_replaceable,
+        is_replaceable: layer.and_then(Summarizer::replaceable),
     };
     let catalog = Catalog::read(disk, &sb, Access::ReadWrite)?;
     let tail_scan = scan_tail(&catalog, &sb, scan_options)?;
@@ -362,7 +365,7 @@ pub(crate) fn open(
     }
     opened.drop_newest(tail_scan.dropped);
     if let Some(tail) = tail_scan.tail {
-        tail.copy(dirs, options, random, &mut opened)?;
+        tail.copy(dirs, options, layer, random, &mut opened)?;
     }
     opened.map_newest_segments(options.read_mode());
     opened.report.leftovers = opened.leftovers.all();
@@ -444,16 +447,31 @@ fn remove_files(disk: &Arc<dyn Disk>, names: &[String]) -> Result<()> {
 }
 
 impl Tail {
+    /// Whether the blocks from `start` on have only relocated records.
+    fn is_relocation(&self, start: Lsn, options: &Checked, layer: Option<&dyn Summarizer>) -> bool {
+        let Some(layer) = layer else { return false };
+        let reader = SegmentReader::new(Arc::clone(&self.segment), self.end, options.decoder.clone());
+        let blocks = start..self.end;
+        let mut labels = reader.heads_within(&blocks).map(|head| head.ok()?.label);
+        labels.all(|label| label.is_some_and(|label| layer.is_relocation(label)))
+    }
+
     /// Seals the newest segment, and copies its blocks that are not proven durable to a new
     /// segment.
-    fn copy(self, dirs: &Dirs, options: &Checked, random: Random<'_>, opened: &mut Opened) -> Result<()> {
+    fn copy(
+        self,
+        dirs: &Dirs,
+        options: &Checked,
+        layer: Option<&dyn Summarizer>,
+        random: Random<'_>,
+        opened: &mut Opened,
+    ) -> Result<()> {
         let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
         let Some(BlockBoundary { lsn: start, digest: previous }) = unproven else {
             mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
             return Ok(());
         };
-        self.segment.set_end(start);
         let predecessor = match &self.replaces {
             Some(header) => header.predecessor,
             None => Some(Predecessor { id: self.segment.id(), end: start, digest: previous }),
@@ -487,6 +505,16 @@ impl Tail {
                 remove_files(disk, &std::mem::take(&mut opened.excluded))?;
                 remove_files(disk, &std::mem::take(&mut opened.leftovers).all())?;
                 match rewrite.run(SpacePool::Ordinary) {
+                    Err(e)
+                        if e.is_full()
+                            && !rewrite.fits_reserve()
+                            && self.is_relocation(start, options, layer) =>
+                    {
+                        rewrite.run_in_place(self.replaces.is_some())?;
+                        self.segment.set_end(self.end);
+                        opened.report.rewritten = self.end.since(start);
+                        return Ok(());
+                    }
                     // Report the full disk, rather than the reason why the reserve did not help.
                     Err(e) if e.is_full() => rewrite.run_from_reserve().map_err(|_| e)?,
                     done => done?,
@@ -494,6 +522,7 @@ impl Tail {
             }
             done => done?,
         };
+        self.segment.set_end(start);
         let segment = Arc::clone(&copied.segment);
         opened.next_id = opened.next_id.next();
         opened.tip = Tip { segment: Some(segment.id()), end: self.end, digest: copied.digest };

@@ -7,6 +7,10 @@
 //! directory is synced. Until the rename is durable, the old segment is authoritative. Afterwards
 //! the new one is, and its header seals its predecessor where the copy begins. A crash at any point
 //! leaves one state or the other.
+//!
+//! A purge can relocate a record that is larger than the rest of the reserve. If there is no space
+//! to copy such a tail, it is written over itself instead. A power failure can then destroy it,
+//! which loses nothing: a release of the originals would have proven the tail durable.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -99,6 +103,28 @@ impl Rewrite<'_> {
     /// The temporary file name of the tail's copy.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
+    }
+
+    pub(crate) fn fits_reserve(&self) -> bool {
+        DATA_START + self.end.since(self.start) <= size_of(self.disk, RESERVE_FILE)
+    }
+
+    /// Makes the tail durable where it is. It must have only relocated records.
+    pub(crate) fn run_in_place(&self, with_header: bool) -> Result<()> {
+        let io = |op| Error::at(op, &self.from.path);
+        let file = self.from.file.writable().map_err(io("open"))?;
+        let offset = if with_header { PAGE as u64 } else { self.from.offset(self.start) };
+        let mut bytes = vec![0; in_memory(self.from.offset(self.end) - offset)];
+        read_exact_at(&*file, &mut bytes, offset).map_err(io("read"))?;
+        write_all_at(&*file, &bytes, offset).map_err(io("write"))?;
+        file.sync_data().map_err(io("fdatasync"))?;
+        // After a failed sync, the page cache may have dropped the blocks since they were scanned.
+        let mut at = self.start;
+        while at < self.end {
+            let (block, _) = self.block(at)?;
+            at = at.plus(block.len() as u64);
+        }
+        Ok(())
     }
 
     /// Copies the tail into the reserve (the file that holds space for a full disk), and creates a

@@ -60,6 +60,12 @@ pub trait Summarizer: Send + Sync + 'static {
         None
     }
 
+    /// Whether a record only repeats an older one, so that nothing depends on it until a release.
+    fn is_relocation(&self, label: Label) -> bool {
+        let _ = label;
+        false
+    }
+
     /// The records that the higher layer needs and knows to be unreadable, for the log's health.
     fn unreadable(&self) -> Vec<StreamRange> {
         Vec::new()

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use seawall::Options;
 use seawall::io::Disk as _;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions, Result};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
-use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::raft::{conf, entries, entry, hard};
 
 const LARGE: u64 = u64::MAX / 2;
 
@@ -213,6 +213,53 @@ fn entries_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
     drop(log);
     let log = options().wal(wal.decode_with(Arc::new(seawall::Lz4))).open_on(Arc::new(disk)).unwrap();
     assert_way_out(&log, 0, 100);
+}
+
+fn open_with_large_segments(disk: &SimDisk) -> RaftLog {
+    let wal = Options::new().segment_size(1 << 20).threads(false).mmap(false);
+    options().wal(wal).open_on(Arc::new(disk.clone())).unwrap()
+}
+
+/// Opens the log, and checks the only entry of group 0.
+fn open_with_entry(disk: &SimDisk, size: usize) -> RaftLog {
+    let log = open_with_large_segments(disk);
+    assert_eq!(entries(&log.group(0).unwrap(), 1, 2, None).unwrap()[0].data, vec![7; size]);
+    log
+}
+
+/// The purge leaves less of the reserve than recovery would need for a copy of the entry.
+#[test]
+fn the_log_opens_at_each_point_of_a_purge_that_relocates_a_large_entry() {
+    const SIZE: usize = 700_000;
+    let disk = SimDisk::new();
+    disk.set_space(Some(5 << 20));
+    let log = open_with_large_segments(&disk);
+    (0..2).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
+    append(&log, 0..1, 1, SIZE, 1).unwrap();
+    while append(&log, 1..2, 1, 20_000, 0).is_ok() {}
+    take_free_space(&disk);
+    checkpoint(&log, 1, last(&log, 1), 100).unwrap();
+    disk.keep_history();
+    assert_eq!(log.purge().unwrap().entries_relocated, 1);
+    let mut without_space = 0;
+    for call in disk.history() {
+        let killed = disk.before(call).unwrap();
+        let space =
+            killed.free_space().unwrap() as usize + killed.contents("reserve").map_or(0, |file| file.len());
+        killed.keep_history();
+        let log = open_with_entry(&killed, SIZE);
+        if space >= SIZE || log.wal().recovery().rewritten < SIZE as u64 {
+            continue;
+        }
+        without_space += 1;
+        for call in killed.history() {
+            open_with_entry(&killed.before(call).unwrap().crash(CrashStyle::Chaos(call)), SIZE);
+        }
+        log.purge().unwrap();
+        open_with_entry(&killed.crash(CrashStyle::LoseAll), SIZE);
+        append(&log, 1..2, 1, 20_000, 0).unwrap();
+    }
+    assert!(without_space > 0);
 }
 
 #[test]
