@@ -8,9 +8,10 @@ use super::space::{Account, account, span};
 use crate::Lsn;
 use crate::SegmentInfo;
 use crate::groups::index::Accuracy;
+use crate::groups::reserve::admission::snapshot_file_bytes;
 use crate::groups::reserve::live_bound::freed_bytes;
 use crate::groups::reserve::packing::block_of;
-use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, Segment};
+use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, SMALL_SNAPSHOT, Segment};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
@@ -33,7 +34,10 @@ fn is_half_dead(live: u64, all: u64) -> bool {
 
 /// The level at which the last refused batch would be admitted, or else the smallest one.
 fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
-    let block = store.reserve.refused().max(block_of(0));
+    // A snapshot may have been refused before a restart.
+    let forgotten =
+        if store.groups.has_raft_groups() { snapshot_file_bytes(SMALL_SNAPSHOT as u64) } else { 0 };
+    let block = store.reserve.refused().unwrap_or(forgotten).max(block_of(0));
     reserve.level_for(store.admission().contents(), Purpose::Drops, block).min(reserve.target)
 }
 

@@ -277,7 +277,7 @@ impl<'a> Admission<'a> {
         if !is_small {
             return Err(full);
         }
-        self.ledger.set_refused(file_bytes + self.state().share_beyond_drops(self.contents(), purpose));
+        self.ledger.set_refused(file_bytes);
         Err(self.explain(full))
     }
 

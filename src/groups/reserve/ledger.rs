@@ -14,8 +14,8 @@ use crate::groups::table::GroupTable;
 pub(in crate::groups) struct ReserveLedger {
     /// The bytes that were promised to writes which may not have reached the log yet.
     claimed: AtomicU64,
-    /// The bytes that the last refused write needs beyond the share of a drop, or 0 if a write was
-    /// admitted since.
+    /// The size of the last write that was refused, or 1 if one was admitted since. It is 0 until
+    /// the first decision.
     refused: AtomicU64,
     /// Whether a purge is relocating into the reserve, whose level is then lower than it will be.
     is_relocating: AtomicBool,
@@ -48,12 +48,12 @@ impl ReserveLedger {
         Claim { ledger: self, bytes, earlier }
     }
 
-    pub(in crate::groups) fn refused(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
+    pub(in crate::groups) fn refused(&self) -> Option<u64> {
+        Some(self.refused.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     pub(in crate::groups) fn set_refused(&self, block: u64) {
-        self.refused.store(block, Ordering::Relaxed);
+        self.refused.store(block.max(1), Ordering::Relaxed);
     }
 
     pub(in crate::groups) fn is_relocating(&self) -> bool {

@@ -281,11 +281,6 @@ impl Reserve {
         }
     }
 
-    /// The bytes that a write of this purpose must leave beyond those that a drop must.
-    pub(in crate::groups) fn share_beyond_drops(&self, contents: Contents, purpose: Purpose) -> u64 {
-        self.share(contents, purpose).saturating_sub(self.share(contents, Purpose::Drops))
-    }
-
     /// Whether a final commit can leave its share, now or after a purge. If not, refusing final
     /// writes would protect nothing. An older release or another program can leave such a reserve.
     pub(in crate::groups) fn can_restore_share(self, log: Outlook<'_>) -> bool {

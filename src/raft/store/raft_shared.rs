@@ -355,9 +355,9 @@ pub(super) fn purpose_of_checkpoint(group: &Group, index: u64, compact_to: u64) 
     let Ok(now) = group.read() else { return Purpose::Repeats };
     let last = last(&now).index;
     // An application need not store its commit index, so the log may not know that end of a group.
-    // But only a few checkpoints in a row can each drop three quarters of the entries.
+    // But only a few checkpoints in a row can each drop most of the entries.
     let dropped = compact_to.saturating_add(1).saturating_sub(now.first_index());
-    if dropped > 0 && dropped / 3 >= last.saturating_sub(compact_to) {
+    if dropped > last.saturating_sub(compact_to) {
         return Purpose::Final;
     }
     Purpose::of_step(index, state_fields::fixed_of(now.state()).hard.commit, last)

@@ -14,10 +14,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use seawall::Options;
 use seawall::groups::Space;
 use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
+use seawall::{Options, SegmentId};
 
 /// The message of an error for which `is_full` is true.
 #[derive(Debug)]
@@ -187,6 +187,8 @@ struct Run<L> {
     rng: Rng,
     disk: SimDisk,
     space: u64,
+    /// The space without the neighbour.
+    volume: u64,
     application: Box<dyn Application>,
     /// The acknowledged items of each group.
     stored: Vec<Range<u64>>,
@@ -204,9 +206,18 @@ impl<L: Layer> Run<L> {
         let mut application = layer.open(&disk, case.options()).unwrap();
         application.create(case.groups);
         let groups = case.groups as usize;
-        let mut run =
-            Run { case, rng, disk, space, application, stored: vec![0..0; groups], wanted: vec![0; groups] };
-        run.set_space(run.used() + run.case.space);
+        let mut run = Run {
+            case,
+            rng,
+            disk,
+            space,
+            volume: space,
+            application,
+            stored: vec![0..0; groups],
+            wanted: vec![0; groups],
+        };
+        run.volume = run.used() + run.case.space;
+        run.set_space(run.volume);
         run
     }
 
@@ -332,12 +343,23 @@ impl<L: Layer> Run<L> {
             self.purge();
             let stored = self.stored.clone();
             let prepared = self.application.prepared();
+            let oldest = self.oldest_segment();
             let result = self.commit();
-            // Data that needs several commits may need a purge for each.
-            if result.is_ok() || (self.stored == stored && self.application.prepared() == prepared) {
+            // Data that needs several commits may need a purge for each. A driver also purges by
+            // itself, which outdates the error of an earlier group.
+            let is_unchanged = || {
+                self.stored == stored
+                    && self.application.prepared() == prepared
+                    && self.oldest_segment() == oldest
+            };
+            if result.is_ok() || is_unchanged() {
                 return result;
             }
         }
+    }
+
+    fn oldest_segment(&self) -> SegmentId {
+        self.application.space().segments[0].id
     }
 
     /// The groups that have items left to drop.
@@ -380,7 +402,9 @@ impl<L: Layer> Run<L> {
     }
 
     fn check_refusal(&mut self, Refused(message): &Refused) {
-        assert!(!self.groups_with_items().is_empty(), "dead end: {message}: {:?}", self.case);
+        if self.groups_with_items().is_empty() {
+            return self.check_last_refusal(message);
+        }
         let named = self.check_holders(message);
         if happens(&mut self.rng, 20) {
             self.application.purge();
@@ -391,9 +415,27 @@ impl<L: Layer> Run<L> {
             for group in named {
                 self.wanted[group] = self.stored[group].end;
             }
-            if let Err(Refused(message)) = self.commit_with_purge() {
-                assert!(!self.groups_with_items().is_empty(), "dead end: {message}: {:?}", self.case);
+            if let Err(Refused(message)) = self.commit_with_purge()
+                && self.groups_with_items().is_empty()
+            {
+                self.check_last_refusal(&message);
             }
+        }
+    }
+
+    /// The commit that drops the rest may be refused only if it would cost space: each group that
+    /// is left needs a snapshot's file that is larger than its items. The log must have given back
+    /// all other space, so it accepts them once the neighbour has left.
+    fn check_last_refusal(&mut self, message: &str) {
+        const SMALLEST_FILE: u64 = 4096;
+        let size = self.case.item_size as u64;
+        let costs_space = self.stored.iter().all(|items| (items.end - items.start) * size < SMALLEST_FILE);
+        let is_excused = self.case.has_neighbour && message.contains(".snap") && costs_space;
+        assert!(is_excused, "dead end: {message}: {:?}", self.case);
+        self.case.has_neighbour = false;
+        self.set_space(self.volume);
+        if let Err(Refused(message)) = self.commit_with_purge() {
+            panic!("dead end without the neighbour: {message}: {:?}", self.case);
         }
     }
 
@@ -457,7 +499,7 @@ impl Holders {
 /// Runs one of the layers. Returns the number of commits that were refused even after a purge.
 pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     let mut run = Run::start(layers[(seed % layers.len() as u64) as usize], seed);
-    let space = run.space;
+    let space = run.volume;
     run.fill();
     let refusals = run.drop_everything();
     run.purge_with_crashes();
