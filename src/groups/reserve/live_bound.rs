@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::packing::PAGE;
 use super::rule::Segment;
 use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
@@ -213,11 +214,11 @@ impl LiveBound {
 }
 
 /// The space that freeing a segment returns. Its live records will need their part of the footer
-/// again.
+/// again. Only whole pages count, or each purge would rewrite a dense log to gain a few bytes.
 pub(in crate::groups) fn freed_bytes(segment: &SegmentInfo, live: u64) -> u64 {
     let blocks = segment.file_bytes.saturating_sub(DATA_START + segment.footer_bytes).max(1);
     let percent_live = (live.min(blocks) * 100).div_ceil(blocks);
-    segment.file_bytes.saturating_sub(segment.footer_bytes * percent_live / 100)
+    segment.file_bytes.saturating_sub(segment.footer_bytes * percent_live / 100) / PAGE * PAGE
 }
 
 /// The records of the keys that these changes delete or overwrite, each once.

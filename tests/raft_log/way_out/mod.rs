@@ -75,9 +75,9 @@ fn rare_seeds_have_a_way_out() {
     for seed in [100_717, 101_283, 103_362, 486] {
         run_seed(&layers(Habits::PLAIN), seed);
     }
-    // A neighbour leaves no space for the snapshots of idle groups, and a restart comes between a
-    // large snapshot's refusal and the purge.
-    for seed in [2284u64, 2820] {
+    // A neighbour leaves no space for the snapshots of idle groups; a log is as dense as it can be;
+    // a restart comes between a large snapshot's refusal and the purge.
+    for seed in [2284u64, 2677, 2820] {
         run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     }
 }

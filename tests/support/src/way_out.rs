@@ -333,13 +333,14 @@ impl<L: Layer> Run<L> {
 
     /// Commits, and follows the advice of the manual if that is refused.
     fn commit_with_purge(&mut self) -> Result<(), Refused> {
+        const MAX_PURGES: u64 = 1000;
         if self.commit().is_ok() {
             return Ok(());
         }
         if happens(&mut self.rng, self.case.restart_every) {
             self.restart();
         }
-        loop {
+        for _ in 0..MAX_PURGES {
             self.purge();
             let stored = self.stored.clone();
             let prepared = self.application.prepared();
@@ -356,6 +357,7 @@ impl<L: Layer> Run<L> {
                 return result;
             }
         }
+        panic!("each purge rewrites the log: {:?}", self.case);
     }
 
     fn oldest_segment(&self) -> SegmentId {

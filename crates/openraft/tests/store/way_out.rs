@@ -152,8 +152,9 @@ impl Application for Stores {
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    let refusals: u64 =
-        seeds((0..8).chain([25])).map(|seed| run_seed(&[Snapshots::InDatabase, Snapshots::InLog], seed)).sum();
+    let refusals: u64 = seeds((0..8).chain([25]))
+        .map(|seed| run_seed(&[Snapshots::InDatabase, Snapshots::InLog], seed))
+        .sum();
     assert!(refusals > 0, "no purge had to wait for more dropped data");
 }
 
