@@ -62,6 +62,25 @@ impl SegmentManager {
         }
     }
 
+    /// Records that the blocks below `durable` are durable, in a log that stays open.
+    pub(super) fn prove_durable(&self, sb: &mut Superblock, durable: Lsn) {
+        sb.newest = sb.newest.max(self.table.newest_with_a_block().map(|(id, _)| id));
+        // Without a preallocated segment, the exact end of the log would mean a clean close. An
+        // LSN within the last block proves the same blocks durable.
+        let proof = if sb.awaits_records() { durable } else { Lsn::new(durable.get().saturating_sub(1)) };
+        sb.durable = sb.durable.max(proof);
+    }
+
+    /// Must precede the deletion of records that may have been relocated: on a full disk, recovery
+    /// may overwrite copies that are not proven durable.
+    pub(super) fn prove_relocations(&self) -> Result<()> {
+        if !self.may_be_full() {
+            return Ok(());
+        }
+        let durable = self.progress.durable();
+        self.update_superblock(&mut self.superblock.lock(), |sb| self.prove_durable(sb, durable))
+    }
+
     /// The log works without this update, so it neither fails over nor frees the reserve for it.
     fn write_durable_lsn(&self) -> Result<()> {
         let mut superblock = self.superblock.lock();
@@ -76,14 +95,7 @@ impl SegmentManager {
             }
             superblock.switch_to(active);
         }
-        let newest = self.table.newest_with_a_block().map(|(id, _)| id);
-        let change = |sb: &mut Superblock| {
-            sb.newest = sb.newest.max(newest);
-            // Without a preallocated segment, the exact end of the log would mean a clean close. An
-            // LSN within the last block proves the same blocks durable.
-            let proof = if sb.awaits_records() { durable } else { Lsn::new(durable.get() - 1) };
-            sb.durable = sb.durable.max(proof);
-        };
+        let change = |sb: &mut Superblock| self.prove_durable(sb, durable);
         let written = if superblock.is_new() {
             superblock.update_with_one_sync(change)
         } else {

@@ -72,6 +72,7 @@ impl SegmentManager {
         if self.table.get(id).is_some() {
             return Ok(());
         }
+        self.prove_relocations()?;
         let Some(name) = self.quarantine.0.lock().remove(&id) else { return Ok(()) };
         // A crash may undo either deletion. A segment file without its marker is recycled; a marker
         // without its file keeps the segment listed as quarantined, so this call is repeated.

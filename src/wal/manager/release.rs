@@ -69,8 +69,8 @@ impl SegmentManager {
             // records.
             sb.newest = sb.newest.max(newest);
             // On a full disk, recovery may overwrite relocated records that are not proven durable.
-            if self.may_be_full() {
-                sb.durable = sb.durable.max(self.progress.durable());
+            if self.summarizer.is_some() {
+                self.prove_durable(sb, self.progress.durable());
             }
         };
         mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());

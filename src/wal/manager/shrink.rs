@@ -27,6 +27,7 @@ impl SegmentManager {
             self.update_superblock(&mut superblock, |sb| sb.version = WITH_SHRINKING)?;
         }
         drop(superblock);
+        self.prove_relocations()?;
         let shrunk = file.publish(self.options.read_mode())?;
         let end = shrunk.end().unwrap_or(shrunk.first_lsn());
         let summary =

@@ -510,7 +510,7 @@ impl Tail {
                             && !rewrite.fits_reserve()
                             && self.is_relocation(start, options, layer) =>
                     {
-                        rewrite.run_in_place(self.replaces.is_some())?;
+                        rewrite.run_in_place(self.replaces.as_ref())?;
                         self.segment.set_end(self.end);
                         opened.report.rewritten = self.end.since(start);
                         return Ok(());

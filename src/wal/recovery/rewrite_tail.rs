@@ -10,7 +10,8 @@
 //!
 //! A purge can relocate a record that is larger than the rest of the reserve. If there is no space
 //! to copy such a tail, it is written over itself instead. A power failure can then destroy it,
-//! which loses nothing: a release of the originals would have proven the tail durable.
+//! which loses nothing: a release of the originals would have proven the tail durable. An entry
+//! that replaced a corrupt one is then reported as corrupt again.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -106,14 +107,20 @@ impl Rewrite<'_> {
     }
 
     pub(crate) fn fits_reserve(&self) -> bool {
-        DATA_START + self.end.since(self.start) <= size_of(self.disk, RESERVE_FILE)
+        let free = self.disk.free_space().unwrap_or(0);
+        DATA_START + self.end.since(self.start) <= size_of(self.disk, RESERVE_FILE).saturating_add(free)
     }
 
-    /// Makes the tail durable where it is. It must have only relocated records.
-    pub(crate) fn run_in_place(&self, with_header: bool) -> Result<()> {
+    /// Makes the tail durable where it is, with the segment's header if that is unproven too. The
+    /// tail must have only relocated records.
+    pub(crate) fn run_in_place(&self, header: Option<&SegmentHeader>) -> Result<()> {
         let io = |op| Error::at(op, &self.from.path);
         let file = self.from.file.writable().map_err(io("open"))?;
-        let offset = if with_header { PAGE as u64 } else { self.from.offset(self.start) };
+        if let Some(header) = header {
+            write_all_at(&*file, &header.encode(self.from.generation.uuid), PAGE as u64)
+                .map_err(io("write"))?;
+        }
+        let offset = self.from.offset(self.start);
         let mut bytes = vec![0; in_memory(self.from.offset(self.end) - offset)];
         read_exact_at(&*file, &mut bytes, offset).map_err(io("read"))?;
         write_all_at(&*file, &bytes, offset).map_err(io("write"))?;

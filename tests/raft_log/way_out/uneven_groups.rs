@@ -248,6 +248,7 @@ fn the_log_opens_at_each_point_of_a_purge_that_relocates_a_large_entry() {
             killed.free_space().unwrap() as usize + killed.contents("reserve").map_or(0, |file| file.len());
         killed.keep_history();
         let log = open_with_entry(&killed, SIZE);
+        assert!(!log.wal().recovery().clean, "call {call}");
         if space >= SIZE || log.wal().recovery().rewritten < SIZE as u64 {
             continue;
         }
