@@ -250,6 +250,33 @@ impl Opened {
         self.superblock.move_in_place(dirs)
     }
 
+    /// Copies the tail without the reserve. The inner error says that the disk is too full.
+    fn copy_into_free_space(&mut self, dirs: &Dirs, rewrite: &Rewrite<'_>) -> Result<Result<Copied>> {
+        let disk = dirs.disk();
+        // An interrupted open may have left a file with the temporary name that the tail's copy
+        // needs.
+        let (left, others) = self.temporaries.drain(..).partition(|name| *name == rewrite.temporary());
+        self.temporaries = others;
+        remove_temporaries(disk, &left)?;
+        match rewrite.run(SpacePool::Ordinary) {
+            Err(e) if e.is_full() => {}
+            done => return done.map(Ok),
+        }
+        // The log may still be refused, so free only files that hold no records.
+        self.make_ready_for_changes(dirs)?;
+        // The preallocated segment is among the files to be removed. Clear it from the superblock
+        // first, or the next open would report it missing.
+        with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
+            superblock.update(|sb| sb.ready = None)
+        })?;
+        remove_files(disk, &std::mem::take(&mut self.excluded))?;
+        remove_files(disk, &std::mem::take(&mut self.leftovers).all())?;
+        match rewrite.run(SpacePool::Ordinary) {
+            Err(e) if e.is_full() => Ok(Err(e)),
+            done => done.map(Ok),
+        }
+    }
+
     /// The sealed segments that lack a footer and may get one. A footer implies that the successor
     /// has a durable block, so a segment with an empty successor gets none.
     pub(crate) fn without_footer(&self) -> Vec<MissingFooter> {
@@ -488,39 +515,17 @@ impl Tail {
             read_mode: options.read_mode(),
             version: version_of(dirs, options, opened.superblock.content()),
         };
-        // An interrupted open may have left a file with the temporary name that the tail's copy
-        // needs.
-        let (left, others) = opened.temporaries.drain(..).partition(|name| *name == rewrite.temporary());
-        opened.temporaries = others;
-        remove_temporaries(disk, &left)?;
-        let copied = match rewrite.run(SpacePool::Ordinary) {
-            // The log may still be refused, so free only files that hold no records.
-            Err(e) if e.is_full() => {
-                opened.make_ready_for_changes(dirs)?;
-                // The preallocated segment is among the files to be removed. Clear it from the
-                // superblock first, or the next open would report it missing.
-                with_reserve_fallback(dirs, &mut opened.superblock, |superblock| {
-                    superblock.update(|sb| sb.ready = None)
-                })?;
-                remove_files(disk, &std::mem::take(&mut opened.excluded))?;
-                remove_files(disk, &std::mem::take(&mut opened.leftovers).all())?;
-                match rewrite.run(SpacePool::Ordinary) {
-                    Err(e)
-                        if e.is_full()
-                            && !rewrite.fits_reserve()
-                            && self.is_relocation(start, options, layer) =>
-                    {
-                        rewrite.run_in_place(self.replaces.as_ref())?;
-                        self.segment.set_end(self.end);
-                        opened.report.rewritten = self.end.since(start);
-                        return Ok(());
-                    }
-                    // Report the full disk, rather than the reason why the reserve did not help.
-                    Err(e) if e.is_full() => rewrite.run_from_reserve().map_err(|_| e)?,
-                    done => done?,
-                }
+        let is_relocation = || self.is_relocation(start, options, layer);
+        let copied = match opened.copy_into_free_space(dirs, &rewrite)? {
+            Err(_) if !rewrite.fits_reserve() && is_relocation() => {
+                rewrite.run_in_place(self.replaces.as_ref())?;
+                self.segment.set_end(self.end);
+                opened.report.rewritten = self.end.since(start);
+                return Ok(());
             }
-            done => done?,
+            // Report the full disk, rather than the reason why the reserve did not help.
+            Err(full) => rewrite.run_from_reserve().map_err(|_| full)?,
+            Ok(copied) => copied,
         };
         self.segment.set_end(start);
         let segment = Arc::clone(&copied.segment);
