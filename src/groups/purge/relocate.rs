@@ -205,12 +205,12 @@ impl<'a> Relocation<'a> {
         // An upper bound on the time of an entry that was appended in this segment.
         let last_time = Some(reader.last_time()).filter(|time| *time > 0).map_or(0, |time| time.max(earlier));
         let mut entries = EntryReader::new(self.store, &reader);
-        if !self.stage_keys(KeyScope::Log, self.store.groups.log_keys(), &lsns, limit)? {
+        if !self.stage_keys(KeyScope::Log, self.store.groups.log_keys(), &reader, &lsns, limit)? {
             return Ok(false);
         }
         for group in yielding(groups) {
             if !self.stage_state(group, &lsns, limit)?
-                || !self.stage_keys(KeyScope::Group(group.id), group, &lsns, limit)?
+                || !self.stage_keys(KeyScope::Group(group.id), group, &reader, &lsns, limit)?
             {
                 return Ok(false);
             }
@@ -281,12 +281,20 @@ impl<'a> Relocation<'a> {
         &mut self,
         scope: KeyScope,
         holder: &Arc<SharedGroup>,
+        segment: &SegmentReader,
         lsns: &Range<Lsn>,
         limit: u64,
     ) -> Result<bool> {
-        for key in yielding(mutant!(LiveKey::within(scope, holder, lsns), KeyPins => Vec::new())) {
+        for mut key in yielding(mutant!(LiveKey::within(scope, holder, lsns), KeyPins => Vec::new())) {
             if !self.reserve(key.bytes(), limit)? {
                 return Ok(false);
+            }
+            if mutant!(self.planned.is_some(), KeysDecompressed => false) {
+                // An unreadable record is rewritten from memory, like any other.
+                key.keep_compressed(|lsn| {
+                    let record = segment.read_stored(lsn).ok()?;
+                    self.loses_compression(&segment.decode(record.clone()).ok()?).then_some(record)
+                });
             }
             self.keys.push(key);
         }
@@ -473,6 +481,7 @@ impl<'a> Relocation<'a> {
         if let Some(ahead) = self.ahead.take() {
             ahead.wait()?;
         }
+        let copies_keys = keys.iter().any(LiveKey::is_copied);
         loop {
             pieces.retain(is_current);
             let mut batch = self.store.wal.batch();
@@ -509,6 +518,9 @@ impl<'a> Relocation<'a> {
                 Err(Refused::Changed) => continue,
                 Err(Refused::Log(e)) => return Err(e.into()),
             };
+            if copies_keys || pieces.iter().any(|piece| matches!(piece.content, Content::Stored(_))) {
+                self.store.written.stored_form_batches.fetch_add(1, Ordering::Relaxed);
+            }
             self.count_entries(pieces);
             self.moved.states += restated.len();
             self.moved.keys += keys.len();
@@ -539,9 +551,6 @@ impl<'a> Relocation<'a> {
             if matches!(piece.content, Content::Tombstone { is_new: true, .. }) {
                 StreamRange::extend(&mut self.moved.tombstones, piece.group.id, piece.index);
             }
-        }
-        if pieces.iter().any(|piece| matches!(piece.content, Content::Stored(_))) {
-            self.store.written.stored_form_batches.fetch_add(1, Ordering::Relaxed);
         }
         self.moved.entries += pieces.len();
     }

@@ -17,15 +17,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::groups::codec::key_record::{KeyAction, KeyRecord};
+use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
+use crate::groups::codec::{Kind, label};
 use crate::groups::index::location::RecordLocation;
 use crate::groups::staged::push_key;
 use crate::groups::summary::changes::Changes;
 use crate::groups::table::shared_group::SharedGroup;
 use crate::groups::types::error::Error;
 use crate::groups::types::key_types::KeyScope;
+use crate::groups::types::position::Position;
 use crate::util::mutant::mutant;
-use crate::{Batch, Lsn, Placement};
+use crate::{Batch, Lsn, Placement, StoredRecord};
 
 /// A key whose record is to be rewritten.
 pub(super) struct LiveKey {
@@ -34,6 +36,8 @@ pub(super) struct LiveKey {
     key: Box<[u8]>,
     /// The key's record when it was listed.
     from: RecordLocation,
+    /// That record, if it is to be copied as it is.
+    stored: Option<StoredRecord>,
 }
 
 impl LiveKey {
@@ -45,7 +49,7 @@ impl LiveKey {
         }
         holder.for_each_key(|key, from| {
             if lsns.contains(&from.lsn) {
-                live.push(LiveKey { scope, holder: Arc::clone(holder), key: key.into(), from });
+                live.push(LiveKey { scope, holder: Arc::clone(holder), key: key.into(), from, stored: None });
             }
         });
         live
@@ -54,6 +58,19 @@ impl LiveKey {
     /// The size of the key's present record.
     pub(super) fn bytes(&self) -> u64 {
         self.from.bytes.into()
+    }
+
+    /// If the key's record is compressed, lets `read` supply it, so that it is copied as it is.
+    pub(super) fn keep_compressed(&mut self, read: impl FnOnce(Lsn) -> Option<StoredRecord>) {
+        let value_len = self.holder.contents.read().keys.get(&self.key).map_or(0, |key| key.value.len());
+        if Batch::record_size((self.key.len() + value_len) as u64, true) > self.bytes() {
+            self.stored = read(self.from.lsn);
+        }
+    }
+
+    /// Whether the key keeps its stored form, and so its plain text or its old encryption key.
+    pub(super) fn is_copied(&self) -> bool {
+        self.stored.is_some()
     }
 
     /// The error for a key whose record the log has refused as too large.
@@ -68,7 +85,16 @@ impl LiveKey {
         // Framing runs the application's codec, which must not find the group locked.
         drop(contents);
         let content = KeyRecord { key: &self.key, value: Some(&value) };
-        let record = push_key(batch, changes, self.scope, KeyAction::Relocate, content);
+        let record = match &self.stored {
+            None => push_key(batch, changes, self.scope, KeyAction::Relocate, content),
+            Some(stored) => {
+                let (kind, stream) = KeyKind::with_stream(KeyAction::Relocate, self.scope);
+                let at = batch.push_stored(label(Kind::Key(kind), stream, Position::default()), stored, None);
+                let record = RecordLocation::last_of(batch, at);
+                changes.push_key(stream, kind, record, content);
+                record
+            }
+        };
         Some(FramedKey { live: self, record })
     }
 }

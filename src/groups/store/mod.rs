@@ -57,7 +57,7 @@ pub(in crate::groups) struct BytesWritten {
     pub(in crate::groups) relocated: Counter,
     /// The part of `relocated` that was rewritten for a new encryption key.
     pub(in crate::groups) reencrypted: AtomicU64,
-    /// The number of relocation batches that copied an entry as it was stored, under its old key.
+    /// The number of relocation batches that copied a record as it was stored, under its old key.
     pub(in crate::groups) stored_form_batches: AtomicU64,
     /// Bytes of padding that purges are known to have caused.
     pub(in crate::groups) purge_padding: AtomicU64,

@@ -16,6 +16,7 @@ use crate::format::PAGE;
 use crate::format::segment::{Generation, quarantine_marker};
 use crate::io::{Access, read_full_at};
 use crate::lsn::SegmentId;
+use crate::util::mutant::mutant;
 use crate::util::sync::Mutex;
 use crate::wal::segment::{Segment, size_of};
 
@@ -72,12 +73,35 @@ impl SegmentManager {
         if self.table.get(id).is_some() {
             return Ok(());
         }
-        self.prove_relocations()?;
+        mutant!(self.prove_relocations()?, QuarantineUnproven => ());
         let Some(name) = self.quarantine.0.lock().remove(&id) else { return Ok(()) };
         // A crash may undo either deletion. A segment file without its marker is recycled; a marker
         // without its file keeps the segment listed as quarantined, so this call is repeated.
         let bytes = size_of(self.dirs.disk(), &name);
         self.recycler.discard_files([(quarantine_marker(&name), 0), (name, bytes)]);
         self.recycler.delete_obsolete(&self.monitor.release)
+    }
+}
+
+#[cfg(all(test, feature = "sim"))]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::Options;
+    use crate::io::sim::SimDisk;
+    use crate::lsn::SegmentId;
+
+    /// The file may have the originals of the relocated records in that block.
+    #[test]
+    fn the_end_of_a_quarantine_proves_the_last_block_durable() {
+        let open = |disk: SimDisk| {
+            Options::new().segment_size(64 << 10).threads(false).open_on(Arc::new(disk)).unwrap()
+        };
+        let disk = SimDisk::new();
+        disk.set_space(Some(512 << 10));
+        let wal = open(disk.clone());
+        while wal.append([7; 100]).is_ok() {}
+        wal.end_quarantine(SegmentId::new(1000)).unwrap();
+        assert_eq!(open(disk.kill()).recovery().rewritten, 0);
     }
 }

@@ -69,7 +69,7 @@ impl SegmentManager {
             // records.
             sb.newest = sb.newest.max(newest);
             // On a full disk, recovery may overwrite relocated records that are not proven durable.
-            if self.summarizer.is_some() {
+            if mutant!(self.summarizer.is_some(), ReleaseUnproven => false) {
                 self.prove_durable(sb, self.progress.durable());
             }
         };

@@ -6,6 +6,7 @@ mod groups;
 mod loans;
 mod many_groups;
 mod recipes;
+mod relocation;
 mod uneven_groups;
 
 use std::sync::Arc;

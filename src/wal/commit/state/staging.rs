@@ -14,13 +14,17 @@ use std::sync::Arc;
 
 use super::block::{BlockSeq, StagedBlock};
 use super::recent_batches::RecentBatches;
-use crate::format::block::BlockKind;
+use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::format::partial_block::Trailer;
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::commit::batch::{Batch, Placement};
 use crate::wal::commit::buffer::{Buffer, MAX_RETAINED};
 use crate::wal::commit::waiter::{Gate, Waiters};
 use crate::wal::segment::{Segment, SpacePool, StoredRecord, Tip};
+
+/// The size up to which batches share a block in a segment made from the reserve. The rest of the
+/// reserve may hold recovery's copy of each batch, but not of several large ones together.
+const MAX_SHARED_IN_RESERVE: u64 = (32 << 10) - BLOCK_HEADER as u64;
 
 /// The staging area: the blocks that have been submitted and are not durable yet, in log order.
 #[derive(Debug)]
@@ -104,7 +108,13 @@ impl Staging {
     /// Whether a batch of `len` bytes can join the open block without exceeding `max_body`.
     #[inline]
     pub(crate) fn can_append(&self, len: u64, pool: SpacePool, max_body: u64) -> bool {
-        self.open.as_ref().is_some_and(|b| pool.may_use(b.segment().pool) && b.has_space(len, max_body))
+        self.open.as_ref().is_some_and(|open| match (open.segment().pool, pool) {
+            (SpacePool::Ordinary, _) => open.has_space(len, max_body),
+            (SpacePool::Reserve, SpacePool::Reserve) => {
+                open.has_space(len, max_body.min(MAX_SHARED_IN_RESERVE))
+            }
+            (SpacePool::Reserve, SpacePool::Ordinary) => false,
+        })
     }
 
     pub(crate) fn recent_batches(&self) -> &RecentBatches {

@@ -1,0 +1,135 @@
+//! The records that a purge relocates on a full disk, and recovery's copy of them.
+
+use std::sync::Arc;
+
+use seawall::Options;
+use seawall::groups::{GroupLog, GroupOptions};
+use seawall::io::Disk as _;
+use seawall::io::sim::SimDisk;
+
+const SPACE: u64 = 3 << 20;
+
+fn options() -> Options {
+    Options::new().segment_size(256 << 10).threads(false).mmap(false)
+}
+
+fn small_disk() -> SimDisk {
+    let disk = SimDisk::new();
+    disk.set_space(Some(SPACE));
+    disk
+}
+
+fn open(disk: &SimDisk, wal: Options) -> GroupLog {
+    GroupOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap()
+}
+
+fn append(log: &GroupLog, group: u64, size: usize) -> bool {
+    log.group(group).unwrap().append(&[vec![7; size]]).map(|(_, ticket)| ticket.wait().unwrap()).is_ok()
+}
+
+fn take_free_space(disk: &SimDisk) {
+    disk.set_space(Some(SPACE - disk.free_space().unwrap()));
+}
+
+fn drop_entries(log: &GroupLog, group: u64) {
+    let mut batch = log.batch();
+    batch.purge(group, log.group(group).unwrap().last().unwrap().unwrap()).unwrap();
+    log.commit(batch).unwrap();
+}
+
+/// The purge has planned its part of the reserve for the compressed size.
+#[cfg(feature = "lz4")]
+#[test]
+fn keys_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
+    use seawall::Lz4;
+    use seawall::encryption::{Encryption, Key};
+
+    let encrypted = options().encryption(Encryption::new(Key::from_bytes(&[1; 32])).unwrap());
+    for wal in [options(), encrypted] {
+        let disk = small_disk();
+        let log = open(&disk, wal.clone().codec(Arc::new(Lz4)));
+        log.create_group(0, None).unwrap();
+        let value = vec![7; 200_000];
+        let mut batch = log.batch();
+        batch.put(0, b"key", &value).unwrap();
+        log.commit(batch).unwrap();
+        drop(log);
+
+        let wal = wal.decode_with(Arc::new(Lz4));
+        let log = open(&disk, wal.clone());
+        while append(&log, 0, 5000) {}
+        take_free_space(&disk);
+        // These commits spend the reserve.
+        for index in log.group(0).unwrap().indexes().unwrap() {
+            let mut batch = log.batch();
+            batch.purge(0, seawall::groups::Position { index, term: 0 }).unwrap();
+            log.commit(batch).map(drop).unwrap_or_else(|refused| assert!(refused.is_full(), "{refused}"));
+        }
+        let purged = log.purge().unwrap();
+        let of_key = purged.bytes_relocated - purged.entries_relocated as u64 * 5000;
+        assert!(purged.keys_relocated == 1 && of_key < 20_000, "{purged:?}");
+        assert!(append(&log, 0, 5000));
+        assert_eq!(open(&disk.kill(), wal).get(0, b"key").unwrap().unwrap()[..], value[..]);
+    }
+}
+
+/// The reserve must hold recovery's copy of the last block, unless that has only relocated records.
+#[test]
+fn only_small_batches_share_a_block_in_the_reserve() {
+    let disk = small_disk();
+    let wal = options().segment_size(1 << 20).open_on(Arc::new(disk.clone())).unwrap();
+    while wal.append([7; 100]).is_ok() {}
+    let submit = |size: usize| {
+        let mut batch = wal.batch();
+        batch.push(vec![7; size]);
+        wal.submit_from_reserve(&batch).unwrap()
+    };
+    let tickets = [100, 100, 40_000, 100].map(submit);
+    wal.sync().unwrap();
+    let pages = tickets.each_ref().map(|ticket| ticket.lsn().distance_from(tickets[0].lsn()).unwrap() / 4096);
+    assert_eq!(pages, [0, 0, 1, 11]);
+}
+
+/// Recovery may write over an unproven block of relocated records, so their originals must outlive
+/// that state.
+#[test]
+fn a_release_proves_the_relocated_records_durable() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    (0..2).for_each(|group| drop(log.create_group(group, None).unwrap()));
+    append(&log, 0, 1000);
+    while append(&log, 1, 20_000) {}
+    take_free_space(&disk);
+    drop_entries(&log, 1);
+    let oldest = log.wal().first_lsn();
+    disk.keep_history();
+    assert_eq!(log.purge().unwrap().entries_relocated, 1);
+    let mut opened = disk.history().into_iter().map(|call| open(&disk.before(call).unwrap(), options()));
+    let first_without_original = opened.find(|log| log.wal().first_lsn() > oldest).unwrap();
+    assert_eq!(first_without_original.wal().recovery().rewritten, 0);
+}
+
+/// A shrunk segment lacks the originals too.
+#[test]
+fn a_shrink_proves_the_last_block_durable() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    log.allow_shrinking();
+    (0..2).for_each(|group| drop(log.create_group(group, None).unwrap()));
+    while append(&log, 0, 2000) && append(&log, 1, 20_000) {}
+    take_free_space(&disk);
+    drop_entries(&log, 1);
+    let before = log.wal().segments();
+    disk.keep_history();
+    log.purge().unwrap();
+    let has_shrunk = |log: &GroupLog| {
+        log.wal()
+            .segments()
+            .iter()
+            .zip(&before)
+            .take(5)
+            .any(|(now, old)| now.id == old.id && now.file_bytes < old.file_bytes / 2)
+    };
+    let mut opened = disk.history().into_iter().map(|call| open(&disk.before(call).unwrap(), options()));
+    assert_eq!(opened.find(has_shrunk).unwrap().wal().recovery().rewritten, 0);
+}
