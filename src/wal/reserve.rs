@@ -3,7 +3,9 @@
 
 use super::Wal;
 use super::manager::ReserveSpace;
+use super::segment::SegmentSource as _;
 use crate::error::Result;
+use crate::lsn::Lsn;
 
 impl Wal {
     /// The space that batches may still take from the reserve.
@@ -29,6 +31,12 @@ impl Wal {
             let _at_work = self.log.pipeline.begin_work();
             self.log.segments.refill_reserve(self.next_lsn());
         }
+    }
+
+    /// Like [`Wal::refill_reserve`], in the background, for a log that ends at `end`. The caller
+    /// may hold the commit lock.
+    pub(crate) fn request_refill(&self, end: Lsn) {
+        self.log.segments.request_refill(end);
     }
 
     /// On a full disk, refills the reserve before another program takes the space that was freed.

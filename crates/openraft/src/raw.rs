@@ -197,7 +197,13 @@ impl RawLog {
         }
         let SmallSnapshot { index, log, .. } = snapshot;
         let replaced = self.group.bytes_up_to(u64::MAX) + log.group.bytes_up_to(index);
-        batch.allow_reserve_for_snapshot(index, log.commit_index()?, log.last_index()?, replaced);
+        batch.allow_reserve_for_snapshot(
+            log.id(),
+            index,
+            log.commit_index()?,
+            log.last_index()?,
+            replaced,
+        )?;
         self.submit_durably(batch).await
     }
 

@@ -432,11 +432,12 @@ impl GroupLog {
     /// nothing can be compacted without a snapshot, calls it again with a loan from the reserve.
     pub(crate) fn write_snapshot_file<T>(
         &self,
+        group: u64,
         purpose: impl FnOnce() -> Purpose,
         data_len: usize,
         write: impl FnMut() -> crate::Result<T>,
     ) -> crate::Result<T> {
-        let written = self.shared.store().admission().write_snapshot_file(purpose, data_len, write);
+        let written = self.shared.store().admission().write_snapshot_file(group, purpose, data_len, write);
         if written.as_ref().is_err_and(crate::Error::is_full) {
             self.shared.request_purge();
         }

@@ -110,8 +110,10 @@ pub(super) fn shrink_segment(
     let shrink = || wal.shrink(segment.id, write, |summary| update_lsns(store, &original.positions, summary));
     let mut is_shrunk = shrink();
     if is_shrunk.as_ref().is_err_and(Error::is_full) {
-        is_shrunk =
-            store.admission().with_loan(Purpose::Shrinks, live_bytes, u64::MAX, shrink)?.unwrap_or(is_shrunk);
+        is_shrunk = store
+            .admission()
+            .with_loan(None, Purpose::Shrinks, live_bytes, u64::MAX, shrink)?
+            .unwrap_or(is_shrunk);
     }
     if !is_shrunk? {
         return Ok(None);

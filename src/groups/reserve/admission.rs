@@ -10,7 +10,7 @@ use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, is_emptied, purpose_of_drop};
-use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Write};
+use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::staged::Staged;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
@@ -108,7 +108,9 @@ impl<'a> Admission<'a> {
         }
         let claim = self.ledger.claim(write.bytes);
         let reserve = self.state().without(claim.earlier);
-        let contents = self.contents_for(write.purpose);
+        let writers = staged.into_iter().flat_map(Staged::groups).map(|in_batch| in_batch.draft.group.id);
+        let Terms { contents, purpose } = self.terms_for(write.purpose, writers);
+        let write = Write { purpose, ..write };
         let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
         // Unless the disk is known to be full, the batch tries ordinary space before the costly
         // part.
@@ -197,23 +199,23 @@ impl<'a> Admission<'a> {
         contents
     }
 
-    /// The totals by which a write of this purpose is judged. For a final write they have no Raft
-    /// groups if the share of those is lost anyway.
-    fn contents_for(self, purpose: Purpose) -> Contents {
+    /// The terms for a write that belongs to the groups `writers`.
+    fn terms_for(self, purpose: Purpose, writers: impl IntoIterator<Item = u64>) -> Terms {
         let contents = self.contents();
         let reserve = self.state();
-        let can_restore = |segments| reserve.can_restore_share(Outlook { contents, segments });
-        if !purpose.is_final() || can_restore(&[]) || self.ledger.is_relocating() {
-            return contents;
+        if !purpose.is_final()
+            || reserve.has_share(Outlook { contents, segments: &[] })
+            || self.ledger.is_relocating()
+        {
+            return Terms { contents, purpose };
         }
-        // A hold ends some time, so it is no reason to spend the share.
-        let mut segments = self.with_bound(|bound| bound.sealed_below(None));
-        self.keep_relocatable(&mut segments);
-        if mutant!(can_restore(&segments), FinalsSpendShare => false) {
-            contents
-        } else {
-            Contents { raft_groups: 0, ..contents }
-        }
+        self.with_bound(|bound| {
+            // A hold ends some time, so it is no reason to spend the share.
+            let mut segments = bound.sealed_below(None);
+            self.keep_relocatable(&mut segments);
+            let log = Outlook { contents, segments: &segments };
+            reserve.terms_of_final(log, purpose, |oldest| bound.holders_of(oldest, writers))
+        })
     }
 
     pub(in crate::groups) fn state(self) -> Reserve {
@@ -234,13 +236,14 @@ impl<'a> Admission<'a> {
     /// `write` must not submit a batch or wait for one.
     pub(in crate::groups) fn with_loan<T>(
         self,
+        group: Option<u64>,
         purpose: Purpose,
         file_bytes: u64,
         max_loan: u64,
         write: impl FnOnce() -> T,
     ) -> Result<Option<T>, LogError> {
         self.wal.refill_reserve();
-        let contents = self.contents_for(purpose);
+        let Terms { contents, purpose } = self.terms_for(purpose, group);
         let reserve = self.state();
         let Some(lowest) = reserve.lends(contents, purpose, file_bytes) else {
             return self.wal.lend(u64::MAX, write);
@@ -253,6 +256,7 @@ impl<'a> Admission<'a> {
     /// Calls `write`, and again with a loan if the disk is full. Only then is `purpose` called.
     pub(in crate::groups) fn write_snapshot_file<T>(
         self,
+        group: u64,
         purpose: impl FnOnce() -> Purpose,
         data_len: usize,
         mut write: impl FnMut() -> Result<T, LogError>,
@@ -267,7 +271,7 @@ impl<'a> Admission<'a> {
         let file_bytes = snapshot_file_bytes(data_len as u64);
         // Another program may take what the file leaves of a loan, so the first one is exact.
         for max_loan in [file_bytes, u64::MAX] {
-            match self.with_loan(purpose, file_bytes, max_loan, &mut write)? {
+            match self.with_loan(Some(group), purpose, file_bytes, max_loan, &mut write)? {
                 Some(Err(e)) if e.is_full() => full = e,
                 Some(written) => return written,
                 None => break,

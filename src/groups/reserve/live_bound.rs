@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::packing::PAGE;
-use super::rule::Segment;
+use super::rule::{Holders, Segment};
 use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
 use crate::groups::codec::StateKind;
@@ -57,6 +57,8 @@ struct GroupBound {
     parts: Vec<Part>,
     /// The bytes of its entries and keys in the oldest segment. A State cannot be dropped.
     in_oldest: u64,
+    /// The first LSN of the first segment with one of its entries or keys.
+    first_held: Option<Lsn>,
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +71,8 @@ pub(in crate::groups) struct LiveBound {
     log_keys: GroupBound,
     /// The groups with entries or keys in the oldest segment, those with the most bytes first.
     holders: BTreeSet<(Reverse<u64>, u64)>,
+    /// The number of groups for each value of `first_held`.
+    first_holders: BTreeMap<Option<Lsn>, u64>,
 }
 
 impl LiveBound {
@@ -95,6 +99,7 @@ impl LiveBound {
             if let Some(old) = self.groups.remove(&id) {
                 self.live.subtract(&old.parts);
                 self.holders.remove(&(Reverse(old.in_oldest), id));
+                self.first_holders.entry(old.first_held).and_modify(|count| *count -= 1);
             }
             let Some(group) = table.get(id) else { continue };
             let new = self.measure(&group, std::iter::empty());
@@ -102,6 +107,7 @@ impl LiveBound {
             if new.in_oldest > 0 {
                 self.holders.insert((Reverse(new.in_oldest), id));
             }
+            *self.first_holders.entry(new.first_held).or_default() += 1;
             self.groups.insert(id, new);
         }
         self.live.subtract(&self.log_keys.parts);
@@ -137,8 +143,23 @@ impl LiveBound {
         parts.extend(positions.upper_bounds(&self.starts).map(|(lsn, bytes)| self.part(lsn, bytes)));
         let oldest = parts.iter().filter(|part| Some(&part.segment) == self.starts.first());
         let in_oldest = oldest.map(|part| part.bytes).sum();
+        let first_held = parts.iter().filter(|part| part.bytes > 0).map(|part| part.segment).min();
         parts.extend(state.map(|record| self.part(record.lsn, record.bytes.into())));
-        GroupBound { parts, in_oldest }
+        GroupBound { parts, in_oldest, first_held }
+    }
+
+    /// The holders of so many of the oldest segments, for a write of the groups `writers`.
+    pub(in crate::groups) fn holders_of(
+        &self,
+        oldest: usize,
+        writers: impl IntoIterator<Item = u64>,
+    ) -> Holders {
+        let held = Some(Lsn::ZERO)..Some(self.starts.get(oldest).copied().unwrap_or(Lsn::MAX));
+        let mut writers = writers.into_iter().filter_map(|id| self.groups.get(&id));
+        Holders {
+            include_writer: writers.any(|group| held.contains(&group.first_held)),
+            count: self.first_holders.range(held).map(|(_, count)| count).sum(),
+        }
     }
 
     /// Names the groups that have the most to drop in the oldest segment.

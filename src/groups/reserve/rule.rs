@@ -42,13 +42,15 @@
 //!
 //! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
 //! small for the groups and keys of the newest segments. A write is then admitted if it does not
-//! widen the gap between the reach and the floor. Final writes do not leave a share that no purge
-//! could restore ([`Reserve::can_restore_share`]).
+//! widen the gap between the reach and the floor. What is left of the share goes to the groups
+//! that hold the segment at which a purge stops, or an older one, because no other write can raise
+//! the reach ([`Reserve::terms_of_final`]).
 
 use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
 use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
+use crate::util::mutant::mutant;
 
 /// The size up to which a snapshot can count on a loan from the reserve, in bytes.
 pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
@@ -232,6 +234,21 @@ pub(in crate::groups) struct Outlook<'a> {
     pub(in crate::groups) segments: &'a [Segment],
 }
 
+/// The groups that have entries or keys in some of the oldest segments.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Holders {
+    pub(in crate::groups) count: u64,
+    /// Whether a write belongs to one of them.
+    pub(in crate::groups) include_writer: bool,
+}
+
+/// The totals and the purpose by which a write is judged.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct Terms {
+    pub(in crate::groups) contents: Contents,
+    pub(in crate::groups) purpose: Purpose,
+}
+
 /// The state of the reserve.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct Reserve {
@@ -276,16 +293,46 @@ impl Reserve {
             }
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
             Purpose::Final if is_paid => 0,
-            Purpose::Final => share.relocation,
+            Purpose::Final => mutant!(share.relocation, FinalsSpendShare => 0),
             Purpose::Shrinks => 0,
         }
     }
 
-    /// Whether a final commit can leave its share, now or after a purge. If not, refusing final
-    /// writes would protect nothing. An older release or another program can leave such a reserve.
-    pub(in crate::groups) fn can_restore_share(self, log: Outlook<'_>) -> bool {
-        let wanted = self.level_for(log.contents, Purpose::Final, PAGE);
-        self.share(log.contents, Purpose::Final) == 0 || self.reach(log.segments) >= wanted
+    /// Whether the reserve provides for the final writes of all Raft groups, now or after a purge.
+    pub(in crate::groups) fn has_share(self, log: Outlook<'_>) -> bool {
+        let Outlook { contents, segments } = log;
+        let wanted = match contents.share(self.segment, self.packing).pays_for_each_group() {
+            true => contents.floor(self.segment) + contents.raft_groups * CHECKPOINTS,
+            false => self.level_for(contents, Purpose::Final, PAGE),
+        };
+        contents.raft_groups == 0 || self.reach(segments) >= wanted
+    }
+
+    /// The terms for a final write. They differ from the log's totals only if the share is
+    /// incomplete. `holders_of` gives the holders of so many of the oldest segments.
+    pub(in crate::groups) fn terms_of_final(
+        self,
+        log: Outlook<'_>,
+        purpose: Purpose,
+        holders_of: impl FnOnce(usize) -> Holders,
+    ) -> Terms {
+        let Outlook { mut contents, segments } = log;
+        if self.has_share(log) {
+            return Terms { contents, purpose };
+        }
+        let freeable = self.prefixes(segments).len();
+        if mutant!(freeable < segments.len(), LateGroupsSpendShare => false) {
+            let holders = holders_of(freeable + 1);
+            contents.raft_groups = contents.raft_groups.min(holders.count);
+            if !holders.include_writer && holders.count > 0 {
+                return Terms { contents, purpose: Purpose::Drops };
+            }
+        }
+        // Leaving a share that no purge could restore would protect nothing.
+        if self.share(contents, Purpose::Final) > 0 && !self.has_share(Outlook { contents, segments }) {
+            contents.raft_groups = 0;
+        }
+        Terms { contents, purpose }
     }
 
     /// The floor, with the share that a write of this purpose must leave.

@@ -531,15 +531,29 @@ impl WriteBatch {
         self.reserve = ReserveUse::Bookkeeping(Purpose::of_step(index, commit, last));
     }
 
-    /// Like [`WriteBatch::allow_reserve_up_to`], for a batch whose entries are a whole snapshot.
-    /// `replaced` is the size of the last snapshot, and of the entries that this one covers.
+    /// Like [`WriteBatch::allow_reserve_up_to`], for a batch whose entries are a whole snapshot of
+    /// `group`. `replaced` is the size of the last snapshot, and of the entries that this one
+    /// covers.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchGroup`].
     #[doc(hidden)]
-    pub fn allow_reserve_for_snapshot(&mut self, index: u64, commit: u64, last: u64, replaced: u64) {
+    pub fn allow_reserve_for_snapshot(
+        &mut self,
+        group: u64,
+        index: u64,
+        commit: u64,
+        last: u64,
+        replaced: u64,
+    ) -> Result<()> {
+        // The rule asks which segments the batch's groups hold.
+        self.existing(group)?;
         let purpose = match Purpose::of_step(index, commit, last) {
             Purpose::Final => Purpose::FinalSnapshot { bytes: self.staged.records.size_in_log(), replaced },
             other => other,
         };
         self.reserve = ReserveUse::Snapshot(purpose);
+        Ok(())
     }
 
     pub(crate) fn set_reserve_use(&mut self, reserve: ReserveUse) {
@@ -692,6 +706,7 @@ impl WriteBatch {
         awaited: &mut Vec<&'a SharedGroup>,
     ) {
         self.store.groups.recent.add(at, &self.staged.changes);
+        let mut has_new_group = false;
         for (nth, in_batch) in self.staged.groups().iter().enumerate() {
             self.staged.ahead.fetch_after(nth);
             if !in_batch.is_changed() {
@@ -722,7 +737,10 @@ impl WriteBatch {
             }
             drop(contents);
             match in_batch.created {
-                Some(_) if !gone => self.store.groups.put(Arc::clone(group)),
+                Some(_) if !gone => {
+                    self.store.groups.put(Arc::clone(group));
+                    has_new_group = true;
+                }
                 None if gone => {
                     self.store.groups.remove(group.id);
                     self.store.memory.note_removal();
@@ -732,6 +750,10 @@ impl WriteBatch {
         }
         if self.staged.has_log_keys() {
             self.place_log_keys(at);
+        }
+        // The disk may be full before the next segment, and each Raft group needs its share then.
+        if has_new_group && mutant!(self.store.groups.has_raft_groups(), ShareGrowsLate => false) {
+            self.store.wal.request_refill(at.end());
         }
         self.store.reserve.note_applied(&self.staged.changes);
         self.store.groups.count_applied();

@@ -245,7 +245,7 @@ impl RaftShared {
             },
             other => other,
         };
-        Ok(self.log.write_snapshot_file(purpose, data_len, write)?)
+        Ok(self.log.write_snapshot_file(group.id(), purpose, data_len, write)?)
     }
 
     /// The space that the group's snapshot takes, if it has a readable one.

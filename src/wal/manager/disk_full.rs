@@ -54,6 +54,12 @@ impl SegmentManager {
         unless_full(self.replenish_reserve(end, self.next_capacity(end)))
     }
 
+    /// Like [`SegmentManager::try_refill_reserve`], without providing for a larger next segment.
+    pub(super) fn refill_for_prepared_segments(&self, end: Lsn) -> Result<()> {
+        let prepared = self.preallocator.current_capacity().max(self.options.first_size);
+        unless_full(self.replenish_reserve(end, self.next_capacity(end).min(prepared)))
+    }
+
     /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. A failure does
     /// not undo that work, so it counts as a background error. The next segment tries again.
     pub(crate) fn refill_reserve(&self, end: Lsn) {

@@ -249,7 +249,7 @@ impl SegmentManager {
     fn run_job(&self, job: &Job) -> Result<()> {
         match *job {
             Job::DeleteObsolete => self.recycler.delete_obsolete(&self.monitor.background),
-            Job::RefillReserve { end } => self.try_refill_reserve(end),
+            Job::RefillReserve { end } => self.refill_for_prepared_segments(end),
             Job::RecordStart { newest, durable } => {
                 self.record_in_superblock(&mut self.superblock.lock(), |sb| {
                     sb.newest = sb.newest.max(Some(newest));

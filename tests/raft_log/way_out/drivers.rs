@@ -323,9 +323,9 @@ impl Members {
 }
 
 impl Application for Members {
-    fn create(&mut self, groups: u64) {
+    fn create(&mut self, groups: Range<u64>) {
         let mut batch = self.log.batch();
-        (0..groups).for_each(|group| batch.create_group(group, &conf(&VOTERS)).unwrap());
+        groups.for_each(|group| batch.create_group(group, &conf(&VOTERS)).unwrap());
         self.log.commit(batch).unwrap();
     }
 

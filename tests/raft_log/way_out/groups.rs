@@ -29,9 +29,9 @@ impl OfGroups {
 }
 
 impl Application for OfGroups {
-    fn create(&mut self, groups: u64) {
+    fn create(&mut self, groups: Range<u64>) {
         let mut batch = self.log.batch();
-        (0..groups).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+        groups.for_each(|group| batch.create_group(group, None, State::new()).unwrap());
         self.commit(batch).unwrap();
     }
 
@@ -101,8 +101,8 @@ impl OfStreams {
 }
 
 impl Application for OfStreams {
-    fn create(&mut self, groups: u64) {
-        self.streams.create_all((0..groups).map(|group| group.to_string())).unwrap();
+    fn create(&mut self, groups: Range<u64>) {
+        self.streams.create_all(groups.map(|group| group.to_string())).unwrap();
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {

@@ -179,7 +179,7 @@ fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_
         let habits = Habits { commit: Commit::OneAppendLater, ..Habits::PLAIN };
         let mut members =
             Members::open(Arc::new(disk.clone()), wal, driver, SnapshotPolicy::Kept, habits).unwrap();
-        members.create(GROUPS);
+        members.create(0..GROUPS);
         for group in 0..GROUPS {
             members.append(group, 0..1, 100).unwrap();
             members.append(group, 1..2, 20_000).unwrap();

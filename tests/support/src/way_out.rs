@@ -37,7 +37,12 @@ pub struct Append {
 
 /// An application of one layer. It stores numbered items in groups, and drops the oldest.
 pub trait Application {
-    fn create(&mut self, groups: u64);
+    fn create(&mut self, groups: Range<u64>);
+
+    /// How many groups it can surely create in a segment of this size.
+    fn groups_per_segment(&self, segment_size: u64) -> u64 {
+        segment_size / 300
+    }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused>;
 
@@ -112,6 +117,16 @@ enum Order {
     AsAdvised,
 }
 
+/// When the groups are created, apart from the last few.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Creation {
+    AtTheStart,
+    /// Just before a neighbour takes all free space.
+    BeforeNeighbour,
+    /// Just after that, in the segments that the log has prepared.
+    AfterNeighbour,
+}
+
 /// The parameters that a seed draws.
 #[derive(Debug)]
 struct Case<L> {
@@ -135,6 +150,7 @@ struct Case<L> {
     is_dense: bool,
     /// How often the process is killed during a purge.
     kill_every: u64,
+    creation: Creation,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -146,7 +162,7 @@ fn happens(rng: &mut Rng, every: u64) -> bool {
 }
 
 impl<L: Layer> Case<L> {
-    fn draw(layer: L, rng: &mut Rng) -> Case<L> {
+    fn draw(layer: L, seed: u64, rng: &mut Rng) -> Case<L> {
         let segment_size = pick(rng, &[64 << 10, 64 << 10, 128 << 10, 256 << 10]);
         let item_size = pick(rng, &[40, 200, 1000, 3000, 9000]);
         let item_size = item_size + rng.below(item_size);
@@ -170,6 +186,11 @@ impl<L: Layer> Case<L> {
             busy_groups: pick(later, &[groups, groups, groups.div_ceil(8)]),
             is_dense: happens(later, 3),
             kill_every: pick(later, &[0, 0, 4]),
+            creation: match seed % 7 {
+                4 => Creation::BeforeNeighbour,
+                5 => Creation::AfterNeighbour,
+                _ => Creation::AtTheStart,
+            },
         }
     }
 
@@ -199,12 +220,12 @@ struct Run<L> {
 impl<L: Layer> Run<L> {
     fn start(layer: L, seed: u64) -> Run<L> {
         let mut rng = Rng::new(seed);
-        let case = Case::draw(layer, &mut rng);
+        let case = Case::draw(layer, seed, &mut rng);
         let disk = SimDisk::new();
         let space = u64::MAX / 2;
         disk.set_space(Some(space));
         let mut application = layer.open(&disk, case.options()).unwrap();
-        application.create(case.groups);
+        application.create(0..case.groups);
         let groups = case.groups as usize;
         let mut run = Run {
             case,
@@ -218,7 +239,28 @@ impl<L: Layer> Run<L> {
         };
         run.volume = run.used() + run.case.space;
         run.set_space(run.volume);
+        if run.case.creation != Creation::AtTheStart {
+            run.start_again_with_late_groups();
+        }
         run
+    }
+
+    /// The late groups come first in most orders, and hold none of the oldest segments.
+    fn start_again_with_late_groups(&mut self) {
+        let Case { layer, groups, segment_size, creation, .. } = self.case;
+        self.disk = SimDisk::new();
+        self.set_space(u64::MAX / 2);
+        self.application = layer.open(&self.disk, self.case.options()).unwrap();
+        let late = groups.saturating_sub(1 + self.rng.below(8));
+        let late = late.min(self.application.groups_per_segment(segment_size));
+        self.application.create(late..groups);
+        let used = self.used() + self.rng.below(self.case.space - 2 * segment_size);
+        while self.append_to_each(late..groups) && self.used() < used {}
+        if creation == Creation::AfterNeighbour {
+            self.set_space(self.used());
+        }
+        self.application.create(0..late);
+        self.set_space(self.used());
     }
 
     fn used(&self) -> u64 {
@@ -432,7 +474,8 @@ impl<L: Layer> Run<L> {
         const SMALLEST_FILE: u64 = 4096;
         let size = self.case.item_size as u64;
         let costs_space = self.stored.iter().all(|items| (items.end - items.start) * size < SMALLEST_FILE);
-        let is_excused = self.case.has_neighbour && message.contains(".snap") && costs_space;
+        let has_neighbour = self.case.has_neighbour || self.space < self.volume;
+        let is_excused = has_neighbour && message.contains(".snap") && costs_space;
         assert!(is_excused, "dead end: {message}: {:?}", self.case);
         self.case.has_neighbour = false;
         self.set_space(self.volume);

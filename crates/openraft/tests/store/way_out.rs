@@ -96,17 +96,16 @@ fn committed_end(log: &Log, group: u64) -> u64 {
 }
 
 impl Application for Stores {
-    fn create(&mut self, groups: u64) {
+    fn create(&mut self, groups: Range<u64>) {
         let runtime = Arc::clone(&self.runtime);
-        for id in 0..groups {
+        for id in groups {
             runtime.block_on(self.group(id));
         }
-        // The reserve is sized when a segment is prepared, and the search measures it next.
-        let wal = self.log.group_log().wal().clone();
-        let segments = wal.segments().len();
-        while wal.segments().len() < segments + 2 {
-            wal.append([0; 30_000]).unwrap();
-        }
+    }
+
+    /// Each takes a few blocks of its own.
+    fn groups_per_segment(&self, segment_size: u64) -> u64 {
+        segment_size / (20 << 10)
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
