@@ -5,6 +5,7 @@
 pub(super) mod batch;
 pub(super) mod read;
 pub(super) mod shrinking;
+mod submission;
 
 use std::fmt;
 use std::sync::Arc;
