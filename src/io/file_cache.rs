@@ -279,6 +279,13 @@ impl CachedFile {
         true
     }
 
+    /// Closes all files of this file's cache. They are reopened when they are needed.
+    pub(crate) fn close_all_of_cache(&self) {
+        if let Some(origin) = self.origin.get() {
+            origin.cache.shrink_to(0);
+        }
+    }
+
     fn origin(&self) -> io::Result<&Origin> {
         self.origin.get().ok_or_else(|| io::Error::other("a file without a cache was closed"))
     }

@@ -418,6 +418,7 @@ impl RepairPlan {
         if scope.rewrites() {
             self.rewrite(&mut repairing)?;
         } else {
+            self.close_files();
             repairing.restore_files(needed.log)?;
             if scope.is_whole {
                 repairing.salvage(self.salvage.as_ref())?;
@@ -468,7 +469,16 @@ impl RepairPlan {
             let path = result.path().to_owned();
             return Err(LogError::Repair { path, problem: RepairProblem::Unverified }.into());
         }
+        self.close_files();
         Ok(repairing.replace_all_segments(segments)?)
+    }
+
+    /// Windows may refuse to replace a file that is open, and may keep its name after a removal.
+    fn close_files(&self) {
+        let remaining = self.salvage.as_ref().and_then(Salvage::cut).map(Plan::remaining);
+        for view in self.groups.iter().map(GroupSteps::view).chain(&remaining) {
+            view.segments().iter().for_each(SegmentReader::close_files);
+        }
     }
 
     /// Opens the log, which truncates a torn tail and writes the missing footers. Then changes the

@@ -91,6 +91,11 @@ impl SegmentReader {
         SegmentReader { segment, end, limit, decoder }
     }
 
+    /// Closes the files of this segment's log or view, until they are read again.
+    pub(crate) fn close_files(&self) {
+        self.segment.file.close_all_of_cache();
+    }
+
     /// The segment's id.
     #[must_use]
     pub fn id(&self) -> SegmentId {

@@ -406,11 +406,10 @@ mod tests {
         }
         std::thread::scope(|scope| {
             let removal = scope.spawn(|| remove_unfinished(&at));
-            while !removal.is_finished() {
-                let is_known = at.join(LOCK).exists();
-                let left = fs::read_dir(&at).map_or(0, Iterator::count);
-                assert!(is_known || left == 0, "{left} files that no command would remove");
-            }
+            while !removal.is_finished() && at.join(LOCK).exists() {}
+            // Windows cannot remove a directory while it is being listed.
+            let left = (0..3000).filter(|n| at.join(n.to_string()).exists()).count();
+            assert_eq!(left, 0, "no command would remove these files");
             removal.join().unwrap().unwrap();
         });
         assert!(!at.exists());
