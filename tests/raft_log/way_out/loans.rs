@@ -109,7 +109,14 @@ impl Full {
 
 #[test]
 fn repeated_checkpoints_leave_the_space_for_the_last_ones() {
-    let full = Full::new(40);
+    // The share pays for each of a few groups, and for the purges between rounds of many.
+    let few = after_repeated_checkpoints(5);
+    (1..=5).for_each(|group| few.checkpoint(group, 2).unwrap());
+    after_repeated_checkpoints(40).save_last_checkpoints(40);
+}
+
+fn after_repeated_checkpoints(groups: u64) -> Full {
+    let full = Full::new(groups);
     let (disk, space) = (full.disk.clone(), Arc::clone(&full.space));
     // A neighbour takes each loan before the file does.
     full.before.set(move |op, name| {
@@ -120,7 +127,7 @@ fn repeated_checkpoints_leave_the_space_for_the_last_ones() {
     });
     (0..10).for_each(|_| assert!(full.checkpoint(1, 1).unwrap_err().is_full()));
     full.before.clear();
-    full.save_last_checkpoints(40);
+    full
 }
 
 #[test]

@@ -11,7 +11,7 @@ use seawall::raft::{
     CheckpointBatch, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy,
 };
 use seawall_test_support::raft::{conf, entry, hard};
-use seawall_test_support::way_out::Application as _;
+use seawall_test_support::way_out::{Append, Application as _};
 
 use super::drivers::{Commit, Driver, Habits, Members};
 
@@ -187,15 +187,37 @@ fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_
         disk.set_space(Some(u64::MAX / 2));
         disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
         (2..).find(|item| members.append(0, *item..item + 1, 100).is_err());
-        let all: Vec<_> = (0..GROUPS).map(|group| 0..members.count(group)).collect();
-        let progress = |members: &mut Members| (members.prepared(), members.space().live_bytes);
-        let mut before = progress(&mut members);
-        while let Err(refused) = members.drop_items(&all, 200) {
-            let now = progress(&mut members);
-            assert_ne!(now, before, "{driver:?}: {refused:?}");
-            before = now;
-            members.purge();
-        }
+        drop_all_in_rounds(&mut members, GROUPS);
+    }
+}
+
+/// No file slows these groups down, and all their commits would take several times the reserve.
+#[test]
+fn compactions_without_files_leave_the_space_for_a_relocation() {
+    const GROUPS: u64 = 400;
+    let disk = SimDisk::new();
+    disk.set_space(Some(3 << 20));
+    let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
+    let policy = SnapshotPolicy::OnDemand;
+    let mut members =
+        Members::open(Arc::new(disk.clone()), wal, Driver::ReadyLoop, policy, Habits::PLAIN).unwrap();
+    members.create(0..GROUPS);
+    let round = |item| (0..GROUPS).map(|group| Append { group, items: item..item + 1 }).collect::<Vec<_>>();
+    (0..).find(|item| members.append_together(&round(*item), 400) == 0);
+    disk.set_space(Some((3 << 20) - disk.free_space().unwrap()));
+    drop_all_in_rounds(&mut members, GROUPS);
+}
+
+/// Each round of checkpoints must make progress.
+fn drop_all_in_rounds(members: &mut Members, groups: u64) {
+    let all: Vec<_> = (0..groups).map(|group| 0..members.count(group)).collect();
+    let progress = |members: &mut Members| (members.prepared(), members.space().live_bytes);
+    let mut before = progress(members);
+    while let Err(refused) = members.drop_items(&all, 200) {
+        let now = progress(members);
+        assert_ne!(now, before, "{refused:?}");
+        before = now;
+        members.purge();
     }
 }
 

@@ -21,9 +21,7 @@ fn options() -> RaftOptions {
 fn create(disk: &SimDisk, space: u64, groups: u64) -> RaftLog {
     disk.set_space(Some(space));
     let log = options().open_on(Arc::new(disk.clone())).unwrap();
-    let mut batch = log.batch();
-    (0..groups).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
-    log.commit(batch).unwrap();
+    add_groups(&log, 0..groups);
     log
 }
 
@@ -154,9 +152,7 @@ fn idle_groups_leave_the_space_for_those_that_fill_the_log() {
 /// Fills a volume with batches of 100 entries, and returns the log and the bytes of their data.
 fn dense_log(disk: &SimDisk, options: RaftOptions, groups: u64, size: usize) -> (RaftLog, usize) {
     let log = options.open_on(Arc::new(disk.clone())).unwrap();
-    let mut batch = log.batch();
-    (0..groups).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
-    log.commit(batch).unwrap();
+    add_groups(&log, 0..groups);
     let firsts = (0..groups).step_by(100).cycle();
     let batches = firsts.take_while(|first| append(&log, *first..first + 100, 1, size, 0).is_ok()).count();
     take_free_space(disk);
@@ -179,9 +175,7 @@ fn few_groups_in_large_segments_save_large_snapshots() {
     let disk = SimDisk::new();
     let wal = Options::new().segment_size(16 << 20).max_staged_size(256 << 10).threads(false).mmap(false);
     let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
-    let mut batch = log.batch();
-    (0..40).for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
-    log.commit(batch).unwrap();
+    add_groups(&log, 0..40);
     while log.wal().segments().last().unwrap().file_bytes < 16 << 20 {
         append(&log, 0..40, 1, 6000, 0).unwrap();
     }
@@ -296,4 +290,38 @@ fn a_small_volume_takes_appends_if_each_group_has_an_entry() {
                 .unwrap_or_else(|e| panic!("round {round}, reserve {reserve}: {e}"));
         }
     }
+}
+
+/// Adds these groups in one batch.
+fn add_groups(log: &RaftLog, groups: std::ops::Range<u64>) {
+    let mut batch = log.batch();
+    groups.for_each(|group| batch.create_group(group, &conf(&[1, 2])).unwrap());
+    log.commit(batch).unwrap();
+}
+
+#[test]
+fn the_reserve_grows_when_groups_are_created() {
+    let disk = SimDisk::new();
+    let log = create(&disk, LARGE, 1);
+    (0..40).for_each(|_| append(&log, 0..1, 1, 8000, 0).unwrap());
+    let reserve = || disk.contents("reserve").unwrap().len();
+    let before = reserve();
+    add_groups(&log, 1..100);
+    assert!(reserve() >= before + (256 << 10), "from {before} to {} bytes", reserve());
+}
+
+/// The reserve cannot grow for the late groups, and their checkpoints come first.
+#[test]
+fn late_groups_leave_the_share_of_the_group_that_holds_the_oldest_segment() {
+    let disk = SimDisk::new();
+    let log = create(&disk, LARGE, 1);
+    while log.wal().segments().len() < 5 {
+        append(&log, 0..1, 1, 8000, 0).unwrap();
+    }
+    take_free_space(&disk);
+    add_groups(&log, 1..101);
+    (1..101).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 4200, 0).unwrap());
+    while append(&log, 0..1, 1, 8000, 0).is_ok() {}
+    take_free_space(&disk);
+    assert_way_out_for(&log, (0..101).rev().collect(), 0, 100);
 }
