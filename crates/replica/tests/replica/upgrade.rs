@@ -36,13 +36,16 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn of_old_members() -> Cluster {
+    fn stopped() -> Cluster {
         let binary = |name| std::fs::read(std::env::var_os(name).expect("run tests/upgrade/run.sh")).unwrap();
         assert!(binary("OLD_MEMBER") != binary("NEW_MEMBER"), "the old binary is the new one");
         let dir = tempfile::tempdir().unwrap();
         let addresses = [(); 3].map(|()| free_address());
-        let mut cluster =
-            Cluster { dir, addresses, members: [None, None, None], sum: 0, requires_init: false };
+        Cluster { dir, addresses, members: [None, None, None], sum: 0, requires_init: false }
+    }
+
+    fn of_old_members() -> Cluster {
+        let mut cluster = Cluster::stopped();
         (1..=3).for_each(|id| cluster.start(id, "OLD_MEMBER"));
         cluster.exercise();
         cluster
@@ -167,4 +170,22 @@ fn a_rolling_upgrade_adopts_require_init() {
     (2..=3).for_each(|id| cluster.start(id, "NEW_MEMBER"));
     assert_eq!(cluster.ask(1, "read sum"), cluster.sum.to_string());
     cluster.exercise();
+}
+
+/// With the option, the old hosts speak protocol 5, and the new ones protocol 6.
+#[test]
+#[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh 0cbfb3aa"]
+fn old_and_new_hosts_found_a_group_together() {
+    for founder in ["OLD_MEMBER", "NEW_MEMBER"] {
+        let mut cluster = Cluster { requires_init: true, ..Cluster::stopped() };
+        cluster.start(1, founder);
+        cluster.start(2, "OLD_MEMBER");
+        cluster.start(3, "NEW_MEMBER");
+        assert!((1..=3).all(|id| cluster.ask(id, "status").contains("awaits_init: true")));
+        assert_eq!(cluster.ask(1, "init group"), "true");
+        cluster.exercise();
+        assert!((1..=3).all(|id| cluster.ask(id, "init group") == "false"));
+        cluster.replace(3, "OLD_MEMBER", 1);
+        (1..=3).for_each(|id| cluster.replace(id, "NEW_MEMBER", 1 + id % 3));
+    }
 }

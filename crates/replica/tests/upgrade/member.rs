@@ -7,7 +7,7 @@
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
-use seawall_replica::{HostOptions, InMemory};
+use seawall_replica::{Error, Host, HostOptions, InMemory};
 
 fn add(sum: &mut u64, number: u64) -> u64 {
     *sum += number;
@@ -26,6 +26,16 @@ trait LacksRequireInit: Sized {
 
 impl LacksRequireInit for HostOptions {}
 
+/// The same for `Host::init`.
+#[allow(dead_code)]
+trait LacksInit {
+    async fn init(&self, _group: u64, _voters: [u64; 3]) -> Result<bool, Error> {
+        panic!("this release lacks `init`")
+    }
+}
+
+impl LacksInit for Host {}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -39,6 +49,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for line in std::io::stdin().lines() {
         let reply = match line?.split_once(' ') {
             Some(("add", number)) => sum.propose(number.parse()?).await.map(|sum| sum.to_string()),
+            Some(("init", _)) => host.init(1, [1, 2, 3]).await.map(|is_new| is_new.to_string()),
             Some(("lead", id)) => sum.transfer_leader(id.parse()?).await.map(|()| "ok".to_owned()),
             Some(("read", _)) => sum.read(|sum| sum.state.to_string()).await,
             _ => sum.status().await.map(|status| format!("{status:?}")),

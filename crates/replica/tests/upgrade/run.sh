@@ -3,9 +3,11 @@
 set -eu
 commit=${1:-895034d}
 cd "$(dirname "$0")/../../../.."
-# The test that adopts `require_init` reads a part of the status that releases before da96aa3e lack.
-tests=upgrade::a_running_cluster
-if git merge-base --is-ancestor da96aa3e "$commit"; then tests=upgrade::; fi
+# The test that adopts `require_init` reads a part of the status that releases before da96aa3e lack,
+# and `init` came with 0cbfb3aa.
+set -- upgrade::a_running_cluster
+if git merge-base --is-ancestor da96aa3e "$commit"; then set -- "$@" upgrade::a_rolling_upgrade; fi
+if git merge-base --is-ancestor 0cbfb3aa "$commit"; then set -- upgrade::; fi
 target=${CARGO_TARGET_DIR:-$PWD/target}
 old=$target/upgrade-from-$commit
 if [ ! -d "$old/source" ]; then
@@ -16,4 +18,4 @@ cp -p crates/replica/tests/upgrade/member.rs "$old/source/crates/replica/example
 (cd "$old/source" && CARGO_TARGET_DIR=$old/target cargo build --profile test --package seawall-replica --example member)
 cargo build --profile test --package seawall-replica --example member
 OLD_MEMBER=$old/target/debug/examples/member NEW_MEMBER=$target/debug/examples/member \
-    cargo test --package seawall-replica --test replica -- --ignored "$tests"
+    cargo test --package seawall-replica --test replica -- --ignored "$@"
