@@ -290,7 +290,13 @@ impl Plan {
             rebuilds_superblock: again.rebuilt.is_some(),
         };
         let saved = log.save_files(&again.superblock, undo_dir, selection, &self.directories)?;
+        self.close_files();
         saved.finish(again.change()?)
+    }
+
+    /// Windows may keep the name of a removed file for as long as the plan has it open.
+    pub(crate) fn close_files(&self) {
+        self.prefix.kept.iter().for_each(|kept| kept.member.segment.file.close_all_of_cache());
     }
 
     /// Compares everything that determines what a repair does.

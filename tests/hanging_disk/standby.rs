@@ -920,6 +920,8 @@ fn repair_and_undo_of_corruption_on_standby() {
     let view = LogView::open(disks.first()).unwrap();
     let there = view.segments().iter().find(|s| s.path().parent() == view.standby()).unwrap();
     let file = there.path().to_owned();
+    // Wine cannot replace a file that is open.
+    drop(view);
     assert!(file.starts_with(disks.second()));
     let mut bytes = std::fs::read(&file).unwrap();
     // Corrupt the second block on the standby.

@@ -475,9 +475,11 @@ impl RepairPlan {
 
     /// Windows may refuse to replace a file that is open, and may keep its name after a removal.
     fn close_files(&self) {
-        let remaining = self.salvage.as_ref().and_then(Salvage::cut).map(Plan::remaining);
-        for view in self.groups.iter().map(GroupSteps::view).chain(&remaining) {
-            view.segments().iter().for_each(SegmentReader::close_files);
+        if let Some(cut) = self.salvage.as_ref().and_then(Salvage::cut) {
+            cut.close_files();
+        }
+        if let Some(steps) = &self.groups {
+            steps.view().segments().iter().for_each(SegmentReader::close_files);
         }
     }
 
