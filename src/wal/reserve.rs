@@ -39,6 +39,12 @@ impl Wal {
         self.log.segments.request_refill(end);
     }
 
+    /// Waits briefly for the footers that are due. They return the unused ends of their segments to
+    /// the reserve.
+    pub(crate) fn wait_for_footers(&self) {
+        self.log.segments.wait_for_jobs();
+    }
+
     /// On a full disk, refills the reserve before another program takes the space that was freed.
     pub(crate) fn refill_reserve_if_full(&self) {
         if self.is_disk_full() {

@@ -17,9 +17,17 @@ pub(in crate::groups) fn encode_root(root: &Root) -> Vec<u8> {
     [&encode_header(root), root.state.as_bytes()].concat()
 }
 
+const HEADER: usize = 17;
+
+/// The length of [`encode_root`]'s result.
+#[inline]
+pub(in crate::groups) fn encoded_len(root: &Root) -> usize {
+    HEADER + root.state.as_bytes().len()
+}
+
 /// The part of a State's encoding that precedes the fields.
 pub(in crate::groups) fn encode_header(root: &Root) -> Vec<u8> {
-    let mut out = Vec::with_capacity(17);
+    let mut out = Vec::with_capacity(HEADER);
     out.put(&[VERSION]);
     out.put_u64(root.start.first);
     out.put_u64(root.start.term_before);

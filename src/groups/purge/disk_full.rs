@@ -4,14 +4,15 @@
 //! **Invariant.** It begins only what it can finish, and only what returns more than it takes.
 
 use super::relocate::{Policy, Relocation};
-use super::space::{Account, account, span};
+use super::space::{Account, StateSize, account, span};
 use crate::Lsn;
 use crate::SegmentInfo;
+use crate::format::DATA_START;
 use crate::groups::index::Accuracy;
 use crate::groups::reserve::admission::snapshot_file_bytes;
 use crate::groups::reserve::live_bound::freed_bytes;
-use crate::groups::reserve::packing::block_of;
-use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, SMALL_SNAPSHOT, Segment};
+use crate::groups::reserve::packing::{PAGE, block_of};
+use crate::groups::reserve::rule::{Prefix, Purpose, RESTART, Reserve, SMALL_SNAPSHOT, Segment};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
@@ -52,9 +53,15 @@ pub(super) fn free_with_reserve(
 ) -> Result<()> {
     let account = account(&store.wal, &store.groups, Accuracy::Exact)?;
     let segments = freeable(store, &account, end);
-    let reserve = store.admission().state();
     let budget = limit.saturating_sub(relocation.bytes());
+    let reserve = store.admission().state();
     let planned = plan(reserve, wanted_level(store, reserve), budget, &segments);
+    if planned == 0 && mutant!(reserve.level < reserve.target, UnusedEndLost => false) {
+        regain_unused_ends(store, relocation)?;
+        if store.admission().state().level > reserve.level {
+            return free_with_reserve(store, end, limit, relocation, release);
+        }
+    }
     let holders = account.holders_by_segment();
     let mut sources = account.segments.iter().zip(&holders);
     let (mut rest, _) = segments.split_at(planned);
@@ -87,11 +94,40 @@ pub(super) fn free_with_reserve(
     Ok(())
 }
 
+/// A restart seals the newest segment, such as the piece of an interrupted purge. Its footer cuts
+/// off the unused end, but is written only once the next segment has a block.
+fn regain_unused_ends(store: &Store, relocation: &mut Relocation<'_>) -> Result<()> {
+    let unused = |segment: &SegmentInfo| segment.file_bytes.saturating_sub(DATA_START + span(segment));
+    // Recovery has copied no block, so that part of the reserve pays for this one.
+    if store.wal.segments().last().is_some_and(|newest| newest.sealed && unused(newest) > RESTART + PAGE) {
+        relocation.any_small_state()?;
+        store.wal.sync()?;
+    }
+    store.wal.wait_for_footers();
+    Ok(())
+}
+
+/// The bytes that relocating each segment writes. A State has the fields that were set since its
+/// record.
+fn relocated_bytes(store: &Store, account: &Account) -> Vec<u64> {
+    let mut by_segment = account.live_by_segment();
+    let mut state_size = StateSize::in_log(&store.wal);
+    for live in &account.groups {
+        let group = live.group.contents.read();
+        let Some(record) = group.record else { continue };
+        let segment = account.segments.partition_point(|segment| segment.end_lsn <= record.lsn);
+        if let Some(bytes) = by_segment.get_mut(segment) {
+            *bytes += state_size.of(&group).saturating_sub(record.bytes.into());
+        }
+    }
+    by_segment
+}
+
 fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
     let held_from = store.wal.lowest_hold().unwrap_or(Lsn::MAX);
     let is_freeable =
         |segment: &SegmentInfo| segment.sealed && segment.first_lsn < end && segment.end_lsn <= held_from;
-    let all = account.segments.iter().zip(account.live_by_segment());
+    let all = account.segments.iter().zip(relocated_bytes(store, account));
     let sealed = all.take_while(|(segment, _)| is_freeable(segment));
     let mut segments =
         sealed.map(|(segment, live)| Segment { file_bytes: freed_bytes(segment, live), live }).collect();

@@ -43,7 +43,7 @@ use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::BlockTimes;
 use crate::{
-    Batch, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
+    Batch, Label, Lsn, Placement, Record, SegmentId, SegmentInfo, SegmentReader, StoredRecord, StreamRange,
     SubmitOptions, Ticket, Wal,
 };
 
@@ -262,6 +262,18 @@ impl<'a> Relocation<'a> {
         Ok(true)
     }
 
+    /// Writes one page into the reserve, which repeats some group's State.
+    pub(super) fn any_small_state(&mut self) -> Result<()> {
+        let groups = &self.store.groups;
+        let is_small =
+            |group: &Arc<SharedGroup>| block_of(groups.restated_bytes(&group.contents.read())) == block_of(0);
+        let Some(group) = groups.all().into_iter().find(is_small) else { return Ok(()) };
+        self.in_reserve(0, Packing::WITH_TIMES, |this| {
+            this.stage_state(&group, &(Lsn::ZERO..Lsn::MAX), u64::MAX)
+        })?;
+        Ok(())
+    }
+
     /// Stages the group's State if its record is within `lsns`. Returns `false` at the limit.
     fn stage_state(&mut self, group: &Arc<SharedGroup>, lsns: &Range<Lsn>, limit: u64) -> Result<bool> {
         let contents = group.contents.read();
@@ -291,9 +303,9 @@ impl<'a> Relocation<'a> {
             }
             if mutant!(self.planned.is_some(), KeysDecompressed => false) {
                 // An unreadable record is rewritten from memory, like any other.
-                key.keep_compressed(|lsn| {
+                key.copy_if(|lsn| {
                     let record = segment.read_stored(lsn).ok()?;
-                    self.loses_compression(&segment.decode(record.clone()).ok()?).then_some(record)
+                    self.would_grow(&segment.decode(record.clone()).ok()?).then_some(record)
                 });
             }
             self.keys.push(key);
@@ -312,7 +324,7 @@ impl<'a> Relocation<'a> {
             StoredForm::Copy if self.planned.is_none() => Ok(Content::of(segment, record)),
             // The reserve was planned for the stored sizes.
             StoredForm::Copy => Ok(match Content::of(segment, record.clone()) {
-                Content::Decoded(decoded) if self.loses_compression(&decoded) => Content::Stored(record),
+                Content::Decoded(decoded) if self.would_grow(&decoded) => Content::Stored(record),
                 content => content,
             }),
             StoredForm::Refuse => {
@@ -321,15 +333,12 @@ impl<'a> Relocation<'a> {
         }
     }
 
-    /// Whether the record is compressed, and the present codec would make it larger.
-    fn loses_compression(&self, record: &Record) -> bool {
-        let stored = u64::from(record.stored_len());
-        if record.payload().len() as u64 <= stored {
-            return false;
-        }
+    /// Whether the log would now store the record in more space, because it has lost a codec or has
+    /// begun to encrypt.
+    fn would_grow(&self, record: &Record) -> bool {
         let mut trial = self.store.wal.batch();
-        trial.push(record.payload());
-        trial.size_in_log() > Batch::record_size(stored, true)
+        trial.push_restated(Label::default(), &[record.payload()]);
+        trial.size_in_log() > Batch::record_size(record.stored_len().into(), true)
     }
 
     /// Rewrites the entries whose tombstones refer to a quarantined record that can be read again.

@@ -17,6 +17,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::format::encrypted;
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use crate::groups::codec::{Kind, label};
 use crate::groups::index::location::RecordLocation;
@@ -60,12 +61,9 @@ impl LiveKey {
         self.from.bytes.into()
     }
 
-    /// If the key's record is compressed, lets `read` supply it, so that it is copied as it is.
-    pub(super) fn keep_compressed(&mut self, read: impl FnOnce(Lsn) -> Option<StoredRecord>) {
-        let value_len = self.holder.contents.read().keys.get(&self.key).map_or(0, |key| key.value.len());
-        if Batch::record_size((self.key.len() + value_len) as u64, true) > self.bytes() {
-            self.stored = read(self.from.lsn);
-        }
+    /// Copies the key's record as it is, if `read` supplies it.
+    pub(super) fn copy_if(&mut self, read: impl FnOnce(Lsn) -> Option<StoredRecord>) {
+        self.stored = read(self.from.lsn);
     }
 
     /// Whether the key keeps its stored form, and so its plain text or its old encryption key.
@@ -88,7 +86,12 @@ impl LiveKey {
         let record = match &self.stored {
             None => push_key(batch, changes, self.scope, KeyAction::Relocate, content),
             Some(stored) => {
-                let (kind, stream) = KeyKind::with_stream(KeyAction::Relocate, self.scope);
+                // An envelope authenticates its record's kind, so its copy must keep that.
+                let action = match stored.label().and_then(Kind::of) {
+                    Some(Kind::Key(kind)) if stored.codec() == Some(encrypted::CODEC) => kind.action,
+                    _ => KeyAction::Relocate,
+                };
+                let (kind, stream) = KeyKind::with_stream(action, self.scope);
                 let at = batch.push_stored(label(Kind::Key(kind), stream, Position::default()), stored, None);
                 let record = RecordLocation::last_of(batch, at);
                 changes.push_key(stream, kind, record, content);

@@ -46,7 +46,8 @@ fn densest_packing(groups: &GroupTable, max_batch: u64) -> Packing {
 
 /// The bytes by which the reserve should exceed its basic size.
 pub(in crate::groups) fn headroom(groups: &GroupTable, demand: ReserveDemand) -> u64 {
-    let mut contents = contents_of(groups, demand.log_len.unwrap_or(groups.live_when_full()));
+    let mut contents =
+        contents_of(groups, demand.log_len.unwrap_or_else(|| groups.live_bytes_at(demand.end)));
     // By the end of the next segment, every group may have entries, and all of them may be live.
     if demand.log_len.is_some() && groups.has_raft_groups() {
         contents.raft_groups = contents.groups;
@@ -179,7 +180,7 @@ impl<'a> Admission<'a> {
             let group = in_batch.draft.group.contents.read();
             if in_batch.draft.is_removed() {
                 after.groups = after.groups.saturating_sub(1);
-                after.state_bytes = after.state_bytes.saturating_sub(group.state_bytes());
+                after.state_bytes = after.state_bytes.saturating_sub(self.groups.restated_bytes(&group));
                 after.key_bytes = after.key_bytes.saturating_sub(group.keys.size());
             } else {
                 keys.extend(replaced_keys(&group, staged.changes_of(in_batch)));

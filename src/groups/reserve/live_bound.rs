@@ -31,8 +31,8 @@ impl BySegment {
         self.0.get(&segment).copied().unwrap_or(0)
     }
 
-    fn add(&mut self, live: &GroupBound) {
-        for part in &live.parts {
+    fn add(&mut self, parts: &[Part]) {
+        for part in parts {
             *self.0.entry(part.segment).or_default() += part.bytes;
         }
     }
@@ -59,6 +59,8 @@ struct GroupBound {
     in_oldest: u64,
     /// The first LSN of the first segment with one of its entries or keys.
     first_held: Option<Lsn>,
+    /// The bytes in `parts` by which its State exceeds the record that the segment has.
+    growth: Option<Part>,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +69,7 @@ pub(in crate::groups) struct LiveBound {
     /// The first LSN of each segment, including those that have no durable block yet.
     starts: Vec<Lsn>,
     live: BySegment,
+    growth: BySegment,
     groups: ById<GroupBound>,
     log_keys: GroupBound,
     /// The groups with entries or keys in the oldest segment, those with the most bytes first.
@@ -98,12 +101,14 @@ impl LiveBound {
         for id in changed {
             if let Some(old) = self.groups.remove(&id) {
                 self.live.subtract(&old.parts);
+                self.growth.subtract(old.growth.as_slice());
                 self.holders.remove(&(Reverse(old.in_oldest), id));
                 self.first_holders.entry(old.first_held).and_modify(|count| *count -= 1);
             }
             let Some(group) = table.get(id) else { continue };
-            let new = self.measure(&group, std::iter::empty());
-            self.live.add(&new);
+            let new = self.measure(table, &group, std::iter::empty());
+            self.live.add(&new.parts);
+            self.growth.add(new.growth.as_slice());
             if new.in_oldest > 0 {
                 self.holders.insert((Reverse(new.in_oldest), id));
             }
@@ -111,8 +116,8 @@ impl LiveBound {
             self.groups.insert(id, new);
         }
         self.live.subtract(&self.log_keys.parts);
-        self.log_keys = self.measure(table.log_keys(), std::iter::empty());
-        self.live.add(&self.log_keys);
+        self.log_keys = self.measure(table, table.log_keys(), std::iter::empty());
+        self.live.add(&self.log_keys.parts);
     }
 
     fn part(&self, lsn: Lsn, bytes: u64) -> Part {
@@ -121,12 +126,18 @@ impl LiveBound {
     }
 
     /// Measures a group without the entries that these changes drop.
-    fn measure<'a>(&self, group: &SharedGroup, changes: impl Iterator<Item = Change<'a>>) -> GroupBound {
+    fn measure<'a>(
+        &self,
+        table: &GroupTable,
+        group: &SharedGroup,
+        changes: impl Iterator<Item = Change<'a>>,
+    ) -> GroupBound {
         let mut contents = group.contents.write();
         contents.keys.split_totals(&self.starts);
         let mut parts: Vec<Part> = contents.keys.totals().map(|(lsn, bytes)| self.part(lsn, bytes)).collect();
         let mut positions = contents.positions.clone();
         let mut state = contents.record;
+        let restated = table.restated_bytes(&contents);
         drop(contents);
         for change in changes {
             match change {
@@ -144,8 +155,9 @@ impl LiveBound {
         let oldest = parts.iter().filter(|part| Some(&part.segment) == self.starts.first());
         let in_oldest = oldest.map(|part| part.bytes).sum();
         let first_held = parts.iter().filter(|part| part.bytes > 0).map(|part| part.segment).min();
-        parts.extend(state.map(|record| self.part(record.lsn, record.bytes.into())));
-        GroupBound { parts, in_oldest, first_held }
+        parts.extend(state.map(|record| self.part(record.lsn, restated)));
+        let growth = state.map(|record| self.part(record.lsn, restated - u64::from(record.bytes)));
+        GroupBound { parts, in_oldest, first_held, growth }
     }
 
     /// The holders of so many of the oldest segments, for a write of the groups `writers`.
@@ -204,7 +216,7 @@ impl LiveBound {
                 continue;
             };
             live.subtract(&old.parts);
-            live.add(&self.measure(group, staged.changes_of(in_batch)));
+            live.add(&self.measure(table, group, staged.changes_of(in_batch)).parts);
             if !in_batch.draft.is_removed() {
                 keys.extend(replaced_keys(&group.contents.read(), staged.changes_of(in_batch)));
             }
@@ -222,7 +234,8 @@ impl LiveBound {
             let span = segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0);
             let mut live = live.get(segment.first_lsn);
             if segment.sealed {
-                live = live.min(span.saturating_sub(BLOCK_HEADER as u64));
+                live =
+                    live.min(span.saturating_sub(BLOCK_HEADER as u64) + self.growth.get(segment.first_lsn));
             }
             // The footer of a new segment will cut off its unused end.
             let file_bytes =

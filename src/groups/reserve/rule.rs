@@ -56,7 +56,7 @@ use crate::util::mutant::mutant;
 pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
 
 /// The bytes that a restart takes from the reserve: recovery's copy of a small last block.
-const RESTART: u64 = DATA_START + PAGE;
+pub(in crate::groups) const RESTART: u64 = DATA_START + PAGE;
 
 /// The totals of a log. States and keys stay live when an application has dropped all its entries.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,6 +73,13 @@ pub(in crate::groups) struct Contents {
 }
 
 impl Contents {
+    /// The bytes that a restart takes. If it interrupts a relocation of several blocks, the footer
+    /// of their piece repeats the States in them, and takes that space from the piece's unused end.
+    fn restart(&self) -> u64 {
+        let is_one_block = self.state_bytes <= Packing::WITH_TIMES.batch_bytes();
+        if mutant!(is_one_block, FooterUncounted => true) { RESTART } else { 2 * RESTART + self.state_bytes }
+    }
+
     /// The floor of a log whose segments have at most `segment` bytes.
     fn floor(&self, segment: u64) -> u64 {
         // A purge record, and a field in which the application notes it.
@@ -80,10 +87,11 @@ impl Contents {
         let drop_all = DATA_START + block_of(self.groups * per_group);
         // Each freed segment pays for relocating the next one, except for the added padding.
         let lasting = self.state_bytes + self.key_bytes;
-        let at_once = lasting.min(segment).max(1);
+        // States grow as their fields are set, so all of them may come from one segment.
+        let at_once = (self.state_bytes + self.key_bytes.min(segment)).max(1);
         let purge = Packing::WITH_TIMES.level(at_once) + lasting.saturating_sub(at_once) / 4;
         // Recovery's copy of the commit takes as much as the commit, but only for a moment.
-        drop_all + drop_all.max(RESTART + purge)
+        drop_all + drop_all.max(self.restart() + purge)
     }
 
     /// The share of a log whose segments have at most `segment` bytes.
@@ -110,7 +118,8 @@ impl Contents {
         let share = self.share(segment, packing);
         // The first relocation may add its growth to the log for good.
         let for_share = share.checkpoints.min(share.whole() + share.growth);
-        let headroom = RESTART + self.floor(u64::MAX) + for_deletes + for_share.saturating_sub(base / 2);
+        let headroom =
+            self.restart() + self.floor(u64::MAX) + for_deletes + for_share.saturating_sub(base / 2);
         // Rounding makes resizing rare.
         headroom.next_multiple_of(64 << 10)
     }
@@ -364,7 +373,7 @@ impl Reserve {
     /// The level at which a block of this size is admitted, whatever it drops.
     pub(in crate::groups) fn level_for(&self, contents: Contents, purpose: Purpose, block: u64) -> u64 {
         let piece = DATA_START + block;
-        piece + piece.max(RESTART + self.floor(contents, purpose))
+        piece + piece.max(contents.restart() + self.floor(contents, purpose))
     }
 
     /// The densest packing in which the reserve can take this many live bytes.
@@ -423,7 +432,7 @@ impl Reserve {
 
     /// By how much the reach falls short of the floor.
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
-        let level = self.level.saturating_sub(RESTART);
+        let level = self.level.saturating_sub(log.contents.restart());
         let floor = log.contents.floor(self.segment);
         // Final writes spend their share before any purge, so a purge cannot count on it.
         let spent = match purpose {

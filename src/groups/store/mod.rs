@@ -124,7 +124,7 @@ impl Store {
         accept: impl FnOnce(&GroupTable, &FoundLog) -> Result<(), E>,
         open: impl FnOnce(Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<Arc<Store>, E> {
-        let groups = Arc::new(GroupTable::default());
+        let groups = Arc::new(GroupTable::new(options.is_encrypted()));
         let summarizer = Arc::new(GroupSummarizer::new(Arc::clone(&groups)));
         let wal = open(
             summarizer,
@@ -137,6 +137,7 @@ impl Store {
             }),
         )?;
         groups.split_key_totals(&wal.segment_layout().starts);
+        groups.set_live_bytes(groups.live_bytes_at(wal.next_lsn()), wal.next_lsn());
         let written = BytesWritten {
             opened_at: wal.next_lsn(),
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),

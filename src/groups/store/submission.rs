@@ -132,12 +132,16 @@ impl<'b> Submission<'b> {
                 group.waiters.count_rewind(contents.offsets().end);
             }
             let key_bytes = contents.keys.size();
+            let state_bytes = self.store.groups.restated_bytes(&contents);
             let had_entries = contents.has_entries();
             contents.keys.enter_segment(at.segment_start());
             self.staged.apply(in_batch, &mut contents, at, lost);
             group.publish_bounds(&contents);
             self.store.groups.note_entries(had_entries, contents.has_entries());
             self.store.groups.resize_keys(key_bytes, contents.keys.size());
+            if in_batch.created.is_none() {
+                self.store.groups.resize_states(state_bytes, self.store.groups.restated_bytes(&contents));
+            }
             let gone = contents.gone;
             if let Some(key) =
                 old_key.filter(|key| gone || contents.state().tag().is_none_or(|tag| tag.key != key))
@@ -163,8 +167,8 @@ impl<'b> Submission<'b> {
         if self.staged.has_log_keys() {
             self.place_log_keys(at);
         }
-        // The disk may be full before the next segment, and each Raft group needs its share then.
-        if has_new_group && mutant!(self.store.groups.has_raft_groups(), ShareGrowsLate => false) {
+        // The disk may be full before the next segment, and the reserve must then pay for each group.
+        if mutant!(has_new_group, ShareGrowsLate => false) {
             self.store.wal.request_refill(at.end());
         }
         self.store.reserve.note_applied(&self.staged.changes);

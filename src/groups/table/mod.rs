@@ -13,14 +13,18 @@ mod tombstones;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
+use crate::format::encrypted;
+use crate::format::record::record_len;
+use crate::groups::codec::state_record::encoded_len;
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::types::error::{ContentProblem, Error};
 use crate::groups::types::id_map::ById;
 use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::stream_tag::{self, Role};
+use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::{Lsn, StreamRange};
 use keys::KeyTable;
@@ -44,11 +48,12 @@ pub(crate) struct GroupTable {
     pub(in crate::groups) names: Names,
     /// The highest id that was used or handed out since the log was opened.
     highest_id: AtomicU64,
-    /// The total size of the groups' State records, as of the last purge, with the groups that were
-    /// created and removed since.
+    /// The sum of [`GroupTable::restated_bytes`], which each purge computes again.
     state_bytes: AtomicU64,
-    /// The size of the live records when the disk was last full, or else when the log was opened.
-    live_when_full: AtomicU64,
+    /// The bytes that encryption adds to a record.
+    envelope: usize,
+    /// As measured when the disk was last full, or else when the log was opened.
+    measured_live: Mutex<MeasuredLive>,
     has_raft_groups: AtomicBool,
     /// The ranges of unreadable entries, as reported in
     /// [`Health::unreadable`](crate::Health::unreadable).
@@ -56,7 +61,18 @@ pub(crate) struct GroupTable {
     pub(in crate::groups) corrupt: KnownCorruption,
 }
 
+#[derive(Debug, Default)]
+struct MeasuredLive {
+    bytes: u64,
+    /// The end of the log at that time; `None` while the log is being opened.
+    end: Option<Lsn>,
+}
+
 impl GroupTable {
+    pub(in crate::groups) fn new(is_encrypted: bool) -> GroupTable {
+        GroupTable { envelope: if is_encrypted { encrypted::OVERHEAD } else { 0 }, ..GroupTable::default() }
+    }
+
     /// The number of applied batches. If it is unchanged under the commit lock, no batch has
     /// changed a group. A thread that reads a count sees the effects of all batches up to it.
     pub(in crate::groups) fn applied(&self) -> u64 {
@@ -91,7 +107,7 @@ impl GroupTable {
             let contents = group.contents.read();
             self.resize_keys(0, contents.keys.size());
             self.note_entries(false, contents.has_entries());
-            self.live_when_full.fetch_add(contents.positions.bytes_up_to(u64::MAX), Ordering::Relaxed);
+            self.measured_live.lock().bytes += contents.positions.bytes_up_to(u64::MAX);
         });
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
@@ -158,7 +174,7 @@ impl GroupTable {
         if tag.is_none_or(|tag| tag.role != Role::Auxiliary) {
             self.highest_id.fetch_max(group.id, Ordering::Relaxed);
         }
-        self.state_bytes.fetch_add(contents.state_bytes(), Ordering::Relaxed);
+        self.state_bytes.fetch_add(self.restated_bytes(&contents), Ordering::Relaxed);
         if is_of_raft(contents.state()) || is_of_openraft(contents.state()) {
             self.has_raft_groups.store(true, Ordering::Relaxed);
         }
@@ -225,12 +241,31 @@ impl GroupTable {
         self.state_bytes.load(Ordering::Relaxed)
     }
 
-    pub(in crate::groups) fn set_live_when_full(&self, bytes: u64) {
-        self.live_when_full.store(bytes, Ordering::Relaxed);
+    #[inline]
+    pub(in crate::groups) fn resize_states(&self, before: u64, after: u64) {
+        if before != after {
+            self.set_state_bytes((self.state_bytes() + after).saturating_sub(before));
+        }
     }
 
-    pub(in crate::groups) fn live_when_full(&self) -> u64 {
-        self.live_when_full.load(Ordering::Relaxed)
+    /// The space for a group's State when it is relocated, with the fields that were set since its
+    /// last record.
+    #[inline]
+    pub(in crate::groups) fn restated_bytes(&self, group: &GroupContents) -> u64 {
+        let restated = record_len((encoded_len(&group.root) + self.envelope) as u64, true);
+        mutant!(restated, FieldsUncounted => 0).max(group.state_bytes())
+    }
+
+    /// Records the size of the live records of a log that ends at `end`.
+    pub(in crate::groups) fn set_live_bytes(&self, bytes: u64, end: Lsn) {
+        *self.measured_live.lock() = MeasuredLive { bytes, end: Some(end) };
+    }
+
+    /// An upper bound on the size of the live records when the log has reached `end`.
+    pub(in crate::groups) fn live_bytes_at(&self, end: Lsn) -> u64 {
+        let measured = self.measured_live.lock();
+        let appended = measured.end.and_then(|then| end.distance_from(then)).unwrap_or(0);
+        measured.bytes + mutant!(appended, ShortLogLosesShare => 0)
     }
 
     /// Whether a group of either Raft library was seen since the log was opened.
@@ -241,8 +276,7 @@ impl GroupTable {
     pub(in crate::groups) fn remove(&self, id: u64) {
         let Some(group) = self.by_id.write().remove(&id) else { return };
         // A purge may store a new total in between, which is as good.
-        let state_bytes = self.state_bytes.load(Ordering::Relaxed);
-        self.set_state_bytes(state_bytes.saturating_sub(group.contents.read().state_bytes()));
+        self.resize_states(self.restated_bytes(&group.contents.read()), 0);
     }
 
     /// All groups by ascending id, so that iteration is deterministic.

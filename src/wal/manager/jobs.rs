@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 use std::time::Instant;
 
 use super::recycler::Recycler;
@@ -27,6 +28,8 @@ pub(super) enum Job {
     RefillReserve { end: Lsn },
     /// Write the footer of a sealed segment whose successor has a durable block.
     WriteFooter { id: SegmentId, end: Lsn, digest: u32 },
+    /// Tell a waiting thread that the earlier jobs are done, by dropping the sender.
+    Notify { _done: Sender<()> },
 }
 
 /// The next piece of work.

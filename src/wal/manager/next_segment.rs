@@ -279,7 +279,7 @@ impl SegmentManager {
     /// Larger segments can need a larger reserve, which must not take much of a small volume.
     fn can_afford(&self, first_lsn: Lsn, size: u64) -> bool {
         // With a fixed length of the log, the answer does not change as the volume fills up.
-        let headroom = |segment| self.headroom(0, segment, Some(4 * size));
+        let headroom = |segment| self.headroom(0, segment, first_lsn, Some(4 * size));
         let added = headroom(size).saturating_sub(headroom(self.options.first_size));
         let free = || self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
         added == 0 || added <= free().saturating_add(self.log_len(first_lsn)) / VOLUME_FRACTION
@@ -299,9 +299,15 @@ impl SegmentManager {
     }
 
     /// The bytes that the layer above adds to a reserve of `base` bytes, for segments of this size.
-    fn headroom(&self, base: u64, segment: u64, log_len: Option<u64>) -> u64 {
+    fn headroom(&self, base: u64, segment: u64, end: Lsn, log_len: Option<u64>) -> u64 {
         let Some(layer) = &self.summarizer else { return 0 };
-        layer.reserve_headroom(ReserveDemand { base, segment, max_batch: self.options.max_body, log_len })
+        layer.reserve_headroom(ReserveDemand {
+            base,
+            segment,
+            max_batch: self.options.max_body,
+            end,
+            log_len,
+        })
     }
 
     /// The larger capacity of the current segment and the next ordinary one.
@@ -320,7 +326,8 @@ impl SegmentManager {
         let is_short = self.preallocator.was_disk_full() && self.log_len(next_start) <= 2 * largest;
         let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
         let base = DATA_START + largest.min(self.options.most_rewritten);
-        let wanted = base + self.headroom(base, self.largest_affordable_segment(largest), log_len);
+        let wanted =
+            base + self.headroom(base, self.largest_affordable_segment(largest), next_start, log_len);
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
         let is_new_log = || self.table.oldest().is_none();

@@ -2,6 +2,8 @@
 //! background jobs, and writes the final superblock at close.
 
 use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use super::SegmentManager;
 use super::jobs::{Job, Work};
@@ -161,6 +163,17 @@ impl SegmentManager {
         self.jobs.push([Job::WriteFooter { id, end, digest }]);
     }
 
+    /// Waits for the queued jobs, but only briefly, because their disk may stall. A log without
+    /// threads has none queued after a commit.
+    pub(crate) fn wait_for_jobs(&self) {
+        const MAX_WAIT: Duration = Duration::from_secs(1);
+        if self.options.threads {
+            let (_done, is_done) = channel();
+            self.jobs.push([Job::Notify { _done }]);
+            let _done_or_timed_out = is_done.recv_timeout(MAX_WAIT);
+        }
+    }
+
     /// Writes the final superblock. Call it after the commit path has closed and synced everything.
     pub(crate) fn finish(&self) -> Result<()> {
         self.check_files()?;
@@ -257,6 +270,7 @@ impl SegmentManager {
                 })
             }
             Job::WriteFooter { id, end, digest } => self.write_footer(id, end, digest),
+            Job::Notify { .. } => Ok(()),
         }
     }
 

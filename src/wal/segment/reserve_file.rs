@@ -23,6 +23,7 @@ use std::sync::Arc;
 use crate::error::{Result, SYNC_NAMES};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
+use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
 use crate::wal::stall_detector::CallTracker;
@@ -52,6 +53,8 @@ pub struct ReserveDemand {
     /// The largest segment, including the next one.
     pub(crate) segment: u64,
     pub(crate) max_batch: u64,
+    /// Where the next segment begins.
+    pub(crate) end: Lsn,
     /// The length that the log will have at the next segment's end, or `None` if the disk is full
     /// although the log has only its first segments.
     pub(crate) log_len: Option<u64>,

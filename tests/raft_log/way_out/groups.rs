@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use seawall::groups::{GroupLog, Position, ScanOrder, Space, State, WriteBatch};
+use seawall::groups::{Field, GroupLog, Position, ScanOrder, Space, State, WriteBatch};
 use seawall::streams::{Keep, Stream, Streams};
 use seawall_test_support::way_out::{Application, Refused, refused};
 
@@ -31,7 +31,10 @@ impl OfGroups {
 impl Application for OfGroups {
     fn create(&mut self, groups: Range<u64>) {
         let mut batch = self.log.batch();
-        groups.for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+        groups.clone().for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+        // A relocated State is larger than the record that it replaces.
+        let value = vec![7; 130];
+        groups.for_each(|group| batch.set(group, Field::ALL[8], Position::default(), &value).unwrap());
         self.commit(batch).unwrap();
     }
 

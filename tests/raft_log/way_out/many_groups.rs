@@ -1,5 +1,6 @@
 //! The share of the reserve that many Raft groups need for their last checkpoints.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
@@ -191,10 +192,10 @@ fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_
     }
 }
 
-/// No file slows these groups down, and all their commits would take several times the reserve.
+/// No file slows these groups down, and all their commits would take more than the reserve.
 #[test]
 fn compactions_without_files_leave_the_space_for_a_relocation() {
-    const GROUPS: u64 = 400;
+    const GROUPS: u64 = 300;
     let disk = SimDisk::new();
     disk.set_space(Some(3 << 20));
     let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
@@ -202,8 +203,12 @@ fn compactions_without_files_leave_the_space_for_a_relocation() {
     let mut members =
         Members::open(Arc::new(disk.clone()), wal, Driver::ReadyLoop, policy, Habits::PLAIN).unwrap();
     members.create(0..GROUPS);
-    let round = |item| (0..GROUPS).map(|group| Append { group, items: item..item + 1 }).collect::<Vec<_>>();
-    (0..).find(|item| members.append_together(&round(*item), 400) == 0);
+    let round = |groups: Range<u64>, item| {
+        groups.map(|group| Append { group, items: item..item + 1 }).collect::<Vec<_>>()
+    };
+    members.append_together(&round(0..GROUPS, 0), 10);
+    // Only the last groups can free anything.
+    (1..).find(|item| members.append_together(&round(GROUPS - 20..GROUPS, *item), 2000) == 0);
     disk.set_space(Some((3 << 20) - disk.free_space().unwrap()));
     drop_all_in_rounds(&mut members, GROUPS);
 }

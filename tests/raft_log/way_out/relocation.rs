@@ -1,9 +1,11 @@
 //! The records that a purge relocates on a full disk, and recovery's copy of them.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use seawall::Options;
-use seawall::groups::{GroupLog, GroupOptions};
+use seawall::encryption::{Encryption, Key};
+use seawall::groups::{Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
 
@@ -11,6 +13,10 @@ const SPACE: u64 = 3 << 20;
 
 fn options() -> Options {
     Options::new().segment_size(256 << 10).threads(false).mmap(false)
+}
+
+fn encrypted() -> Options {
+    options().encryption(Encryption::new(Key::from_bytes(&[1; 32])).unwrap())
 }
 
 fn small_disk() -> SimDisk {
@@ -37,15 +43,79 @@ fn drop_entries(log: &GroupLog, group: u64) {
     log.commit(batch).unwrap();
 }
 
+/// Drops the entries of group 0 one by one, as far as that is accepted without a purge.
+fn spend_reserve(log: &GroupLog) {
+    for index in log.group(0).unwrap().indexes().unwrap() {
+        let mut batch = log.batch();
+        batch.purge(0, Position { index, term: 0 }).unwrap();
+        log.commit(batch).map(drop).unwrap_or_else(|refused| assert!(refused.is_full(), "{refused}"));
+    }
+}
+
+/// A full log whose groups have set a field of this size. Only group 0 has entries.
+fn full_of_groups(disk: &SimDisk, groups: u64, field: usize) -> GroupLog {
+    let log = open(disk, options());
+    let mut batch = log.batch();
+    (0..groups).for_each(|group| batch.create_group(group, None, State::new()).unwrap());
+    log.commit(batch).unwrap();
+    let mut batch = log.batch();
+    for group in (0..groups).filter(|_| field > 0) {
+        batch.set(group, Field::ALL[8], Position::default(), &vec![7; field]).unwrap();
+    }
+    log.commit(batch).unwrap();
+    while append(&log, 0, 3000) {}
+    take_free_space(disk);
+    log
+}
+
+fn assert_way_out(log: &GroupLog) {
+    log.purge().unwrap();
+    drop_entries(log, 0);
+    log.purge().unwrap();
+    assert!(append(log, 0, 20_000));
+}
+
+#[test]
+fn the_reserve_pays_for_the_fields_that_were_set_since_a_state_was_written() {
+    let log = full_of_groups(&small_disk(), 200, 900);
+    spend_reserve(&log);
+    assert_way_out(&log);
+}
+
+#[test]
+fn encryption_can_be_turned_on_while_the_disk_is_full() {
+    let disk = small_disk();
+    drop(full_of_groups(&disk, 1200, 0));
+    let log = open(&disk, encrypted());
+    spend_reserve(&log);
+    assert_way_out(&log);
+}
+
+#[test]
+fn a_kill_during_the_relocation_of_many_states_leaves_a_way_out() {
+    let disk = small_disk();
+    let log = full_of_groups(&disk, 1200, 30);
+    spend_reserve(&log);
+    let oldest = log.wal().first_lsn();
+    disk.keep_history();
+    log.purge().unwrap();
+    let opened = disk.history().into_iter().map(|call| open(&disk.before(call).unwrap(), options()));
+    let mut seen = HashSet::new();
+    for log in opened.take_while(|log| log.wal().first_lsn() == oldest) {
+        if seen.insert((log.wal().next_lsn(), log.wal().recovery().rewritten)) {
+            assert_way_out(&log);
+        }
+    }
+    assert!(seen.len() > 4, "{seen:?}");
+}
+
 /// The purge has planned its part of the reserve for the compressed size.
 #[cfg(feature = "lz4")]
 #[test]
 fn keys_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
     use seawall::Lz4;
-    use seawall::encryption::{Encryption, Key};
 
-    let encrypted = options().encryption(Encryption::new(Key::from_bytes(&[1; 32])).unwrap());
-    for wal in [options(), encrypted] {
+    for wal in [options(), encrypted()] {
         let disk = small_disk();
         let log = open(&disk, wal.clone().codec(Arc::new(Lz4)));
         log.create_group(0, None).unwrap();
@@ -59,15 +129,12 @@ fn keys_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
         let log = open(&disk, wal.clone());
         while append(&log, 0, 5000) {}
         take_free_space(&disk);
-        // These commits spend the reserve.
-        for index in log.group(0).unwrap().indexes().unwrap() {
-            let mut batch = log.batch();
-            batch.purge(0, seawall::groups::Position { index, term: 0 }).unwrap();
-            log.commit(batch).map(drop).unwrap_or_else(|refused| assert!(refused.is_full(), "{refused}"));
-        }
+        spend_reserve(&log);
         let purged = log.purge().unwrap();
         let of_key = purged.bytes_relocated - purged.entries_relocated as u64 * 5000;
         assert!(purged.keys_relocated == 1 && of_key < 20_000, "{purged:?}");
+        // An open may take the key from a footer.
+        assert!(log.wal().iter().all(|record| record.is_ok()));
         assert!(append(&log, 0, 5000));
         assert_eq!(open(&disk.kill(), wal).get(0, b"key").unwrap().unwrap()[..], value[..]);
     }
@@ -132,4 +199,26 @@ fn a_shrink_proves_the_last_block_durable() {
     };
     let mut opened = disk.history().into_iter().map(|call| open(&disk.before(call).unwrap(), options()));
     assert_eq!(opened.find(has_shrunk).unwrap().wal().recovery().rewritten, 0);
+}
+
+/// Group 1 keeps most of the oldest segment, so the purge needs a large piece.
+#[test]
+fn a_purge_regains_the_unused_end_of_the_piece_of_an_interrupted_one() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    (0..2).for_each(|group| drop(log.create_group(group, None).unwrap()));
+    (0..40).for_each(|_| assert!(append(&log, 1, 4000)));
+    while append(&log, 0, 3000) {}
+    take_free_space(&disk);
+    drop_entries(&log, 0);
+    let oldest = log.wal().first_lsn();
+    disk.keep_history();
+    assert!(log.purge().unwrap().segments_freed > 0);
+    for call in disk.history() {
+        let log = open(&disk.before(call).unwrap(), options().threads(call % 2 == 0));
+        if log.wal().first_lsn() > oldest {
+            break;
+        }
+        assert!(log.purge().unwrap().segments_freed > 0, "call {call}");
+    }
 }

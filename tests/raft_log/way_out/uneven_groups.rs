@@ -312,16 +312,30 @@ fn the_reserve_grows_when_groups_are_created() {
 
 /// The reserve cannot grow for the late groups, and their checkpoints come first.
 #[test]
-fn late_groups_leave_the_share_of_the_group_that_holds_the_oldest_segment() {
+fn late_groups_leave_the_share_of_those_that_hold_the_oldest_segment() {
     let disk = SimDisk::new();
-    let log = create(&disk, LARGE, 1);
+    let log = create(&disk, LARGE, 5);
     while log.wal().segments().len() < 5 {
-        append(&log, 0..1, 1, 8000, 0).unwrap();
+        append(&log, 0..5, 1, 4000, 0).unwrap();
     }
     take_free_space(&disk);
-    add_groups(&log, 1..101);
-    (1..101).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 4200, 0).unwrap());
-    while append(&log, 0..1, 1, 8000, 0).is_ok() {}
+    add_groups(&log, 5..95);
+    (5..95).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 4200, 0).unwrap());
+    while append(&log, 0..5, 1, 4000, 0).is_ok() {}
     take_free_space(&disk);
-    assert_way_out_for(&log, (0..101).rev().collect(), 0, 100);
+    assert_way_out_for(&log, (0..95).rev().collect(), 0, 100);
+}
+
+#[test]
+fn a_log_of_two_segments_keeps_its_share_when_a_neighbour_fills_the_disk() {
+    let disk = SimDisk::new();
+    let log = open_with_large_segments(&disk);
+    add_groups(&log, 0..200);
+    append(&log, 0..200, 1, 1000, 0).unwrap();
+    take_free_space(&disk);
+    let reserve = disk.contents("reserve").unwrap().len();
+    while append(&log, 0..200, 1, 1000, 0).is_ok() {}
+    assert!(disk.contents("reserve").unwrap().len() >= reserve);
+    take_free_space(&disk);
+    assert_way_out(&log, 0, 100);
 }

@@ -254,7 +254,8 @@ impl<L: Layer> Run<L> {
         let late = groups.saturating_sub(1 + self.rng.below(8));
         let late = late.min(self.application.groups_per_segment(segment_size));
         self.application.create(late..groups);
-        let used = self.used() + self.rng.below(self.case.space - 2 * segment_size);
+        let most = pick(&mut self.rng, &[1, segment_size, self.case.space - 2 * segment_size]);
+        let used = self.used() + self.rng.below(most);
         while self.append_to_each(late..groups) && self.used() < used {}
         if creation == Creation::AfterNeighbour {
             self.set_space(self.used());
