@@ -201,7 +201,7 @@ fn compactions_without_files_leave_the_space_for_a_relocation() {
     let wal = Options::new().segment_size(256 << 10).threads(false).mmap(false);
     let policy = SnapshotPolicy::OnDemand;
     let mut members =
-        Members::open(Arc::new(disk.clone()), wal, Driver::ReadyLoop, policy, Habits::PLAIN).unwrap();
+        Members::open(Arc::new(disk.clone()), wal, Driver::Node, policy, Habits::PLAIN).unwrap();
     members.create(0..GROUPS);
     let round = |groups: Range<u64>, item| {
         groups.map(|group| Append { group, items: item..item + 1 }).collect::<Vec<_>>()

@@ -314,16 +314,19 @@ fn the_reserve_grows_when_groups_are_created() {
 #[test]
 fn late_groups_leave_the_share_of_those_that_hold_the_oldest_segment() {
     let disk = SimDisk::new();
-    let log = create(&disk, LARGE, 5);
-    while log.wal().segments().len() < 5 {
-        append(&log, 0..5, 1, 4000, 0).unwrap();
+    // This reserve is much smaller than a segment.
+    let wal = Options::new().segment_size(1 << 20).max_staged_size(64 << 10).threads(false).mmap(false);
+    let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    add_groups(&log, 0..2);
+    while log.wal().segments().len() < 3 {
+        append(&log, 0..2, 1, 20_000, 0).unwrap();
     }
     take_free_space(&disk);
-    add_groups(&log, 5..95);
-    (5..95).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 4200, 0).unwrap());
-    while append(&log, 0..5, 1, 4000, 0).is_ok() {}
+    add_groups(&log, 2..202);
+    (2..202).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 8000, 0).unwrap());
+    while append(&log, 0..2, 1, 20_000, 0).is_ok() {}
     take_free_space(&disk);
-    assert_way_out_for(&log, (0..95).rev().collect(), 0, 100);
+    assert_way_out_for(&log, (0..202).rev().collect(), 0, 100);
 }
 
 #[test]
