@@ -485,6 +485,10 @@ impl Options {
         self.keys.cipher().is_some()
     }
 
+    pub(crate) fn has_codec(&self) -> bool {
+        self.codec.is_some()
+    }
+
     /// Whether the log runs background threads (the default). Without them, callers do all the
     /// work: the next segment is created on demand, and a submitted batch is flushed when a caller
     /// waits for it or for a later batch. With a single calling thread, the log is then

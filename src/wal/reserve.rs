@@ -1,10 +1,12 @@
 //! The calls with which the layer above manages the reserve: the disk space that the log sets aside
 //! for a full disk.
 
+use std::io::ErrorKind;
+
 use super::Wal;
 use super::manager::ReserveSpace;
-use super::segment::SegmentSource as _;
-use crate::error::Result;
+use super::segment::{RESERVE_FILE, SegmentSource as _};
+use crate::error::{Error, Result};
 use crate::lsn::Lsn;
 
 impl Wal {
@@ -65,6 +67,23 @@ impl Wal {
     /// Whether the disk is full, or the log has not found out yet.
     pub(crate) fn may_be_full(&self) -> bool {
         self.log.segments.may_be_full()
+    }
+
+    /// Whether the last attempt to grow the reserve found the disk full.
+    pub(crate) fn reserve_lacks_space(&self) -> bool {
+        self.log.segments.reserve_lacks_space()
+    }
+
+    /// Whether the disk was too full for the reserve or for a segment.
+    #[inline]
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.reserve_lacks_space() || self.is_disk_full()
+    }
+
+    /// The error for a batch that would need a larger reserve.
+    pub(crate) fn reserve_too_small(&self) -> Error {
+        let full = || Error::io("grow", self.disk().path_of(RESERVE_FILE), ErrorKind::StorageFull.into());
+        self.log.pipeline.check_usable().err().unwrap_or_else(full)
     }
 
     /// Whether the last attempt to create a segment found the disk full.

@@ -11,8 +11,8 @@ use crate::format::DATA_START;
 use crate::groups::index::Accuracy;
 use crate::groups::reserve::admission::snapshot_file_bytes;
 use crate::groups::reserve::live_bound::freed_bytes;
-use crate::groups::reserve::packing::{PAGE, block_of};
-use crate::groups::reserve::rule::{Prefix, Purpose, RESTART, Reserve, SMALL_SNAPSHOT, Segment};
+use crate::groups::reserve::packing::block_of;
+use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, SMALL_SNAPSHOT, Segment};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 use crate::util::mutant::mutant;
@@ -97,10 +97,11 @@ pub(super) fn free_with_reserve(
 /// A restart seals the newest segment, such as the piece of an interrupted purge. Its footer cuts
 /// off the unused end, but is written only once the next segment has a block.
 fn regain_unused_ends(store: &Store, relocation: &mut Relocation<'_>) -> Result<()> {
-    let unused = |segment: &SegmentInfo| segment.file_bytes.saturating_sub(DATA_START + span(segment));
-    // Recovery has copied no block, so that part of the reserve pays for this one.
-    if store.wal.segments().last().is_some_and(|newest| newest.sealed && unused(newest) > RESTART + PAGE) {
-        relocation.any_small_state()?;
+    if let Some(newest) = store.wal.segments().last().filter(|newest| newest.sealed) {
+        let unused = newest.file_bytes.saturating_sub(DATA_START + span(newest));
+        // The block must gain more than it costs.
+        let max_piece = (unused / 2).min(store.admission().state().level);
+        relocation.smallest_record(max_piece.saturating_sub(DATA_START))?;
         store.wal.sync()?;
     }
     store.wal.wait_for_footers();

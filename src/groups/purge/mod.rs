@@ -412,9 +412,7 @@ fn flush_and_release(
 /// Fills in the report from the state after the purge.
 fn describe(store: &Store, before: &[SegmentInfo], report: &mut PurgeReport) -> Result<()> {
     let account = account(&store.wal, &store.groups, Accuracy::Estimate)?;
-    let state_bytes =
-        account.groups.iter().map(|live| store.groups.restated_bytes(&live.group.contents.read()));
-    store.groups.set_state_bytes(state_bytes.sum());
+    space::measure_states(&store.wal, &store.groups, &account);
     let is_freed = |s: &&SegmentInfo| account.segments.first().is_none_or(|oldest| s.id < oldest.id);
     report.segments_freed = before.iter().filter(is_freed).count();
     let kept = before.iter().filter(|s| !is_freed(s)).zip(&account.segments);

@@ -262,16 +262,26 @@ impl<'a> Relocation<'a> {
         Ok(true)
     }
 
-    /// Writes one page into the reserve, which repeats some group's State.
-    pub(super) fn any_small_state(&mut self) -> Result<()> {
+    /// Repeats the smallest State, or else the smallest key of no group, in the reserve. It
+    /// writes nothing if that block would exceed `max_block`.
+    pub(super) fn smallest_record(&mut self, max_block: u64) -> Result<()> {
         let groups = &self.store.groups;
-        let is_small =
-            |group: &Arc<SharedGroup>| block_of(groups.restated_bytes(&group.contents.read())) == block_of(0);
-        let Some(group) = groups.all().into_iter().find(is_small) else { return Ok(()) };
+        let all = Lsn::ZERO..Lsn::MAX;
+        let size = |group: &Arc<SharedGroup>| groups.restated_bytes(&group.contents.read());
         self.in_reserve(0, Packing::WITH_TIMES, |this| {
-            this.stage_state(&group, &(Lsn::ZERO..Lsn::MAX), u64::MAX)
-        })?;
-        Ok(())
+            match groups.all().into_iter().min_by_key(size) {
+                Some(group) if block_of(size(&group)) <= max_block => {
+                    this.stage_state(&group, &all, u64::MAX)?;
+                }
+                _ => {
+                    let key = LiveKey::within(KeyScope::Log, groups.log_keys(), &all)
+                        .into_iter()
+                        .min_by_key(LiveKey::bytes);
+                    this.keys.extend(key.filter(|key| block_of(key.bytes()) <= max_block));
+                }
+            }
+            Ok(())
+        })
     }
 
     /// Stages the group's State if its record is within `lsns`. Returns `false` at the limit.
@@ -302,11 +312,7 @@ impl<'a> Relocation<'a> {
                 return Ok(false);
             }
             if mutant!(self.planned.is_some(), KeysDecompressed => false) {
-                // An unreadable record is rewritten from memory, like any other.
-                key.copy_if(|lsn| {
-                    let record = segment.read_stored(lsn).ok()?;
-                    self.would_grow(&segment.decode(record.clone()).ok()?).then_some(record)
-                });
+                key.copy_if(segment, |record| self.would_grow(record));
             }
             self.keys.push(key);
         }

@@ -17,7 +17,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::format::encrypted;
 use crate::groups::codec::key_record::{KeyAction, KeyKind, KeyRecord};
 use crate::groups::codec::{Kind, label};
 use crate::groups::index::location::RecordLocation;
@@ -28,7 +27,7 @@ use crate::groups::types::error::Error;
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::util::mutant::mutant;
-use crate::{Batch, Lsn, Placement, StoredRecord};
+use crate::{Batch, Label, Lsn, Placement, Record, SegmentReader, StoredRecord};
 
 /// A key whose record is to be rewritten.
 pub(super) struct LiveKey {
@@ -61,12 +60,21 @@ impl LiveKey {
         self.from.bytes.into()
     }
 
-    /// Copies the key's record as it is, if `read` supplies it.
-    pub(super) fn copy_if(&mut self, read: impl FnOnce(Lsn) -> Option<StoredRecord>) {
-        self.stored = read(self.from.lsn);
+    /// Copies the key's record as it is stored, if `is_wanted` says so. An unreadable record is
+    /// rewritten from memory, like any other.
+    pub(super) fn copy_if(&mut self, segment: &SegmentReader, is_wanted: impl FnOnce(&Record) -> bool) {
+        let Ok(stored) = segment.read_stored(self.from.lsn) else { return };
+        if segment.decode(stored.clone()).is_ok_and(|record| is_wanted(&record)) {
+            self.stored = segment.relabelled(&stored, self.label());
+        }
     }
 
-    /// Whether the key keeps its stored form, and so its plain text or its old encryption key.
+    fn label(&self) -> Label {
+        let (kind, stream) = KeyKind::with_stream(KeyAction::Relocate, self.scope);
+        label(Kind::Key(kind), stream, Position::default())
+    }
+
+    /// Whether the key keeps its stored form, which may be plain text.
     pub(super) fn is_copied(&self) -> bool {
         self.stored.is_some()
     }
@@ -86,13 +94,8 @@ impl LiveKey {
         let record = match &self.stored {
             None => push_key(batch, changes, self.scope, KeyAction::Relocate, content),
             Some(stored) => {
-                // An envelope authenticates its record's kind, so its copy must keep that.
-                let action = match stored.label().and_then(Kind::of) {
-                    Some(Kind::Key(kind)) if stored.codec() == Some(encrypted::CODEC) => kind.action,
-                    _ => KeyAction::Relocate,
-                };
-                let (kind, stream) = KeyKind::with_stream(action, self.scope);
-                let at = batch.push_stored(label(Kind::Key(kind), stream, Position::default()), stored, None);
+                let (kind, stream) = KeyKind::with_stream(KeyAction::Relocate, self.scope);
+                let at = batch.push_stored(self.label(), stored, None);
                 let record = RecordLocation::last_of(batch, at);
                 changes.push_key(stream, kind, record, content);
                 record

@@ -12,6 +12,7 @@ use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::staged::Staged;
+use crate::groups::summary::changes::Change;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
 use crate::util::mutant::mutant;
@@ -87,6 +88,38 @@ impl<'a> Admission<'a> {
         let Some(purpose) = request.purpose(staged) else { return Decision::Ordinary };
         let block = block_of(staged.records.size_in_log());
         self.decide(Write { purpose, bytes: block, block }, Some(staged))
+    }
+
+    /// Refuses an ordinary batch if the reserve would leave its data no way out, and cannot grow.
+    #[inline]
+    pub(in crate::groups) fn check_new_data(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
+        if mutant!(self.wal.lacks_space(), NewDataUncovered => false) {
+            self.check_covered(staged, may_block)
+        } else {
+            Ok(())
+        }
+    }
+
+    #[cold]
+    fn check_covered(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
+        let is_new_data = |change: Change<'_>| matches!(change, Change::Append { .. } | Change::State(..));
+        if staged.put_bytes() == 0 && !staged.changes.iter().any(|(_, change)| is_new_data(change)) {
+            return Ok(());
+        }
+        let is_covered = || self.state().covers(self.contents_after(self.contents(), staged));
+        if is_covered() {
+            return Ok(());
+        }
+        if may_block {
+            self.wal.refill_reserve();
+        } else {
+            self.wal.request_refill(self.wal.next_lsn());
+        }
+        if self.wal.reserve_lacks_space() && !is_covered() {
+            Err(self.wal.reserve_too_small())
+        } else {
+            Ok(())
+        }
     }
 
     /// Decides on a batch that may be too large for the log, and will be submitted in parts.
@@ -194,7 +227,7 @@ impl<'a> Admission<'a> {
     pub(in crate::groups) fn contents(self) -> Contents {
         let log_len = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
         let mut contents = contents_of(self.groups, log_len);
-        if self.groups.has_raft_groups() && self.wal.is_disk_full() {
+        if self.groups.has_raft_groups() && self.wal.lacks_space() {
             contents.live = log_len.min(self.with_bound(LiveBound::total));
         }
         contents

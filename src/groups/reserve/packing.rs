@@ -3,7 +3,7 @@
 use crate::format::block::BLOCK_HEADER;
 use crate::format::{self, DATA_START};
 
-pub(in crate::groups) const PAGE: u64 = format::PAGE as u64;
+pub(super) const PAGE: u64 = format::PAGE as u64;
 
 /// The space that a batch of this size takes as a block of its own.
 pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {

@@ -15,9 +15,10 @@
 //! floor. See [`Reserve::admits`].
 //!
 //! **Why there is always a way out.** Appends never use the reserve, and get a new segment only
-//! when it has its full size, which exceeds the floor ([`Contents::headroom`]). So the reach is at
-//! least the floor when the disk fills up, and the rule keeps it there. A purge carries out the
-//! steps from which the reach was computed ([`Reserve::prefixes`]), with live bytes that are no
+//! when it has its full size, which exceeds the floor ([`Contents::headroom`]). If it cannot grow
+//! with the groups and keys in that segment, new data is refused ([`Reserve::covers`]). So the
+//! reach is at least the floor when the disk fills up, and the rule keeps it there. A purge takes
+//! the steps from which the reach was computed ([`Reserve::prefixes`]), with live bytes that are no
 //! larger, so after a purge the level itself is at least the floor. That pays for a commit that
 //! drops everything. Then only States and keys are live, and the rest of the floor pays for
 //! relocating them, which frees every segment. The rule therefore admits that commit. It also
@@ -40,11 +41,11 @@
 //! A snapshot's file gets its space as a loan ([`Reserve::lends`]). No purge returns that space, so
 //! the file may use the share only if that has paid for it, or if it lets as much be dropped.
 //!
-//! **If the floor was never reached.** The reserve cannot grow on a full disk, so it may be too
-//! small for the groups and keys of the newest segments. A write is then admitted if it does not
-//! widen the gap between the reach and the floor. What is left of the share goes to the groups
-//! that hold the segment at which a purge stops, or an older one, because no other write can raise
-//! the reach ([`Reserve::terms_of_final`]).
+//! **If the floor was never reached.** An older release, or a program that fills the disk at once,
+//! can leave a reserve that is too small for the log. A write is then admitted if it does not widen
+//! the gap between the reach and the floor. What is left of the share goes to the groups that hold
+//! the segment at which a purge stops, or an older one, because no other write can raise the reach
+//! ([`Reserve::terms_of_final`]).
 
 use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
@@ -56,7 +57,7 @@ use crate::util::mutant::mutant;
 pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
 
 /// The bytes that a restart takes from the reserve: recovery's copy of a small last block.
-pub(in crate::groups) const RESTART: u64 = DATA_START + PAGE;
+const RESTART: u64 = DATA_START + PAGE;
 
 /// The totals of a log. States and keys stay live when an application has dropped all its entries.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,11 +74,11 @@ pub(in crate::groups) struct Contents {
 }
 
 impl Contents {
-    /// The bytes that a restart takes. If it interrupts a relocation of several blocks, the footer
-    /// of their piece repeats the States in them, and takes that space from the piece's unused end.
+    /// The bytes that are set aside for a restart. If States and keys can take several blocks, it
+    /// may interrupt their relocation. That costs two more headers and a footer, and may recur.
     fn restart(&self) -> u64 {
-        let is_one_block = self.state_bytes <= Packing::WITH_TIMES.batch_bytes();
-        if mutant!(is_one_block, FooterUncounted => true) { RESTART } else { 2 * RESTART + self.state_bytes }
+        let is_one_block = self.state_bytes + self.key_bytes <= Packing::WITH_TIMES.batch_bytes() / 2;
+        if is_one_block { RESTART } else { 4 * RESTART }
     }
 
     /// The floor of a log whose segments have at most `segment` bytes.
@@ -111,15 +112,18 @@ impl Contents {
         worst.min(plain_checkpoints(groups) + self.log_len / 4 / STEP * STEP)
     }
 
+    /// A purge that relocates all keys should regain more than its padding costs.
+    fn for_deletes(&self) -> u64 {
+        self.key_bytes / 8 * 5
+    }
+
     /// The bytes by which the reserve should exceed `base`, the size that it has without groups.
     pub(in crate::groups) fn headroom(&self, base: u64, segment: u64, packing: Packing) -> u64 {
-        // A purge that relocates all keys should regain more than its padding costs.
-        let for_deletes = self.key_bytes / 8 * 5;
         let share = self.share(segment, packing);
         // The first relocation may add its growth to the log for good.
         let for_share = share.checkpoints.min(share.whole() + share.growth);
         let headroom =
-            self.restart() + self.floor(u64::MAX) + for_deletes + for_share.saturating_sub(base / 2);
+            self.restart() + self.floor(u64::MAX) + self.for_deletes() + for_share.saturating_sub(base / 2);
         // Rounding makes resizing rare.
         headroom.next_multiple_of(64 << 10)
     }
@@ -305,6 +309,13 @@ impl Reserve {
             Purpose::Final => mutant!(share.relocation, FinalsSpendShare => 0),
             Purpose::Shrinks => 0,
         }
+    }
+
+    /// Whether the reserve leaves a log with these contents a way out, without any purge.
+    pub(in crate::groups) fn covers(self, contents: Contents) -> bool {
+        let rest = Reserve { level: self.level.saturating_sub(contents.for_deletes()), ..self };
+        rest.level >= contents.restart() + contents.floor(self.segment)
+            && rest.has_share(Outlook { contents, segments: &[] })
     }
 
     /// Whether the reserve provides for the final writes of all Raft groups, now or after a purge.
@@ -522,6 +533,36 @@ mod tests {
             assert!(!is_admitted(level - 10 * PAGE, purpose));
             assert!(is_admitted(level - 10 * PAGE, Purpose::Final));
         }
+    }
+
+    #[test]
+    fn an_incomplete_share_goes_to_the_holders_of_the_oldest_segment() {
+        let segment = 32 << 20;
+        let live = 2 * segment;
+        let contents = Contents {
+            groups: 400,
+            state_bytes: 40_000,
+            key_bytes: 0,
+            raft_groups: 400,
+            live,
+            log_len: live,
+        };
+        let log =
+            Outlook { contents, segments: &[Segment { file_bytes: segment, live: segment - DATA_START }] };
+        let reserve = Reserve {
+            level: 1 << 20,
+            target: 16 << 20,
+            in_piece: 0,
+            segment,
+            packing: Packing::dense(segment),
+        };
+        let is_lent = |include_writer| {
+            let purpose = Purpose::FinalSnapshot { bytes: 60_000, replaced: 70_000 };
+            let terms = reserve.terms_of_final(log, purpose, |_| Holders { count: 5, include_writer });
+            reserve.lends(terms.contents, terms.purpose, 60_000).is_some()
+        };
+        assert!(is_lent(true));
+        assert!(!is_lent(false));
     }
 
     proptest! {

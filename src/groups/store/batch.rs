@@ -597,6 +597,7 @@ impl WriteBatch {
         let submission = Submission::new(&self.store, &self.staged, self.begun_after);
         match admission.decide_for_batch(self.reserve, &self.staged) {
             Decision::Ordinary => {
+                admission.check_new_data(&self.staged, matches!(wait, Wait::Blocking))?;
                 return submission.submit(how, wait, lost).inspect_err(|_| admission.prepare_bound());
             }
             Decision::Admitted(_claim) => return submission.submit(how.from_reserve(true), wait, lost),

@@ -124,7 +124,7 @@ impl Store {
         accept: impl FnOnce(&GroupTable, &FoundLog) -> Result<(), E>,
         open: impl FnOnce(Arc<dyn Summarizer>, Accept<'_, E>) -> Result<Wal, E>,
     ) -> Result<Arc<Store>, E> {
-        let groups = Arc::new(GroupTable::new(options.is_encrypted()));
+        let groups = Arc::new(GroupTable::new(options));
         let summarizer = Arc::new(GroupSummarizer::new(Arc::clone(&groups)));
         let wal = open(
             summarizer,

@@ -26,7 +26,7 @@ use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::stream_tag::{self, Role};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::{Lsn, StreamRange};
+use crate::{Lsn, Options, StreamRange};
 use keys::KeyTable;
 use known_corruption::KnownCorruption;
 use names::Names;
@@ -52,6 +52,7 @@ pub(crate) struct GroupTable {
     state_bytes: AtomicU64,
     /// The bytes that encryption adds to a record.
     envelope: usize,
+    has_codec: bool,
     /// As measured when the disk was last full, or else when the log was opened.
     measured_live: Mutex<MeasuredLive>,
     has_raft_groups: AtomicBool,
@@ -61,6 +62,9 @@ pub(crate) struct GroupTable {
     pub(in crate::groups) corrupt: KnownCorruption,
 }
 
+/// Up to this size, the reserve counts a State as if it were not compressed.
+const MEASURED_ABOVE: u64 = 512;
+
 #[derive(Debug, Default)]
 struct MeasuredLive {
     bytes: u64,
@@ -69,8 +73,9 @@ struct MeasuredLive {
 }
 
 impl GroupTable {
-    pub(in crate::groups) fn new(is_encrypted: bool) -> GroupTable {
-        GroupTable { envelope: if is_encrypted { encrypted::OVERHEAD } else { 0 }, ..GroupTable::default() }
+    pub(in crate::groups) fn new(options: &Options) -> GroupTable {
+        let envelope = if options.is_encrypted() { encrypted::OVERHEAD } else { 0 };
+        GroupTable { envelope, has_codec: options.has_codec(), ..GroupTable::default() }
     }
 
     /// The number of applied batches. If it is unchanged under the commit lock, no batch has
@@ -252,8 +257,22 @@ impl GroupTable {
     /// last record.
     #[inline]
     pub(in crate::groups) fn restated_bytes(&self, group: &GroupContents) -> u64 {
-        let restated = record_len((encoded_len(&group.root) + self.envelope) as u64, true);
+        let restated = match self.is_measured(group) {
+            true => MEASURED_ABOVE.max(group.measured_state.into()),
+            false => self.plain_state_bytes(group),
+        };
         mutant!(restated, FieldsUncounted => 0).max(group.state_bytes())
+    }
+
+    /// Whether only the codec can tell the size of this group's State. Each purge then measures it.
+    #[inline]
+    pub(in crate::groups) fn is_measured(&self, group: &GroupContents) -> bool {
+        self.has_codec && self.plain_state_bytes(group) > MEASURED_ABOVE
+    }
+
+    #[inline]
+    fn plain_state_bytes(&self, group: &GroupContents) -> u64 {
+        record_len((encoded_len(&group.root) + self.envelope) as u64, true)
     }
 
     /// Records the size of the live records of a log that ends at `end`.

@@ -195,6 +195,26 @@ impl Decoder {
         }
     }
 
+    /// The stored payload of a record, for a copy with another label. An envelope authenticates its
+    /// label, so its content is encrypted again, without being decoded. `None` if that fails.
+    pub(crate) fn relabelled(
+        &self,
+        id: Option<NonZeroU16>,
+        from: Option<Label>,
+        to: Label,
+        stored: &[u8],
+    ) -> Option<Vec<u8>> {
+        if id != Some(encrypted::CODEC) || self.has_own_codec(encrypted::CODEC) {
+            return Some(stored.to_vec());
+        }
+        let (envelope, sealed) = Envelope::decode(stored).ok()?;
+        let content = self.keys.decrypt(&envelope, sealed, &record_context(from, envelope.codec)).ok()?;
+        let context = record_context(Some(to), envelope.codec);
+        let mut copy = Vec::new();
+        self.keys.cipher()?.encryptor().encrypt(&[&content], envelope.codec, &context, &mut copy).ok()?;
+        Some(copy)
+    }
+
     fn decode_with(&self, id: NonZeroU16, stored: &[u8]) -> Result<Vec<u8>, Refused> {
         let codec = self.codecs.iter().find(|codec| codec.id() == id).ok_or(Refused::Unknown(id))?;
         let mut payload = Vec::new();

@@ -71,6 +71,11 @@ impl SegmentManager {
         self.monitor.is_full() || !self.reserve.is_whole()
     }
 
+    /// Whether the reserve could not grow to its full size.
+    pub(crate) fn reserve_lacks_space(&self) -> bool {
+        self.reserve.lacks_space()
+    }
+
     pub(crate) fn size_next_piece(&self, capacity: u64) {
         self.reserve.size_next_piece(capacity);
     }

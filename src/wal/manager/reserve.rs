@@ -42,6 +42,8 @@ pub(super) struct Reserve {
     target: AtomicU64,
     /// Whether the reserve was allocated since the log was opened, as far as there was space.
     is_allocated: AtomicBool,
+    /// Whether the last attempt to grow it found the disk full.
+    lacks_space: AtomicBool,
     /// Whether the file was allocated without a sync, so that a power failure may undo that.
     is_unsynced: AtomicBool,
     /// The capacity that the layer above has chosen for the next piece, or 0.
@@ -72,6 +74,7 @@ impl Reserve {
             before_loan: AtomicU64::new(0),
             target: Default::default(),
             is_allocated: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
             is_unsynced: AtomicBool::new(false),
             next_piece: AtomicU64::new(0),
             segment: Default::default(),
@@ -119,6 +122,10 @@ impl Reserve {
     /// has it.
     pub(super) fn is_whole(&self) -> bool {
         self.is_allocated.load(Ordering::Relaxed) && self.bytes() >= self.target()
+    }
+
+    pub(super) fn lacks_space(&self) -> bool {
+        self.lacks_space.load(Ordering::Relaxed)
     }
 
     pub(super) fn size_next_piece(&self, capacity: u64) {
@@ -183,11 +190,13 @@ impl Reserve {
             self.is_allocated.store(true, Ordering::Relaxed);
             drop(locked);
             if allocated < wanted && !free_space()? {
+                self.lacks_space.store(true, Ordering::Relaxed);
                 let full =
                     || Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into());
                 return Err(made.err().unwrap_or_else(full));
             }
         }
+        self.lacks_space.store(false, Ordering::Relaxed);
         Ok(())
     }
 

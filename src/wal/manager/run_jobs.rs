@@ -8,9 +8,11 @@ use std::time::Duration;
 use super::SegmentManager;
 use super::jobs::{Job, Work};
 use crate::error::Result;
+use crate::format::PAGE;
 use crate::format::superblock::Superblock;
 use crate::io::{Dirs, Side};
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 use crate::wal::segment::{
@@ -286,10 +288,13 @@ impl SegmentManager {
         self.table.map_for_reading(&segment);
         let reader = SegmentReader::new(Arc::clone(&segment), end, self.options.decoder.clone());
         let (blocks, records) = reader.count()?;
-        let summary = match &self.summarizer {
+        let mut summary = match &self.summarizer {
             Some(summarizer) => summarizer.summarize(&reader, records)?,
             None => Summary::default(),
         };
+        if self.needs_unused_end(&segment, end) && summary.head.len() + summary.body.len() > PAGE {
+            mutant!(summary = Summary::default(), FooterTakesReserve => ());
+        }
         let input = SealInput { end, digest, records, blocks };
         seal(
             &segment,
@@ -305,8 +310,20 @@ impl SegmentManager {
         self.options.observed.notify(|o| o.sealed(id));
         // The footer has cut off the segment's unused end, which another program could take.
         if self.monitor.is_full() {
-            self.refill_reserve(end);
+            self.refill_reserve(end.max(self.progress.durable()));
         }
         Ok(())
+    }
+
+    /// Gives the free space to the reserve before a footer can take it. Returns whether the
+    /// reserve also needs the segment's unused end, as it does after an interrupted purge. A large
+    /// summary is then left out, and an open reads the segment's records instead.
+    fn needs_unused_end(&self, segment: &Segment, end: Lsn) -> bool {
+        if self.summarizer.is_none() || self.reserve.is_whole() {
+            return false;
+        }
+        self.errors.record(&self.refill_for_prepared_segments(end.max(self.progress.durable())));
+        let unused = segment.limit().distance_from(end).unwrap_or(0);
+        self.reserve.lacks_space() && unused > segment.generation.capacity / 8
     }
 }

@@ -99,7 +99,12 @@ fn write_footer(
         if number > 0 {
             caller.call("fdatasync", path, || file.sync_data())?;
         }
-        write(piece, offset)?;
+        write(piece, offset).inspect_err(|e| {
+            if e.is_full() {
+                // Best effort: a part of a summary would only take space.
+                drop(caller.call("truncate", path, || file.set_len(segment.file_bytes().max(at))));
+            }
+        })?;
         offset += piece.len() as u64;
     }
     caller.call("truncate", path, || file.set_len(at + bytes.len() as u64))?;

@@ -262,6 +262,12 @@ impl SegmentReader {
         self.segment.decode(record, &self.decoder)
     }
 
+    /// A copy of a record, of the same size, with another label. `None` if it cannot be encrypted.
+    pub(crate) fn relabelled(&self, record: &StoredRecord, label: Label) -> Option<StoredRecord> {
+        let bytes = self.decoder.relabelled(record.codec, record.label, label, &record.bytes)?;
+        Some(StoredRecord { label: Some(label), bytes: bytes.into(), ..*record })
+    }
+
     /// The header of a record of this segment; its payload is neither read nor verified.
     ///
     /// # Errors

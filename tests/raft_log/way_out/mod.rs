@@ -82,3 +82,12 @@ fn rare_seeds_have_a_way_out() {
         run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     }
 }
+
+/// Each of these writes groups or keys into the prepared segments after a neighbour has filled the
+/// disk.
+#[test]
+fn data_that_the_reserve_could_not_grow_for_has_a_way_out() {
+    for seed in [2196u64, 2503, 2833, 3680, 3826] {
+        run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
+    }
+}

@@ -82,6 +82,22 @@ fn the_reserve_pays_for_the_fields_that_were_set_since_a_state_was_written() {
     assert_way_out(&log);
 }
 
+/// Without compression, the States would exceed the volume.
+#[cfg(feature = "lz4")]
+#[test]
+fn the_reserve_counts_large_states_as_they_are_compressed() {
+    let log = open(&small_disk(), options().codec(Arc::new(seawall::Lz4)));
+    let mut batch = log.batch();
+    for group in 0..500 {
+        batch.create_group(group, None, State::new()).unwrap();
+        batch.set(group, Field::ALL[8], Position::default(), &[7; 8000]).unwrap();
+    }
+    log.commit(batch).unwrap();
+    let appends = (0..).take_while(|_| append(&log, 0, 100)).count();
+    assert!(appends > 300, "{appends}");
+    assert_way_out(&log);
+}
+
 #[test]
 fn encryption_can_be_turned_on_while_the_disk_is_full() {
     let disk = small_disk();
@@ -92,10 +108,28 @@ fn encryption_can_be_turned_on_while_the_disk_is_full() {
 }
 
 #[test]
-fn a_kill_during_the_relocation_of_many_states_leaves_a_way_out() {
+fn a_kill_during_the_relocation_of_states_leaves_a_way_out() {
+    for (groups, field) in [(1200, 30), (40, 5000)] {
+        let disk = small_disk();
+        kill_a_purge_after_each_block(&disk, &full_of_groups(&disk, groups, field));
+    }
+}
+
+#[test]
+fn a_kill_during_the_relocation_of_keys_leaves_a_way_out() {
     let disk = small_disk();
-    let log = full_of_groups(&disk, 1200, 30);
-    spend_reserve(&log);
+    let log = open(&disk, options());
+    log.create_group(0, None).unwrap();
+    let mut batch = log.batch();
+    (0..150u8).for_each(|key| batch.put(0, &[key], &[7; 1000]).unwrap());
+    log.commit(batch).unwrap();
+    while append(&log, 0, 3000) {}
+    take_free_space(&disk);
+    kill_a_purge_after_each_block(&disk, &log);
+}
+
+fn kill_a_purge_after_each_block(disk: &SimDisk, log: &GroupLog) {
+    spend_reserve(log);
     let oldest = log.wal().first_lsn();
     disk.keep_history();
     log.purge().unwrap();

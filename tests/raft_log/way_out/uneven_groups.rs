@@ -312,7 +312,7 @@ fn the_reserve_grows_when_groups_are_created() {
 
 /// The reserve cannot grow for the late groups, and their checkpoints come first.
 #[test]
-fn late_groups_leave_the_share_of_those_that_hold_the_oldest_segment() {
+fn late_groups_get_entries_only_as_far_as_the_reserve_pays_for_them() {
     let disk = SimDisk::new();
     // This reserve is much smaller than a segment.
     let wal = Options::new().segment_size(1 << 20).max_staged_size(64 << 10).threads(false).mmap(false);
@@ -323,10 +323,9 @@ fn late_groups_leave_the_share_of_those_that_hold_the_oldest_segment() {
     }
     take_free_space(&disk);
     add_groups(&log, 2..202);
-    (2..202).step_by(10).for_each(|first| append(&log, first..first + 10, 1, 8000, 0).unwrap());
-    while append(&log, 0..2, 1, 20_000, 0).is_ok() {}
-    take_free_space(&disk);
-    assert_way_out_for(&log, (0..202).rev().collect(), 0, 100);
+    let refused = (2..202).find(|group| append(&log, *group..group + 1, 1, 3000, 0).is_err()).unwrap();
+    assert!(refused > 10, "{refused}");
+    assert_way_out_for(&log, (0..refused).rev().collect(), 0, 100);
 }
 
 #[test]
@@ -337,7 +336,9 @@ fn a_log_of_two_segments_keeps_its_share_when_a_neighbour_fills_the_disk() {
     append(&log, 0..200, 1, 1000, 0).unwrap();
     take_free_space(&disk);
     let reserve = disk.contents("reserve").unwrap().len();
-    while append(&log, 0..200, 1, 1000, 0).is_ok() {}
+    while append(&log, 0..200, 1, 1000, 0).is_ok() {
+        take_free_space(&disk);
+    }
     assert!(disk.contents("reserve").unwrap().len() >= reserve);
     take_free_space(&disk);
     assert_way_out(&log, 0, 100);
