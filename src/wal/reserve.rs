@@ -74,20 +74,16 @@ impl Wal {
         self.log.segments.reserve_lacks_space()
     }
 
-    /// Whether the disk was too full for the reserve or for a segment.
-    #[inline]
-    pub(crate) fn lacks_space(&self) -> bool {
-        self.reserve_lacks_space() || self.is_disk_full()
+    /// Reports the disk as full, and returns the error for a batch that needs a larger reserve.
+    pub(crate) fn refuse_for_reserve(&self) -> Result<()> {
+        self.log.pipeline.check_usable()?;
+        let full = Error::io("grow", self.disk().path_of(RESERVE_FILE), ErrorKind::StorageFull.into());
+        self.log.monitor.note_segment(Some(&full));
+        Err(full)
     }
 
-    /// The error for a batch that would need a larger reserve.
-    pub(crate) fn reserve_too_small(&self) -> Error {
-        let full = || Error::io("grow", self.disk().path_of(RESERVE_FILE), ErrorKind::StorageFull.into());
-        self.log.pipeline.check_usable().err().unwrap_or_else(full)
-    }
-
-    /// Whether the last attempt to create a segment found the disk full.
+    /// Whether the last attempt to create a segment, or to grow the reserve, found the disk full.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.log.monitor.is_full()
+        self.reserve_lacks_space() || self.log.monitor.is_full()
     }
 }

@@ -126,17 +126,10 @@ impl StateSize {
 
 /// Computes the total size of the groups' States again, for the reserve.
 pub(super) fn measure_states(wal: &Wal, table: &GroupTable, account: &Account) {
-    let mut size = StateSize::in_log(wal);
     let mut total = 0;
     for GroupLive { group, .. } in &account.groups {
-        let mut contents = group.contents.read();
-        if table.is_measured(&contents) {
-            let measured = u32::try_from(size.of(&contents)).unwrap_or(u32::MAX);
-            drop(contents);
-            group.contents.write().measured_state = measured;
-            contents = group.contents.read();
-        }
-        total += table.restated_bytes(&contents);
+        table.measure_state(group, wal);
+        total += table.restated_bytes(&group.contents.read());
     }
     table.set_state_bytes(total);
 }

@@ -9,7 +9,7 @@ use std::io;
 use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
-use super::request::{ReserveUse, is_emptied, purpose_of_drop};
+use super::request::{ReserveUse, SMALL, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::staged::Staged;
 use crate::groups::summary::changes::Change;
@@ -93,7 +93,7 @@ impl<'a> Admission<'a> {
     /// Refuses an ordinary batch if the reserve would leave its data no way out, and cannot grow.
     #[inline]
     pub(in crate::groups) fn check_new_data(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
-        if mutant!(self.wal.lacks_space(), NewDataUncovered => false) {
+        if mutant!(self.wal.is_disk_full(), NewDataUncovered => false) {
             self.check_covered(staged, may_block)
         } else {
             Ok(())
@@ -102,24 +102,45 @@ impl<'a> Admission<'a> {
 
     #[cold]
     fn check_covered(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
-        let is_new_data = |change: Change<'_>| matches!(change, Change::Append { .. } | Change::State(..));
-        if staged.put_bytes() == 0 && !staged.changes.iter().any(|(_, change)| is_new_data(change)) {
+        let Some(after) = self.contents_with_new_data(staged) else { return Ok(()) };
+        if self.state().covers(after) {
             return Ok(());
         }
-        let is_covered = || self.state().covers(self.contents_after(self.contents(), staged));
-        if is_covered() {
-            return Ok(());
-        }
+        let mut free = 0;
         if may_block {
             self.wal.refill_reserve();
         } else {
+            // Space may have returned since the last refill.
+            free = self.wal.disk().free_space().unwrap_or(0);
             self.wal.request_refill(self.wal.next_lsn());
         }
-        if self.wal.reserve_lacks_space() && !is_covered() {
-            Err(self.wal.reserve_too_small())
-        } else {
-            Ok(())
+        let mut reserve = self.state();
+        reserve.level = reserve.level.saturating_add(free);
+        if !self.wal.reserve_lacks_space() || reserve.level >= reserve.target || reserve.covers(after) {
+            return Ok(());
         }
+        self.wal.refuse_for_reserve()
+    }
+
+    /// The log's totals with the batch; `None` if it adds no entry, key, group or large field.
+    fn contents_with_new_data(self, staged: &Staged) -> Option<Contents> {
+        let mut has_entries = false;
+        let mut state_bytes = 0;
+        for (_, change) in staged.changes.iter() {
+            match change {
+                Change::Append { .. } => has_entries = true,
+                Change::State(_, record, _) => state_bytes += u64::from(record.bytes),
+                Change::Set(.., value) if value.len() > SMALL => state_bytes += value.len() as u64,
+                _ => {}
+            }
+        }
+        if !has_entries && state_bytes == 0 && staged.put_bytes() == 0 {
+            return None;
+        }
+        let mut after = self.contents_after(self.contents(), staged);
+        after.groups += staged.groups().iter().filter(|in_batch| in_batch.created.is_some()).count() as u64;
+        after.state_bytes += state_bytes.min(staged.records.size_in_log());
+        Some(after)
     }
 
     /// Decides on a batch that may be too large for the log, and will be submitted in parts.
@@ -227,7 +248,7 @@ impl<'a> Admission<'a> {
     pub(in crate::groups) fn contents(self) -> Contents {
         let log_len = self.wal.next_lsn().distance_from(self.wal.first_lsn()).unwrap_or(0);
         let mut contents = contents_of(self.groups, log_len);
-        if self.groups.has_raft_groups() && self.wal.lacks_space() {
+        if self.groups.has_raft_groups() && self.wal.is_disk_full() {
             contents.live = log_len.min(self.with_bound(LiveBound::total));
         }
         contents

@@ -92,7 +92,7 @@ impl Contents {
         let at_once = (self.state_bytes + self.key_bytes.min(segment)).max(1);
         let purge = Packing::WITH_TIMES.level(at_once) + lasting.saturating_sub(at_once) / 4;
         // Recovery's copy of the commit takes as much as the commit, but only for a moment.
-        drop_all + drop_all.max(self.restart() + purge)
+        drop_all + drop_all.max(RESTART + purge)
     }
 
     /// The share of a log whose segments have at most `segment` bytes.
@@ -443,7 +443,12 @@ impl Reserve {
 
     /// By how much the reach falls short of the floor.
     fn shortfall(self, log: Outlook<'_>, purpose: Purpose) -> u64 {
-        let level = self.level.saturating_sub(log.contents.restart());
+        self.shortfall_after(log.contents.restart(), log, purpose)
+    }
+
+    /// The same, if a restart takes so many bytes.
+    fn shortfall_after(self, restart: u64, log: Outlook<'_>, purpose: Purpose) -> u64 {
+        let level = self.level.saturating_sub(restart);
         let floor = log.contents.floor(self.segment);
         // Final writes spend their share before any purge, so a purge cannot count on it.
         let spent = match purpose {
@@ -481,12 +486,16 @@ impl Reserve {
                 return Some(write.bytes);
             }
         }
-        let allowed = before.map_or(0, |before| self.shortfall(before, write.purpose));
+        // Below the floor, providing for a crash must not block the only way out.
+        let is_last_resort = write.purpose.is_final()
+            && before.is_some_and(|before| self.shortfall(before, Purpose::Shrinks) > 0);
+        let restart = if is_last_resort { RESTART } else { after.contents.restart() };
+        let allowed = before.map_or(0, |before| self.shortfall_after(restart, before, write.purpose));
         let mut capacity = (self.target / 4).min(self.segment.saturating_sub(DATA_START)) / PAGE * PAGE;
         loop {
             capacity = capacity.max(write.bytes);
             let level = self.level.saturating_sub(DATA_START + capacity);
-            let is_safe = Reserve { level, ..self }.shortfall(after, write.purpose) <= allowed;
+            let is_safe = Reserve { level, ..self }.shortfall_after(restart, after, write.purpose) <= allowed;
             if is_safe && tail_copy <= level {
                 // The files of later snapshots need the share too, and cannot use a piece.
                 if write.purpose.is_final() {

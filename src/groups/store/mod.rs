@@ -138,6 +138,9 @@ impl Store {
         )?;
         groups.split_key_totals(&wal.segment_layout().starts);
         groups.set_live_bytes(groups.live_bytes_at(wal.next_lsn()), wal.next_lsn());
+        if options.has_codec() {
+            groups.all().iter().for_each(|group| groups.measure_state(group, &wal));
+        }
         let written = BytesWritten {
             opened_at: wal.next_lsn(),
             relocated: Counter::named("seawall_groups_relocated_bytes_total"),

@@ -33,8 +33,12 @@ impl<'b> Submission<'b> {
         let records = &self.staged.records;
         let wal = &self.store.wal;
         let mut awaited = Vec::new();
-        let place = |at: &Placement| self.place(at, lost, &mut awaited);
+        let mut grown = Vec::new();
+        let place = |at: &Placement| self.place(at, lost, &mut awaited, &mut grown);
         let ticket = wal.submit_waiting(records, how, wait, || self.admit(), place)?;
+        for group in grown {
+            self.store.groups.measure_state(group, wal);
+        }
         for group in awaited {
             // After a rewind, every waiting consumer must check its offset.
             group
@@ -111,11 +115,13 @@ impl<'b> Submission<'b> {
     }
 
     /// Applies the batch to the groups in memory, and adds those with waiting tasks to `awaited`.
+    /// It adds those whose State the codec must measure again to `grown`.
     fn place<'a>(
         &'a self,
         at: &Placement,
         lost: &mut dyn FnMut(u64, &State),
         awaited: &mut Vec<&'a SharedGroup>,
+        grown: &mut Vec<&'a SharedGroup>,
     ) {
         self.store.groups.recent.add(at, &self.staged.changes);
         let mut has_new_group = false;
@@ -132,15 +138,19 @@ impl<'b> Submission<'b> {
                 group.waiters.count_rewind(contents.offsets().end);
             }
             let key_bytes = contents.keys.size();
-            let state_bytes = self.store.groups.restated_bytes(&contents);
+            let state_before = self.store.groups.state_size(&contents);
             let had_entries = contents.has_entries();
             contents.keys.enter_segment(at.segment_start());
             self.staged.apply(in_batch, &mut contents, at, lost);
             group.publish_bounds(&contents);
             self.store.groups.note_entries(had_entries, contents.has_entries());
             self.store.groups.resize_keys(key_bytes, contents.keys.size());
+            let state = self.store.groups.state_size(&contents);
             if in_batch.created.is_none() {
-                self.store.groups.resize_states(state_bytes, self.store.groups.restated_bytes(&contents));
+                self.store.groups.resize_states(state_before.restated, state.restated);
+            }
+            if state.is_measured && state.plain > state_before.plain {
+                grown.push(group);
             }
             let gone = contents.gone;
             if let Some(key) =
@@ -167,7 +177,7 @@ impl<'b> Submission<'b> {
         if self.staged.has_log_keys() {
             self.place_log_keys(at);
         }
-        // The disk may be full before the next segment, and the reserve must then pay for each group.
+        // The disk may be full before the reserve grows with the next segment.
         if mutant!(has_new_group, ShareGrowsLate => false) {
             self.store.wal.request_refill(at.end());
         }

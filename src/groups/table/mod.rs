@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::format::encrypted;
 use crate::format::record::record_len;
-use crate::groups::codec::state_record::encoded_len;
+use crate::groups::codec::state_record::{encode_root, encoded_len};
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::types::error::{ContentProblem, Error};
@@ -26,7 +26,7 @@ use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::stream_tag::{self, Role};
 use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
-use crate::{Lsn, Options, StreamRange};
+use crate::{Label, Lsn, Options, StreamRange, Wal};
 use keys::KeyTable;
 use known_corruption::KnownCorruption;
 use names::Names;
@@ -64,6 +64,17 @@ pub(crate) struct GroupTable {
 
 /// Up to this size, the reserve counts a State as if it were not compressed.
 const MEASURED_ABOVE: u64 = 512;
+
+/// The size of a record with a group's present State.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups) struct StateBytes {
+    /// Without the codec.
+    pub(in crate::groups) plain: u64,
+    /// As the reserve counts it.
+    pub(in crate::groups) restated: u64,
+    /// Whether `restated` comes from [`GroupTable::measure_state`].
+    pub(in crate::groups) is_measured: bool,
+}
 
 #[derive(Debug, Default)]
 struct MeasuredLive {
@@ -249,7 +260,8 @@ impl GroupTable {
     #[inline]
     pub(in crate::groups) fn resize_states(&self, before: u64, after: u64) {
         if before != after {
-            self.set_state_bytes((self.state_bytes() + after).saturating_sub(before));
+            let resize = |bytes: u64| Some((bytes + after).saturating_sub(before));
+            let _never_refused = self.state_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, resize);
         }
     }
 
@@ -257,22 +269,37 @@ impl GroupTable {
     /// last record.
     #[inline]
     pub(in crate::groups) fn restated_bytes(&self, group: &GroupContents) -> u64 {
-        let restated = match self.is_measured(group) {
-            true => MEASURED_ABOVE.max(group.measured_state.into()),
-            false => self.plain_state_bytes(group),
-        };
-        mutant!(restated, FieldsUncounted => 0).max(group.state_bytes())
-    }
-
-    /// Whether only the codec can tell the size of this group's State. Each purge then measures it.
-    #[inline]
-    pub(in crate::groups) fn is_measured(&self, group: &GroupContents) -> bool {
-        self.has_codec && self.plain_state_bytes(group) > MEASURED_ABOVE
+        self.state_size(group).restated
     }
 
     #[inline]
-    fn plain_state_bytes(&self, group: &GroupContents) -> u64 {
-        record_len((encoded_len(&group.root) + self.envelope) as u64, true)
+    pub(in crate::groups) fn state_size(&self, group: &GroupContents) -> StateBytes {
+        let plain = record_len((encoded_len(&group.root) + self.envelope) as u64, true);
+        let is_measured = self.has_codec && plain > MEASURED_ABOVE;
+        let stored = if is_measured { MEASURED_ABOVE.max(group.measured_state.into()) } else { plain };
+        StateBytes {
+            plain,
+            is_measured,
+            restated: mutant!(stored, FieldsUncounted => 0).max(group.state_bytes()),
+        }
+    }
+
+    /// Measures a large State with the log's codec. The caller must not hold the commit lock.
+    pub(in crate::groups) fn measure_state(&self, group: &SharedGroup, wal: &Wal) {
+        let contents = group.contents.read();
+        if !self.state_size(&contents).is_measured {
+            return;
+        }
+        let encoded = encode_root(&contents.root);
+        drop(contents);
+        let mut trial = wal.batch();
+        trial.push_restated(Label::default(), &[&encoded]);
+        let mut contents = group.contents.write();
+        if !contents.gone {
+            let before = self.restated_bytes(&contents);
+            contents.measured_state = u32::try_from(trial.size_in_log()).unwrap_or(u32::MAX);
+            self.resize_states(before, self.restated_bytes(&contents));
+        }
     }
 
     /// Records the size of the live records of a log that ends at `end`.

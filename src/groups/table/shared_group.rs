@@ -235,7 +235,7 @@ pub(crate) struct GroupContents {
     pub(in crate::groups) keys: KeyTable,
     /// The newest State record; `None` while replay has seen only later records.
     pub(in crate::groups) record: Option<RecordLocation>,
-    /// The size of a large State with the log's codec, as of the last purge.
+    /// The size of a large State with the log's codec, as of the open, a purge or its last growth.
     pub(in crate::groups) measured_state: u32,
     /// The LSN of the group's creation or last reset, if that happened since the log was opened.
     pub(in crate::groups) reset_lsn: Option<Lsn>,

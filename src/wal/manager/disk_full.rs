@@ -19,7 +19,7 @@ use super::superblock::update_in_either_dir;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
 use crate::lsn::Lsn;
-use crate::wal::segment::SuperblockFile;
+use crate::wal::segment::{ReserveSync, SuperblockFile};
 
 impl SegmentManager {
     /// Frees disk space for a block by deleting the released files or, failing that, freeing the
@@ -51,13 +51,15 @@ impl SegmentManager {
 
     /// Grows the reserve of a log that ends at `end` to its full size, as far as there is space.
     pub(super) fn try_refill_reserve(&self, end: Lsn) -> Result<()> {
-        unless_full(self.replenish_reserve(end, self.next_capacity(end)))
+        unless_full(self.replenish_reserve(end, self.next_capacity(end), ReserveSync::Now))
     }
 
     /// Like [`SegmentManager::try_refill_reserve`], without providing for a larger next segment.
     pub(super) fn refill_for_prepared_segments(&self, end: Lsn) -> Result<()> {
         let prepared = self.preallocator.current_capacity().max(self.options.first_size);
-        unless_full(self.replenish_reserve(end, self.next_capacity(end).min(prepared)))
+        // Creating a group should cost no further sync. The reserve gets one when the disk is full.
+        let sync = if self.may_be_full() { ReserveSync::Now } else { ReserveSync::ByCaller };
+        unless_full(self.replenish_reserve(end, self.next_capacity(end).min(prepared), sync))
     }
 
     /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. A failure does

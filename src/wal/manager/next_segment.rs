@@ -19,7 +19,9 @@ use crate::util::mutant::mutant;
 use crate::util::random::random_u64;
 use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
-use crate::wal::segment::{Plan, RESERVE_FILE, ReserveDemand, Segment, SpacePool, Unprepared, prepare};
+use crate::wal::segment::{
+    Plan, RESERVE_FILE, ReserveDemand, ReserveSync, Segment, SpacePool, Unprepared, prepare,
+};
 
 /// Larger segments may add at most this fraction of the volume to the reserve.
 const VOLUME_FRACTION: u64 = 32;
@@ -155,7 +157,7 @@ impl SegmentManager {
             self.wait_for_first_block();
         }
         if !is_urgent || self.table.oldest().is_none() {
-            self.replenish_reserve(first_lsn, capacity)?;
+            self.replenish_reserve(first_lsn, capacity, ReserveSync::Now)?;
         }
         let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
         while let Some(recycled) = self.recycler.take() {
@@ -319,7 +321,12 @@ impl SegmentManager {
     /// Restores the reserve, deleting recycled files if their space is needed. Recovery may need
     /// the reserve to rewrite the tail of the newest segment, so the largest possible tail
     /// determines the reserve's size.
-    pub(super) fn replenish_reserve(&self, next_start: Lsn, next_capacity: u64) -> Result<()> {
+    pub(super) fn replenish_reserve(
+        &self,
+        next_start: Lsn,
+        next_capacity: u64,
+        sync: ReserveSync,
+    ) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.largest_capacity(next_capacity);
         // Otherwise the space for freeing a long log could keep a small disk from holding any log.
@@ -330,8 +337,9 @@ impl SegmentManager {
             base + self.headroom(base, self.largest_affordable_segment(largest), next_start, log_len);
         // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
         let shrink = self.preallocator.was_disk_full();
-        let is_new_log = || self.table.oldest().is_none();
+        // A new log syncs its directory soon anyway.
+        let syncs_later = || sync == ReserveSync::ByCaller || self.table.oldest().is_none();
         self.reserve
-            .replenish(wanted, shrink, tracker, is_new_log, || self.recycler.delete_one_pooled(tracker))
+            .replenish(wanted, shrink, tracker, syncs_later, || self.recycler.delete_one_pooled(tracker))
     }
 }

@@ -148,14 +148,14 @@ impl Reserve {
 
     /// Grows the reserve to `wanted` bytes. With `shrink`, a larger reserve is cut to that size.
     ///
-    /// `dir_sync_follows` tells whether the caller will sync the directory soon anyway. While the
+    /// `syncs_later` tells whether the sync can be left to [`Reserve::sync`]. While the
     /// disk is too full, `free_space` is called; it returns `false` if it has nothing left to free.
     pub(super) fn replenish(
         &self,
         wanted: u64,
         shrink: bool,
         tracker: &CallTracker,
-        dir_sync_follows: impl Fn() -> bool,
+        syncs_later: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
         let _no_loan = self.exclude_loans();
@@ -164,21 +164,21 @@ impl Reserve {
         if shrink && bytes.load(Ordering::Relaxed) > wanted {
             bytes.store(0, Ordering::Relaxed);
         }
-        self.grow(tracker, dir_sync_follows, free_space)
+        self.grow(tracker, syncs_later, free_space)
     }
 
     /// Grows the reserve to its target. The caller excludes loans.
     fn grow(
         &self,
         tracker: &CallTracker,
-        dir_sync_follows: impl Fn() -> bool,
+        syncs_later: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
         let wanted = self.target();
         let (disk, bytes) = self.active();
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
-            let sync = if dir_sync_follows() { ReserveSync::ByCaller } else { ReserveSync::Now };
+            let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
             self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller, Ordering::Relaxed);
             let made = make_reserve(&disk, wanted, sync, tracker);
             // A failed attempt may leave no reserve at all.
@@ -228,7 +228,7 @@ impl Reserve {
         converted
     }
 
-    /// Makes the allocation of a new log's reserve durable. On a full disk, another program could
+    /// Makes the allocation of the reserve durable. On a full disk, another program could
     /// take its space after a power failure.
     pub(super) fn sync(&self, tracker: &CallTracker) -> Result<()> {
         let _locked = self.lock.lock();

@@ -98,6 +98,51 @@ fn the_reserve_counts_large_states_as_they_are_compressed() {
     assert_way_out(&log);
 }
 
+#[cfg(feature = "lz4")]
+#[test]
+fn the_reserve_counts_large_fields_that_the_codec_cannot_compress() {
+    let disk = SimDisk::new();
+    let wal = options().codec(Arc::new(seawall::Lz4));
+    let mut log = open(&disk, wal.clone());
+    let mut rng = seawall::io::sim::Rng::new(1);
+    let value: Vec<u8> = (0..8000).map(|_| rng.below(256) as u8).collect();
+    for group in 0..100 {
+        log.create_group(group, None).unwrap();
+        let mut batch = log.batch();
+        batch.set(group, Field::ALL[8], Position::default(), &value).unwrap();
+        log.commit(batch).unwrap();
+    }
+    for _ in 0..2 {
+        (0..70).for_each(|_| assert!(append(&log, 0, 100)));
+        assert!(log.wal().stats().reserve_bytes > 1_000_000);
+        drop(log);
+        log = open(&disk, wal.clone());
+    }
+}
+
+#[test]
+fn new_groups_are_refused_while_the_reserve_cannot_grow_for_them() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    let creation = |group| {
+        let mut batch = log.batch();
+        batch
+            .create_group(group, None, State::new().with(Field::ALL[8], Position::default(), &[7; 3900]))
+            .unwrap();
+        batch
+    };
+    (0..20).for_each(|group| assert!(log.commit(creation(group)).is_ok()));
+    take_free_space(&disk);
+    let refused = (20..).find(|group| log.commit(creation(*group)).is_err()).unwrap();
+    let error = log.commit(creation(refused)).unwrap_err();
+    assert!(error.is_full() && error.to_string().contains("grow"), "{error}");
+    assert!(log.wal().health().full.is_some());
+    assert!(!log.try_submit(creation(refused)).unwrap_err().would_block());
+    assert!(append(&log, 0, 100));
+    disk.set_space(Some(SPACE));
+    log.try_submit(creation(refused)).unwrap().wait().unwrap();
+}
+
 #[test]
 fn encryption_can_be_turned_on_while_the_disk_is_full() {
     let disk = small_disk();

@@ -264,6 +264,12 @@ impl<L: Layer> Run<L> {
         self.set_space(self.used());
     }
 
+    /// The names and sizes of the log's files, for a failure's message.
+    fn files(&self) -> String {
+        let size_of = |name: String| (self.disk.contents(&name).map(|contents| contents.len()), name);
+        format!("{:?}", self.disk.files().into_iter().map(size_of).collect::<Vec<_>>())
+    }
+
     fn used(&self) -> u64 {
         self.space - self.disk.free_space().unwrap()
     }
@@ -477,7 +483,7 @@ impl<L: Layer> Run<L> {
         let costs_space = self.stored.iter().all(|items| (items.end - items.start) * size < SMALLEST_FILE);
         let has_neighbour = self.case.has_neighbour || self.space < self.volume;
         let is_excused = has_neighbour && message.contains(".snap") && costs_space;
-        assert!(is_excused, "dead end: {message}: {:?}", self.case);
+        assert!(is_excused, "dead end: {message}: {:?}: {}", self.case, self.files());
         self.case.has_neighbour = false;
         self.set_space(self.volume);
         if let Err(Refused(message)) = self.commit_with_purge() {
@@ -557,8 +563,6 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
         run.application.purge();
         appended = run.append(0);
     }
-    let size_of = |name: String| (run.disk.contents(&name).map(|contents| contents.len()), name);
-    let files = || run.disk.files().into_iter().map(size_of).collect::<Vec<_>>();
-    assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {:?}", run.case, files());
+    assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {}", run.case, run.files());
     refusals
 }
