@@ -11,6 +11,7 @@ use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, SMALL, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
+use crate::groups::codec::StateKind;
 use crate::groups::staged::Staged;
 use crate::groups::summary::changes::Change;
 use crate::groups::table::GroupTable;
@@ -129,7 +130,7 @@ impl<'a> Admission<'a> {
         for (_, change) in staged.changes.iter() {
             match change {
                 Change::Append { .. } => has_entries = true,
-                Change::State(_, record, _) => state_bytes += u64::from(record.bytes),
+                Change::State(StateKind::Created, record, _) => state_bytes += u64::from(record.bytes),
                 Change::Set(.., value) if value.len() > SMALL => state_bytes += value.len() as u64,
                 _ => {}
             }

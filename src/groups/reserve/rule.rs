@@ -606,7 +606,9 @@ mod tests {
             let base = segment.min(16 << 20);
             let target = base + contents.headroom(base, segment, packing);
             let whole = Reserve { level: target, target, in_piece: 0, segment, packing };
-            let reserve = Reserve { level: whole.floor(contents, Purpose::Final), ..whole };
+            // The lowest level that the rule leaves, after a restart.
+            let level = whole.floor(contents, Purpose::Final) + contents.restart() - RESTART;
+            let reserve = Reserve { level, ..whole };
             // The States and keys fill the oldest segments. The spent reserve follows them.
             let mut segments = Vec::new();
             let mut lasting = contents.state_bytes + key_bytes;

@@ -323,10 +323,10 @@ impl Members {
 }
 
 impl Application for Members {
-    fn create(&mut self, groups: Range<u64>) {
+    fn create(&mut self, groups: Range<u64>) -> Result<(), Refused> {
         let mut batch = self.log.batch();
         groups.for_each(|group| batch.create_group(group, &conf(&VOTERS)).unwrap());
-        self.log.commit(batch).unwrap();
+        self.log.commit(batch).map(drop).map_err(of_store)
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {

@@ -29,13 +29,13 @@ impl OfGroups {
 }
 
 impl Application for OfGroups {
-    fn create(&mut self, groups: Range<u64>) {
+    fn create(&mut self, groups: Range<u64>) -> Result<(), Refused> {
         let mut batch = self.log.batch();
         groups.clone().for_each(|group| batch.create_group(group, None, State::new()).unwrap());
         // A relocated State is larger than the record that it replaces.
         let value = vec![7; 130];
         groups.for_each(|group| batch.set(group, Field::ALL[8], Position::default(), &value).unwrap());
-        self.commit(batch).unwrap();
+        self.commit(batch)
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {
@@ -104,8 +104,11 @@ impl OfStreams {
 }
 
 impl Application for OfStreams {
-    fn create(&mut self, groups: Range<u64>) {
-        self.streams.create_all(groups.map(|group| group.to_string())).unwrap();
+    fn create(&mut self, groups: Range<u64>) -> Result<(), Refused> {
+        self.streams
+            .create_all(groups.map(|group| group.to_string()))
+            .map(drop)
+            .map_err(|e| refused(e.is_full(), &e))
     }
 
     fn append(&mut self, group: u64, items: Range<u64>, size: usize) -> Result<(), Refused> {

@@ -180,7 +180,7 @@ fn each_group_can_take_a_checkpoint_at_its_commit_index_and_another_at_its_last_
         let habits = Habits { commit: Commit::OneAppendLater, ..Habits::PLAIN };
         let mut members =
             Members::open(Arc::new(disk.clone()), wal, driver, SnapshotPolicy::Kept, habits).unwrap();
-        members.create(0..GROUPS);
+        members.create(0..GROUPS).unwrap();
         for group in 0..GROUPS {
             members.append(group, 0..1, 100).unwrap();
             members.append(group, 1..2, 20_000).unwrap();
@@ -202,7 +202,7 @@ fn compactions_without_files_leave_the_space_for_a_relocation() {
     let policy = SnapshotPolicy::OnDemand;
     let mut members =
         Members::open(Arc::new(disk.clone()), wal, Driver::Node, policy, Habits::PLAIN).unwrap();
-    members.create(0..GROUPS);
+    members.create(0..GROUPS).unwrap();
     let round = |groups: Range<u64>, item| {
         groups.map(|group| Append { group, items: item..item + 1 }).collect::<Vec<_>>()
     };

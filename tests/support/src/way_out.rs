@@ -37,7 +37,7 @@ pub struct Append {
 
 /// An application of one layer. It stores numbered items in groups, and drops the oldest.
 pub trait Application {
-    fn create(&mut self, groups: Range<u64>);
+    fn create(&mut self, groups: Range<u64>) -> Result<(), Refused>;
 
     /// How many groups it can surely create in a segment of this size.
     fn groups_per_segment(&self, segment_size: u64) -> u64 {
@@ -225,7 +225,7 @@ impl<L: Layer> Run<L> {
         let space = u64::MAX / 2;
         disk.set_space(Some(space));
         let mut application = layer.open(&disk, case.options()).unwrap();
-        application.create(0..case.groups);
+        application.create(0..case.groups).unwrap();
         let groups = case.groups as usize;
         let mut run = Run {
             case,
@@ -253,14 +253,19 @@ impl<L: Layer> Run<L> {
         self.application = layer.open(&self.disk, self.case.options()).unwrap();
         let late = groups.saturating_sub(1 + self.rng.below(8));
         let late = late.min(self.application.groups_per_segment(segment_size));
-        self.application.create(late..groups);
+        self.application.create(late..groups).unwrap();
         let most = pick(&mut self.rng, &[1, segment_size, self.case.space - 2 * segment_size]);
         let used = self.used() + self.rng.below(most);
         while self.append_to_each(late..groups) && self.used() < used {}
         if creation == Creation::AfterNeighbour {
             self.set_space(self.used());
         }
-        self.application.create(0..late);
+        if self.application.create(0..late).is_err() {
+            // The reserve could not grow for them, so the neighbour must leave for a moment.
+            assert_eq!(creation, Creation::AfterNeighbour);
+            self.set_space(u64::MAX / 2);
+            self.application.create(0..late).unwrap();
+        }
         self.set_space(self.used());
     }
 

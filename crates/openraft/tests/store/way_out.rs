@@ -55,15 +55,22 @@ fn of_store(error: &dyn std::error::Error) -> Refused {
 }
 
 impl Stores {
-    async fn group(&mut self, id: u64) -> &mut Group {
+    async fn open_group(&mut self, id: u64) -> Result<(), Refused> {
         if !self.groups.contains_key(&id) {
-            let store = self.log.group(id).await.unwrap();
+            let store = self.log.group(id).await.map_err(|e| of_store(&e))?;
             let machine = match self.snapshots {
                 Snapshots::InDatabase => None,
-                Snapshots::InLog => Some(store.durable_snapshots(StateMachine::default()).await.unwrap()),
+                Snapshots::InLog => {
+                    Some(store.durable_snapshots(StateMachine::default()).await.map_err(|e| of_store(&e))?)
+                }
             };
             self.groups.insert(id, Group { store, machine });
         }
+        Ok(())
+    }
+
+    async fn group(&mut self, id: u64) -> &mut Group {
+        self.open_group(id).await.unwrap();
         self.groups.get_mut(&id).unwrap()
     }
 
@@ -96,11 +103,12 @@ fn committed_end(log: &Log, group: u64) -> u64 {
 }
 
 impl Application for Stores {
-    fn create(&mut self, groups: Range<u64>) {
+    fn create(&mut self, groups: Range<u64>) -> Result<(), Refused> {
         let runtime = Arc::clone(&self.runtime);
         for id in groups {
-            runtime.block_on(self.group(id));
+            runtime.block_on(self.open_group(id))?;
         }
+        Ok(())
     }
 
     /// Each takes a few blocks of its own.
