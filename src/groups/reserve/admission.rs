@@ -12,7 +12,7 @@ use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, SMALL, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::codec::StateKind;
-use crate::groups::staged::Staged;
+use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
@@ -141,6 +141,11 @@ impl<'a> Admission<'a> {
         let mut after = self.contents_after(self.contents(), staged);
         after.groups += staged.groups().iter().filter(|in_batch| in_batch.created.is_some()).count() as u64;
         after.state_bytes += state_bytes.min(staged.records.size_in_log());
+        if has_entries && self.groups.has_raft_groups() {
+            let is_empty = |in_batch: &&InBatch| !in_batch.draft.group.contents.read().has_entries();
+            after.raft_groups += staged.groups().iter().filter(is_empty).count() as u64;
+            after.live += staged.records.size_in_log();
+        }
         Some(after)
     }
 

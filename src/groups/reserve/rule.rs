@@ -313,9 +313,9 @@ impl Reserve {
 
     /// Whether the reserve leaves a log with these contents a way out, without any purge.
     pub(in crate::groups) fn covers(self, contents: Contents) -> bool {
-        let rest = Reserve { level: self.level.saturating_sub(contents.for_deletes()), ..self };
-        rest.level >= contents.restart() + contents.floor(self.segment)
-            && rest.has_share(Outlook { contents, segments: &[] })
+        let share = contents.share(self.segment, self.packing).whole();
+        let floor = contents.restart() + contents.floor(self.segment);
+        self.level >= floor + contents.for_deletes() + share
     }
 
     /// Whether the reserve provides for the final writes of all Raft groups, now or after a purge.

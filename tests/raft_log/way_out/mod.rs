@@ -87,7 +87,7 @@ fn rare_seeds_have_a_way_out() {
 /// disk.
 #[test]
 fn data_that_the_reserve_could_not_grow_for_has_a_way_out() {
-    for seed in [2196u64, 2503, 2833, 3680, 3826] {
+    for seed in [2196u64, 2503, 2833, 3680, 3826, 20_711, 22_251] {
         run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     }
 }

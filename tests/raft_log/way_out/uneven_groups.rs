@@ -324,7 +324,7 @@ fn late_groups_get_entries_only_as_far_as_the_reserve_pays_for_them() {
     take_free_space(&disk);
     add_groups(&log, 2..202);
     let refused = (2..202).find(|group| append(&log, *group..group + 1, 1, 3000, 0).is_err()).unwrap();
-    assert!(refused > 10, "{refused}");
+    assert!(refused > 2, "the reserve has space to spare for one more group");
     assert_way_out_for(&log, (0..refused).rev().collect(), 0, 100);
 }
 
