@@ -651,6 +651,10 @@ fn recycling_by_a_writer_is_not_drawn_as_corruption() {
                 // So many that reading them takes longer than the writer needs to reuse them.
                 if kept.len() > 150 {
                     wal.release(kept.pop_front().unwrap()).unwrap();
+                    // Wine opens files so slowly that the writer would overtake every pass.
+                    if cfg!(windows) {
+                        std::thread::sleep(std::time::Duration::from_millis(10));
+                    }
                 }
             }
         });
