@@ -165,6 +165,8 @@ impl<L: Layer> Case<L> {
     fn draw(layer: L, seed: u64, rng: &mut Rng) -> Case<L> {
         let segment_size = pick(rng, &[64 << 10, 64 << 10, 128 << 10, 256 << 10]);
         let item_size = pick(rng, &[40, 200, 1000, 3000, 9000]);
+        // A large item exceeds the blocks that a relocation plans for.
+        let item_size = if seed % 19 == 18 { segment_size / 5 * 2 } else { item_size };
         let item_size = item_size + rng.below(item_size);
         let groups = pick(rng, &[1, 1, 2, 3, 16, 17, 60, 200]);
         // A generator of their own keeps the other parameters of the known seeds.
@@ -175,7 +177,7 @@ impl<L: Layer> Case<L> {
             segment_size,
             space: 4 * segment_size + (rng.below(700) << 10),
             item_size: item_size as usize,
-            items_per_append: 1 + rng.below(20_000 / item_size),
+            items_per_append: 1 + rng.below((20_000 / item_size).max(1)),
             items_per_step: pick(rng, &[1, 1, 3, 30, 1000]),
             order: pick(rng, &[Order::RoundRobin, Order::OneGroupAtATime, Order::Random, Order::AsAdvised]),
             // Opening many groups at every step would take most of the search's time.
@@ -305,7 +307,7 @@ impl<L: Layer> Run<L> {
             Append { group, items: end..end + 1 }
         };
         let appends: Vec<_> = groups.map(one_item).collect();
-        appends.chunks(50_000 / (self.case.item_size + 100)).all(|appends| {
+        appends.chunks((50_000 / (self.case.item_size + 100)).max(1)).all(|appends| {
             let appended = self.application.append_together(appends, self.case.item_size);
             appends[..appended].iter().for_each(|append| self.stored[append.group as usize].end += 1);
             appended == appends.len()
