@@ -345,3 +345,18 @@ impl GroupTable {
         ids
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_that_was_appended_since_a_measurement_counts_as_live() {
+        let table = GroupTable::default();
+        table.set_live_bytes(100, Lsn::new(4096));
+        assert_eq!(table.live_bytes_at(Lsn::new(4096)), 100);
+        assert_eq!(table.live_bytes_at(Lsn::new(8192)), 100 + 4096);
+        // The segment manager may ask about an end that it saw before the measurement.
+        assert_eq!(table.live_bytes_at(Lsn::ZERO), 100);
+    }
+}

@@ -141,7 +141,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("ShareGrowsLate", "the reserve grows for new groups only with the next segment", at("raft_log", &["way_out::uneven_groups::the_reserve_grows"])),
     ("LateGroupsSpendShare", "new groups use up the share of those that hold the oldest segment", at("lib", &["rule::tests::an_incomplete_share"])),
     ("NewDataUncovered", "a reserve that cannot grow admits data for which it has no way out", at("raft_log", &["way_out::data_that"])),
-    ("ShortLogLosesShare", "a short log sizes its reserve by an old measurement", at("raft_log", &["way_out::uneven_groups::a_log_of_two"])),
+    ("ShortLogLosesShare", "a short log sizes its reserve by an old measurement", at("lib", &["table::tests::all_that_was_appended"])),
     ("FieldsUncounted", "the reserve pays for a State without its later fields", at("raft_log", &["way_out::relocation::the_reserve_pays"])),
     ("FooterTakesReserve", "the footer of an interrupted relocation takes the space for its rest", at("raft_log", &["way_out::relocation::a_kill"])),
     ("UnusedEndLost", "a purge does not regain the piece of an interrupted one", at("raft_log", &["way_out::relocation::a_purge_regains"])),

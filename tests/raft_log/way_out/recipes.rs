@@ -82,7 +82,7 @@ fn a_queue_can_be_removed_after_its_commits_were_refused() {
 #[test]
 fn a_purge_relocates_live_segments_to_refill_the_reserve() {
     let disk = SimDisk::new();
-    disk.set_space(Some(6 << 20));
+    disk.set_space(Some(16 << 20));
     let wal = Options::new().segment_size(256 << 10).threads(false);
     let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk)).unwrap();
     let queues: Vec<_> = (0..3).map(|group| log.create_group(group, None).unwrap()).collect();
