@@ -106,7 +106,8 @@ fn child() {
 }
 
 fn signal(child: &Child, which: &str) {
-    let sent = Command::new("kill").args([which, &child.id().to_string()]).status().unwrap();
+    // The shell has `kill` built in, and a minimal system has no such program.
+    let sent = Command::new("sh").args(["-c", &format!("kill {which} {}", child.id())]).status().unwrap();
     assert!(sent.success());
 }
 
