@@ -14,7 +14,11 @@ if [ ! -d "$old/source" ]; then
     mkdir -p "$old/source"
     git archive "$commit" | tar -x -C "$old/source"
 fi
-cp -p crates/replica/tests/upgrade/member.rs "$old/source/crates/replica/examples/member.rs"
+# A release that has its own version of the program would build that, and ignore a new example.
+member=crates/replica/tests/upgrade/member.rs
+copy=$old/source/$member
+[ -f "$copy" ] || copy=$old/source/crates/replica/examples/member.rs
+cmp -s "$member" "$copy" || cp "$member" "$copy"
 (cd "$old/source" && CARGO_TARGET_DIR=$old/target cargo build --profile test --package seawall-replica --example member)
 cargo build --profile test --package seawall-replica --example member
 OLD_MEMBER=$old/target/debug/examples/member NEW_MEMBER=$target/debug/examples/member \
