@@ -64,7 +64,7 @@ impl way_out::Layer for Layer {
 fn a_full_disk_always_has_a_way_out() {
     let run = |seed: u64| run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     // In the last seed, the log shrinks to two segments while many groups still have entries.
-    let refusals: u64 = seeds((0..18).chain([1084])).map(run).sum();
+    let refusals: u64 = seeds((0..19).chain([1084])).map(run).sum();
     assert!(refusals > 0, "no commit had to wait for more dropped data");
 }
 
