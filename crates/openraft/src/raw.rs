@@ -182,6 +182,12 @@ impl RawLog {
         self.submit_durably(self.snapshot_commit(first, manifest)?).await
     }
 
+    /// Whether [`RawLog::commit_small_snapshot`] can take these entries.
+    pub(crate) fn fits_in_one_batch(&self, entries: &[&[u8]]) -> bool {
+        let size: u64 = entries.iter().map(|bytes| RECORD + bytes.len() as u64).sum();
+        size <= self.log.wal().max_batch_size() / 2
+    }
+
     /// Like [`RawLog::commit_snapshot`], but the same batch appends the snapshot's entries, so that
     /// a full disk can take all of them or none.
     pub(crate) async fn commit_small_snapshot(

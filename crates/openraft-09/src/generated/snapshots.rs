@@ -145,7 +145,7 @@ impl SnapshotStore {
         let end = first + entries.len() as u64;
         let mut manifest = vec![VERSION];
         manifest.extend([first, end, snapshot.covered].into_iter().flat_map(u64::to_le_bytes));
-        if snapshot.meta.len() + snapshot.data.len() <= SMALL.min(self.chunk) {
+        if snapshot.meta.len() + snapshot.data.len() <= SMALL && self.raw.fits_in_one_batch(&entries) {
             let index = snapshot.covered.saturating_sub(1);
             let small = SmallSnapshot { entries: &entries, index, log };
             return self.raw.commit_small_snapshot(first, &manifest, small).await;
