@@ -311,8 +311,7 @@ fn the_reserve_grows_when_groups_are_created() {
 }
 
 /// The reserve cannot grow for the late groups, and their checkpoints come first.
-#[test]
-fn late_groups_get_entries_only_as_far_as_the_reserve_pays_for_them() {
+fn late_groups_have_a_way_out(entry_size: usize, snapshot_size: usize) {
     let disk = SimDisk::new();
     // This reserve is much smaller than a segment.
     let wal = Options::new().segment_size(1 << 20).max_staged_size(64 << 10).threads(false).mmap(false);
@@ -323,9 +322,18 @@ fn late_groups_get_entries_only_as_far_as_the_reserve_pays_for_them() {
     }
     take_free_space(&disk);
     add_groups(&log, 2..202);
-    let refused = (2..202).find(|group| append(&log, *group..group + 1, 1, 3000, 0).is_err()).unwrap();
-    assert!(refused > 2, "the reserve has space to spare for one more group");
-    assert_way_out_for(&log, (0..refused).rev().collect(), 0, 100);
+    let refused = (2..202).find(|group| append(&log, *group..group + 1, 1, entry_size, 0).is_err()).unwrap();
+    assert!(refused >= 9, "only {refused} groups got entries");
+    while append(&log, 0..2, 1, 20_000, 0).is_ok() {}
+    take_free_space(&disk);
+    assert_way_out_for(&log, (0..refused).rev().collect(), 0, snapshot_size);
+}
+
+/// The rule sees totals only, so it provides for the large snapshots in both cases.
+#[test]
+fn late_groups_get_entries_only_as_far_as_the_reserve_pays_for_them() {
+    late_groups_have_a_way_out(3000, 100);
+    late_groups_have_a_way_out(64_000, 60_000);
 }
 
 #[test]
