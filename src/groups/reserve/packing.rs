@@ -16,18 +16,22 @@ pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
 pub(in crate::groups) struct Packing {
     block: u64,
     keeps_times: bool,
+    /// Whether one block holds the records of a segment of the configured size.
+    holds_segment: bool,
 }
 
 impl Packing {
     /// Small blocks, in which each entry gains its append time.
-    pub(in crate::groups) const WITH_TIMES: Packing = Packing { block: 32 << 10, keeps_times: true };
+    pub(in crate::groups) const WITH_TIMES: Packing =
+        Packing { block: 32 << 10, keeps_times: true, holds_segment: false };
 
     /// The packing in which a segment's records take hardly more space than they had. It is for
     /// Raft entries, whose times nothing uses.
     pub(super) fn dense(max_batch: u64) -> Packing {
         /// The capacity of a log's first segments.
         const MAX_BLOCK: u64 = (1 << 20) - DATA_START;
-        Packing { block: (max_batch + BLOCK_HEADER as u64).min(MAX_BLOCK), keeps_times: false }
+        let capacity = max_batch + BLOCK_HEADER as u64;
+        Packing { block: capacity.min(MAX_BLOCK), keeps_times: false, holds_segment: capacity <= MAX_BLOCK }
     }
 
     /// The same with smaller blocks, unless they are small already.
@@ -36,7 +40,7 @@ impl Packing {
         if self.block <= smallest {
             return None;
         }
-        Some(Packing { block: (self.block / 2 / PAGE * PAGE).max(smallest), ..self })
+        Some(Packing { block: (self.block / 2 / PAGE * PAGE).max(smallest), holds_segment: false, ..self })
     }
 
     pub(in crate::groups) fn keeps_times(self) -> bool {
@@ -45,6 +49,20 @@ impl Packing {
 
     pub(in crate::groups) fn batch_bytes(self) -> u64 {
         self.block - BLOCK_HEADER as u64
+    }
+
+    /// The most record bytes in a segment of this size, without what a relocation has added.
+    ///
+    /// A relocation's piece can exceed the configured size by its padding, and by the fields that
+    /// the States have gained. The floor pays for those. Counting them would switch
+    /// [`Packing::growth`] on for the whole log, at a time when the reserve cannot grow.
+    pub(super) fn records_in(self, segment: u64, state_bytes: u64) -> u64 {
+        let records = segment.saturating_sub(DATA_START + BLOCK_HEADER as u64);
+        let in_piece = Packing::WITH_TIMES.blocks_of(self.batch_bytes() + state_bytes);
+        if self.holds_segment && records <= in_piece {
+            return records.min(self.batch_bytes());
+        }
+        records
     }
 
     /// The space that the blocks for records of this size take.

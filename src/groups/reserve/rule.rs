@@ -50,7 +50,6 @@
 use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
 use crate::format::DATA_START;
-use crate::format::block::BLOCK_HEADER;
 use crate::util::mutant::mutant;
 
 /// The size up to which a snapshot can count on a loan from the reserve, in bytes.
@@ -97,7 +96,7 @@ impl Contents {
 
     /// The share of a log whose segments have at most `segment` bytes.
     fn share(&self, segment: u64, packing: Packing) -> Share {
-        let in_segment = self.live.min(segment.saturating_sub(DATA_START + BLOCK_HEADER as u64));
+        let in_segment = self.live.min(packing.records_in(segment, self.state_bytes));
         let growth = packing.growth(self.live, in_segment);
         let relocation = packing.level(in_segment) + growth;
         Share { checkpoints: self.worst_checkpoints(self.raft_groups), relocation, growth }
@@ -117,11 +116,20 @@ impl Contents {
         self.key_bytes / 8 * 5
     }
 
+    /// The fields and the snapshot's metadata of a group's first checkpoint stay live, and raise the
+    /// floor and the share too. The dropped entries pay for that, unless they are very few.
+    fn for_first_checkpoints(&self) -> u64 {
+        const PER_GROUP: u64 = 512;
+        let entries = self.live.saturating_sub(self.state_bytes + self.key_bytes);
+        (self.raft_groups * PER_GROUP).saturating_sub(entries)
+    }
+
     /// The bytes by which the reserve should exceed `base`, the size that it has without groups.
     pub(in crate::groups) fn headroom(&self, base: u64, segment: u64, packing: Packing) -> u64 {
         let share = self.share(segment, packing);
-        // The first relocation may add its growth to the log for good.
-        let for_share = share.checkpoints.min(share.whole() + share.growth);
+        // The first relocation and the first checkpoints may add to the log for good.
+        let added = share.growth + self.for_first_checkpoints();
+        let for_share = share.checkpoints.min(share.whole() + added);
         let headroom =
             self.restart() + self.floor(u64::MAX) + self.for_deletes() + for_share.saturating_sub(base / 2);
         // Rounding makes resizing rare.
@@ -516,6 +524,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::format::block::BLOCK_HEADER;
 
     #[test]
     fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {

@@ -558,7 +558,8 @@ impl Holders {
 /// Runs one of the layers. Returns the number of commits that were refused even after a purge.
 pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     let mut run = Run::start(layers[(seed % layers.len() as u64) as usize], seed);
-    let space = run.volume;
+    // Late groups are created without a limit, so the log may start with more than the volume.
+    let space = run.volume.max(run.space);
     run.fill();
     let refusals = run.drop_everything();
     run.purge_with_crashes();

@@ -10,11 +10,11 @@ use openraft::storage::{RaftLogStorage as _, RaftSnapshotBuilder as _, RaftState
 use openraft::{Config, SnapshotPolicy};
 use seawall::Options;
 use seawall::groups::Space;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{Rng, SimDisk};
 use seawall_openraft::{DurableSnapshots, GroupStore, Log, LogOptions};
 use seawall_test_support::search::seeds;
 use seawall_test_support::way_out::{
-    Application, Layer, Opened, Refused, drop_one_by_one, refused, run_seed,
+    Application, Layer, Opened, Refused, drop_one_by_one, pick, refused, run_seed,
 };
 use tokio::runtime::Runtime;
 
@@ -26,7 +26,24 @@ use crate::support::version::{StateMachine, append, entry, id};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Snapshots {
     InDatabase,
-    InLog,
+    InLog(Habits),
+}
+
+/// How the state machines save their snapshots in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Habits {
+    /// The most data that a snapshot has.
+    state: usize,
+    /// Whether all groups save their snapshots before the first of them drops its entries.
+    saves_all_first: bool,
+}
+
+impl Habits {
+    const PLAIN: Habits = Habits { state: 0, saves_all_first: false };
+
+    fn draw(rng: &mut Rng) -> Habits {
+        Habits { state: pick(rng, &[0, 0, 3000, 15_000]), saves_all_first: rng.below(3) == 0 }
+    }
 }
 
 impl Layer for Snapshots {
@@ -60,7 +77,7 @@ impl Stores {
             let store = self.log.group(id).await.map_err(|e| of_store(&e))?;
             let machine = match self.snapshots {
                 Snapshots::InDatabase => None,
-                Snapshots::InLog => {
+                Snapshots::InLog(_) => {
                     Some(store.durable_snapshots(StateMachine::default()).await.map_err(|e| of_store(&e))?)
                 }
             };
@@ -84,13 +101,19 @@ impl Stores {
         committed.map_err(|e| of_store(&e))
     }
 
-    async fn compact(&mut self, group: u64, index: u64) -> Result<(), Refused> {
-        let Group { store, machine } = self.group(group).await;
-        if let Some(machine) = machine {
-            machine.inner().set_applied(id(1, 1, index));
-            machine.get_snapshot_builder().await.build_snapshot().await.map_err(|e| of_store(&e))?;
-        }
-        store.purge(id(1, 1, index)).await.map_err(|e| of_store(&e))?;
+    async fn save_snapshot(&mut self, group: u64, index: u64, item_size: usize) -> Result<(), Refused> {
+        let Snapshots::InLog(habits) = self.snapshots else { return Ok(()) };
+        let machine = self.group(group).await.machine.as_mut().unwrap();
+        // No log could free space for groups whose states are larger than their entries.
+        let state = habits.state.min((index as usize + 1) * item_size / 3);
+        machine.inner().set_data(vec!["x".repeat(97); state / 100]);
+        machine.inner().set_applied(id(1, 1, index));
+        machine.get_snapshot_builder().await.build_snapshot().await.map(drop).map_err(|e| of_store(&e))
+    }
+
+    async fn compact(&mut self, group: u64, index: u64, item_size: usize) -> Result<(), Refused> {
+        self.save_snapshot(group, index, item_size).await?;
+        self.group(group).await.store.purge(id(1, 1, index)).await.map_err(|e| of_store(&e))?;
         self.log.group_log().sync().unwrap();
         Ok(())
     }
@@ -120,14 +143,17 @@ impl Application for Stores {
         Arc::clone(&self.runtime).block_on(self.replicate(group, items, size))
     }
 
-    fn drop_items(&mut self, dropped: &[Range<u64>], _: usize) -> Result<(), Refused> {
+    fn drop_items(&mut self, dropped: &[Range<u64>], size: usize) -> Result<(), Refused> {
         let log = self.log.clone();
         let runtime = Arc::clone(&self.runtime);
-        drop_one_by_one(
-            dropped,
-            |group, end| end == committed_end(&log, group),
-            |group, end| runtime.block_on(self.compact(group, end - 1)),
-        )
+        let ends = |group, end| end == committed_end(&log, group);
+        if matches!(self.snapshots, Snapshots::InLog(Habits { saves_all_first: true, .. })) {
+            // A refused snapshot is repeated with its compaction.
+            drop(drop_one_by_one(dropped, ends, |group, end| {
+                runtime.block_on(self.save_snapshot(group, end - 1, size))
+            }));
+        }
+        drop_one_by_one(dropped, ends, |group, end| runtime.block_on(self.compact(group, end - 1, size)))
     }
 
     /// Each snapshot adds entries to the group that holds it.
@@ -157,12 +183,31 @@ impl Application for Stores {
     }
 }
 
+fn run_with(habits: Habits, seed: u64) -> u64 {
+    run_seed(&[Snapshots::InDatabase, Snapshots::InLog(habits)], seed)
+}
+
+fn run(seed: u64) -> u64 {
+    run_with(Habits::draw(&mut Rng::new(!seed)), seed)
+}
+
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    let refusals: u64 = seeds((0..8).chain([25]))
-        .map(|seed| run_seed(&[Snapshots::InDatabase, Snapshots::InLog], seed))
-        .sum();
+    let refusals: u64 = seeds((0..8).chain([25])).map(run).sum();
     assert!(refusals > 0, "no purge had to wait for more dropped data");
+}
+
+/// The States of 400 groups grow, so a relocation writes a piece that is larger than a segment.
+#[test]
+fn a_large_piece_does_not_raise_the_share() {
+    run_with(Habits::PLAIN, 20_297);
+    run_with(Habits::PLAIN, 20_661);
+}
+
+/// Each of 175 groups has one entry, which is smaller than the metadata of its snapshot.
+#[test]
+fn the_reserve_pays_for_the_first_checkpoints_of_idle_groups() {
+    run_with(Habits::PLAIN, 20_323);
 }
 
 /// The steps of `docs/recover/openraft-disk.md`.
