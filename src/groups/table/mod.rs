@@ -123,7 +123,8 @@ impl GroupTable {
             let contents = group.contents.read();
             self.resize_keys(0, contents.keys.size());
             self.note_entries(false, contents.has_entries());
-            self.measured_live.lock().bytes += contents.positions.bytes_up_to(u64::MAX);
+            let lasting = self.restated_bytes(&contents) + contents.keys.size();
+            self.measured_live.lock().bytes += lasting + contents.positions.bytes_up_to(u64::MAX);
         });
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
