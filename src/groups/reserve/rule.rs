@@ -120,7 +120,8 @@ impl Contents {
     /// floor and the share too. The dropped entries pay for that, unless they are very few.
     fn for_first_checkpoints(&self) -> u64 {
         const PER_GROUP: u64 = 512;
-        let entries = self.live.saturating_sub(self.state_bytes + self.key_bytes);
+        // The bound includes padding and dead records, so only a part of it counts.
+        let entries = self.live.saturating_sub(self.state_bytes + self.key_bytes) / 8;
         (self.raft_groups * PER_GROUP).saturating_sub(entries)
     }
 

@@ -107,7 +107,11 @@ pub(crate) fn make_reserve(
         want = if (want / 2..want).contains(&had) { had } else { want / 2 / PAGE as u64 * PAGE as u64 };
     }
     if want < bytes {
-        want = caller.call("allocate", &path, || grow(&*file, want, bytes))?;
+        want = caller.call("allocate", &path, || grow(&*file, want, bytes, PAGE as u64))?;
+        // Footers end within a page. If the file system's blocks are smaller than that, another
+        // program could otherwise wear the reserve down by the remainders.
+        let next_page = bytes.min(want + PAGE as u64);
+        want = caller.call("allocate", &path, || grow(&*file, want, next_page, 1))?;
     }
     if sync == ReserveSync::ByCaller || want == had {
         return Ok(want);
@@ -117,15 +121,14 @@ pub(crate) fn make_reserve(
     Ok(want)
 }
 
-/// Grows an allocated file of `bytes` by the free pages, to less than `limit`, and returns its
+/// Grows an allocated file of `bytes` in multiples of `unit`, to less than `limit`, and returns its
 /// size. [`make_reserve`] halves its request until it fits, which alone could leave up to half of
 /// the available space to other programs.
-fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
-    let page = PAGE as u64;
-    // Usually no page is free, which the first attempt shows.
-    let mut step = page;
+fn grow(file: &dyn File, mut bytes: u64, limit: u64, unit: u64) -> std::io::Result<u64> {
+    // Usually nothing is free, which the first attempt shows.
+    let mut step = unit;
     let mut too_large = limit;
-    while bytes + page < too_large {
+    while bytes + unit < too_large {
         match allocate(file, bytes + step) {
             Ok(()) => bytes += step,
             Err(_) => {
@@ -133,7 +136,7 @@ fn grow(file: &dyn File, mut bytes: u64, limit: u64) -> std::io::Result<u64> {
                 too_large = bytes + step;
             }
         }
-        step = ((too_large - bytes) / 2 / page * page).max(page);
+        step = ((too_large - bytes) / 2 / unit * unit).max(unit);
     }
     Ok(bytes)
 }

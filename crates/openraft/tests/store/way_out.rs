@@ -204,10 +204,24 @@ fn a_large_piece_does_not_raise_the_share() {
     run_with(Habits::PLAIN, 20_661);
 }
 
-/// Each of 175 groups has one entry, which is smaller than the metadata of its snapshot.
+/// Most of 200 groups have one entry, which is smaller than the metadata of its snapshot.
 #[test]
 fn the_reserve_pays_for_the_first_checkpoints_of_idle_groups() {
     run_with(Habits::PLAIN, 20_323);
+    run(37_811);
+}
+
+/// Hundreds of purges each free a part of a page, which a neighbour would take.
+#[test]
+fn a_neighbour_cannot_wear_the_reserve_down() {
+    for seed in [22_687, 25_765, 27_337] {
+        run(seed);
+    }
+}
+
+#[test]
+fn a_snapshot_of_several_chunks_can_use_the_reserve() {
+    run(20_199);
 }
 
 /// The steps of `docs/recover/openraft-disk.md`.
