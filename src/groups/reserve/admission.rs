@@ -9,12 +9,13 @@ use std::io;
 use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
-use super::request::{ReserveUse, SMALL, is_emptied, purpose_of_drop};
+use super::request::{ReserveUse, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::codec::StateKind;
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
-use crate::groups::table::GroupTable;
+use crate::groups::table::{GroupTable, TINY_FIELD};
+use crate::groups::types::field::Field;
 use crate::groups::types::options::PurgeLimits;
 use crate::util::mutant::mutant;
 use crate::wal::segment::ReserveDemand;
@@ -103,6 +104,10 @@ impl<'a> Admission<'a> {
 
     #[cold]
     fn check_covered(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
+        // The next segment will be on the standby, which has a reserve of its own.
+        if mutant!(self.wal.can_fail_over(), StandbyUnused => false) {
+            return Ok(());
+        }
         let Some(after) = self.contents_with_new_data(staged) else { return Ok(()) };
         if self.state().covers(after) {
             return Ok(());
@@ -123,15 +128,19 @@ impl<'a> Admission<'a> {
         self.wal.refuse_for_reserve()
     }
 
-    /// The log's totals with the batch; `None` if it adds no entry, key, group or large field.
+    /// The log's totals with the batch; `None` if it adds no entry, key, group or field data.
     fn contents_with_new_data(self, staged: &Staged) -> Option<Contents> {
         let mut has_entries = false;
         let mut state_bytes = 0;
-        for (_, change) in staged.changes.iter() {
+        for (group, change) in staged.changes.iter() {
             match change {
                 Change::Append { .. } => has_entries = true,
                 Change::State(StateKind::Created, record, _) => state_bytes += u64::from(record.bytes),
-                Change::Set(.., value) if value.len() > SMALL => state_bytes += value.len() as u64,
+                Change::Set(field, _, value)
+                    if value.len() > mutant!(TINY_FIELD, SmallFieldsUncovered => 1024) =>
+                {
+                    state_bytes += value.len().saturating_sub(self.counted_len(group, field)) as u64;
+                }
                 _ => {}
             }
         }
@@ -147,6 +156,16 @@ impl<'a> Admission<'a> {
             after.live += staged.records.size_in_log();
         }
         Some(after)
+    }
+
+    /// The bytes of a field's present value that the reserve is known to provide for.
+    fn counted_len(self, group: u64, field: Field) -> usize {
+        let Some(group) = self.groups.get(group) else { return 0 };
+        let contents = group.contents.read();
+        if self.groups.state_size(&contents).is_measured {
+            return 0;
+        }
+        contents.state().get(field).map_or(0, |(_, value)| value.len())
     }
 
     /// Decides on a batch that may be too large for the log, and will be submitted in parts.

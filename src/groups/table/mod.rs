@@ -65,6 +65,9 @@ pub(crate) struct GroupTable {
 /// Up to this size, the reserve counts a State as if it were not compressed.
 const MEASURED_ABOVE: u64 = 512;
 
+/// Up to this size, a field's value is a vote, an index or the like, and not the application's data.
+pub(in crate::groups) const TINY_FIELD: usize = 64;
+
 /// The size of a record with a group's present State.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct StateBytes {

@@ -57,7 +57,7 @@ impl SegmentManager {
     /// Like [`SegmentManager::try_refill_reserve`], without providing for a larger next segment.
     pub(super) fn refill_for_prepared_segments(&self, end: Lsn) -> Result<()> {
         let prepared = self.preallocator.current_capacity().max(self.options.first_size);
-        // Creating a group should cost no further sync. The reserve gets one when the disk is full.
+        // Creating a group should cost no further sync. The reserve gets one with the next segment.
         let sync = if self.may_be_full() { ReserveSync::Now } else { ReserveSync::ByCaller };
         unless_full(self.replenish_reserve(end, self.next_capacity(end).min(prepared), sync))
     }

@@ -159,6 +159,10 @@ impl SegmentManager {
         if !is_urgent || self.table.oldest().is_none() {
             self.replenish_reserve(first_lsn, capacity, ReserveSync::Now)?;
         }
+        // The reserve may have grown without a sync, for new groups or with the first segment.
+        if mutant!(!is_urgent, GrowthUnsynced => false) && self.table.oldest().is_some() {
+            self.errors.record(&self.reserve.sync(&self.monitor.background));
+        }
         let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
         while let Some(recycled) = self.recycler.take() {
             plan.recycles_filled = recycled.is_filled();
