@@ -74,7 +74,7 @@ impl Wal {
         self.log.segments.reserve_lacks_space()
     }
 
-    /// Whether the log runs on its primary, and has a healthy standby.
+    /// Whether the next segment can go to the inactive directory if the active one is full.
     pub(crate) fn can_fail_over(&self) -> bool {
         self.log.segments.can_fail_over()
     }

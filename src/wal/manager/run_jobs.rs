@@ -79,7 +79,7 @@ impl SegmentSource for SegmentManager {
     }
 
     fn is_degraded(&self) -> bool {
-        self.dirs.pair().is_some() && !self.can_fail_over()
+        self.dirs.pair().is_some_and(|pair| pair.active() == Side::Standby || self.standby_failed().is_some())
     }
 
     fn take_failback(&self) -> bool {

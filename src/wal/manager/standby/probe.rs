@@ -28,11 +28,6 @@ impl SegmentManager {
         self.options.threads && self.dirs.pair().is_some_and(Pair::has_timeouts)
     }
 
-    /// Whether the log runs on its primary, and has a healthy standby.
-    pub(crate) fn can_fail_over(&self) -> bool {
-        self.dirs.pair().map(Pair::active) == Some(Side::Primary) && self.standby_failed().is_none()
-    }
-
     /// The error of the last probe of the standby, while the log runs on the primary, or the reason
     /// why the log runs without the standby that it records.
     pub(crate) fn standby_failed(&self) -> Option<Error> {
