@@ -9,13 +9,12 @@ use std::io;
 use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
-use super::request::{ReserveUse, is_emptied, purpose_of_drop};
+use super::request::{ReserveUse, SMALL, is_compaction, is_emptied, purpose_of_drop};
 use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
 use crate::groups::codec::StateKind;
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
-use crate::groups::table::{GroupTable, TINY_FIELD};
-use crate::groups::types::field::Field;
+use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
 use crate::util::mutant::mutant;
 use crate::wal::segment::ReserveDemand;
@@ -88,6 +87,11 @@ impl<'a> Admission<'a> {
             return Decision::Admitted(None);
         }
         let Some(purpose) = request.purpose(staged) else { return Decision::Ordinary };
+        // The library's own bookkeeping sets only the fields for which the share provides.
+        let is_checked = mutant!(request == ReserveUse::IfFreeing, DropsCarryData => false);
+        if is_checked && self.wal.is_disk_full() && self.outgrows_reserve(staged) {
+            return Decision::Ordinary;
+        }
         let block = block_of(staged.records.size_in_log());
         self.decide(Write { purpose, bytes: block, block }, Some(staged))
     }
@@ -104,10 +108,6 @@ impl<'a> Admission<'a> {
 
     #[cold]
     fn check_covered(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
-        // The next segment will be on the standby, which has a reserve of its own.
-        if mutant!(self.wal.can_fail_over(), StandbyUnused => false) {
-            return Ok(());
-        }
         let Some(after) = self.contents_with_new_data(staged) else { return Ok(()) };
         if self.state().covers(after) {
             return Ok(());
@@ -125,31 +125,23 @@ impl<'a> Admission<'a> {
         if !self.wal.reserve_lacks_space() || reserve.level >= reserve.target || reserve.covers(after) {
             return Ok(());
         }
+        // The next segment will be in the other directory, which gets a reserve of its own.
+        if mutant!(self.wal.can_fail_over(), StandbyUnused => false) {
+            return Ok(());
+        }
         self.wal.refuse_for_reserve()
     }
 
-    /// The log's totals with the batch; `None` if it adds no entry, key, group or field data.
+    /// The log's totals with the batch; `None` if it adds no entry or key, and grows no State.
     fn contents_with_new_data(self, staged: &Staged) -> Option<Contents> {
-        let mut has_entries = false;
-        let mut state_bytes = 0;
-        for (group, change) in staged.changes.iter() {
-            match change {
-                Change::Append { .. } => has_entries = true,
-                Change::State(StateKind::Created, record, _) => state_bytes += u64::from(record.bytes),
-                Change::Set(field, _, value)
-                    if value.len() > mutant!(TINY_FIELD, SmallFieldsUncovered => 1024) =>
-                {
-                    state_bytes += value.len().saturating_sub(self.counted_len(group, field)) as u64;
-                }
-                _ => {}
-            }
-        }
+        let has_entries = staged.changes.iter().any(|(_, change)| matches!(change, Change::Append { .. }));
+        let state_bytes = self.state_growth(staged);
         if !has_entries && state_bytes == 0 && staged.put_bytes() == 0 {
             return None;
         }
         let mut after = self.contents_after(self.contents(), staged);
         after.groups += staged.groups().iter().filter(|in_batch| in_batch.created.is_some()).count() as u64;
-        after.state_bytes += state_bytes.min(staged.records.size_in_log());
+        after.state_bytes += state_bytes;
         if has_entries && self.groups.has_raft_groups() {
             let is_empty = |in_batch: &&InBatch| !in_batch.draft.group.contents.read().has_entries();
             after.raft_groups += staged.groups().iter().filter(is_empty).count() as u64;
@@ -158,14 +150,33 @@ impl<'a> Admission<'a> {
         Some(after)
     }
 
-    /// The bytes of a field's present value that the reserve is known to provide for.
-    fn counted_len(self, group: u64, field: Field) -> usize {
-        let Some(group) = self.groups.get(group) else { return 0 };
-        let contents = group.contents.read();
-        if self.groups.state_size(&contents).is_measured {
-            return 0;
+    /// An upper bound on the bytes that the batch's new groups and fields add to the States.
+    fn state_growth(self, staged: &Staged) -> u64 {
+        let mut growth = 0;
+        for in_batch in staged.groups() {
+            for change in staged.changes_of(in_batch) {
+                match change {
+                    Change::State(StateKind::Created, record, _) => growth += u64::from(record.bytes),
+                    Change::Set(field, _, value) => {
+                        let group = in_batch.draft.group.contents.read();
+                        growth += mutant!(self.groups.growth_by(&group, field, value), FieldsUncovered => 0);
+                    }
+                    _ => {}
+                }
+            }
         }
-        contents.state().get(field).map_or(0, |(_, value)| value.len())
+        growth.min(staged.records.size_in_log())
+    }
+
+    /// Whether the batch adds more to the States than a note for each compaction, and the reserve
+    /// does not provide for that. Such a batch is new data, whatever it drops.
+    #[cold]
+    fn outgrows_reserve(self, staged: &Staged) -> bool {
+        let compactions = staged.changes.iter().filter(|(_, change)| is_compaction(change)).count();
+        if self.state_growth(staged) <= (compactions * SMALL) as u64 {
+            return false;
+        }
+        self.contents_with_new_data(staged).is_some_and(|after| !self.state().covers(after))
     }
 
     /// Decides on a batch that may be too large for the log, and will be submitted in parts.

@@ -83,7 +83,7 @@ pub(in crate::groups) fn frees_space(staged: &Staged) -> bool {
     let mut deletes = 0usize;
     for (_, change) in staged.changes.iter() {
         match change {
-            Change::Purge(_) | Change::Remove => compactions += 1,
+            _ if is_compaction(&change) => compactions += 1,
             Change::Key(KeyKind { action: KeyAction::Delete, .. }, ..) => deletes += 1,
             Change::Key(..) => puts += 1,
             _ => {}
@@ -91,6 +91,10 @@ pub(in crate::groups) fn frees_space(staged: &Staged) -> bool {
     }
     // An application may record each compaction in a key. Any further key is new data.
     compactions + deletes > 0 && puts <= compactions
+}
+
+pub(super) fn is_compaction(change: &Change<'_>) -> bool {
+    matches!(change, Change::Purge(_) | Change::Remove)
 }
 
 fn is_small(staged: &Staged) -> bool {

@@ -5,9 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::Store;
-use crate::groups::staged::{InBatch, NewName, Replaces, Staged, key_limit};
-use crate::groups::summary::changes::Change;
-use crate::groups::table::TINY_FIELD;
+use crate::groups::staged::{NewName, Replaces, Staged, key_limit};
 use crate::groups::table::shared_group::{ConflictSet, SharedGroup};
 use crate::groups::types::error::{Error, Result, StreamProblem};
 use crate::groups::types::state::State;
@@ -116,15 +114,6 @@ impl<'b> Submission<'b> {
         self.staged.rewinds.iter().any(|rewind| rewind.group() == group.id)
     }
 
-    /// Whether the batch may change how well the group's State compresses.
-    fn replaces_data(&self, in_batch: &InBatch) -> bool {
-        self.staged.changes_of(in_batch).any(|change| match change {
-            Change::Set(.., value) => mutant!(value.len() > TINY_FIELD, StateMeasuredOnce => false),
-            Change::State(..) => true,
-            _ => false,
-        })
-    }
-
     /// Applies the batch to the groups in memory, and adds those with waiting tasks to `awaited`.
     /// It adds those whose State the codec must measure again to `grown`.
     fn place<'a>(
@@ -160,7 +149,7 @@ impl<'b> Submission<'b> {
             if in_batch.created.is_none() {
                 self.store.groups.resize_states(state_before.restated, state.restated);
             }
-            if state.is_measured && (state.plain > state_before.plain || self.replaces_data(in_batch)) {
+            if state.must_be_measured {
                 grown.push(group);
             }
             let gone = contents.gone;

@@ -21,6 +21,7 @@ use crate::groups::codec::state_record::{encode_root, encoded_len};
 use crate::groups::codec::tombstone::TombstoneRecord;
 use crate::groups::summary::change_cache::ChangeCache;
 use crate::groups::types::error::{ContentProblem, Error};
+use crate::groups::types::field::{Field, FieldSet};
 use crate::groups::types::id_map::ById;
 use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::stream_tag::{self, Role};
@@ -65,18 +66,25 @@ pub(crate) struct GroupTable {
 /// Up to this size, the reserve counts a State as if it were not compressed.
 const MEASURED_ABOVE: u64 = 512;
 
-/// Up to this size, a field's value is a vote, an index or the like, and not the application's data.
-pub(in crate::groups) const TINY_FIELD: usize = 64;
+/// The fields that were set since a State was measured count as incompressible, up to this fraction
+/// of the State. So a measurement costs at most so many times the bytes that were set before it.
+const UNMEASURED_FRACTION: u64 = 8;
 
 /// The size of a record with a group's present State.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct StateBytes {
     /// Without the codec.
-    pub(in crate::groups) plain: u64,
+    plain: u64,
     /// As the reserve counts it.
     pub(in crate::groups) restated: u64,
-    /// Whether `restated` comes from [`GroupTable::measure_state`].
-    pub(in crate::groups) is_measured: bool,
+    /// Whether `restated` lacks large fields until [`GroupTable::measure_state`] is called.
+    pub(in crate::groups) must_be_measured: bool,
+}
+
+/// The size of the values that were set since the group's State was measured.
+fn unmeasured_bytes(group: &GroupContents) -> u64 {
+    let unmeasured = group.state().fields().filter(|(field, ..)| group.unmeasured.contains(*field));
+    unmeasured.map(|(.., value)| value.len() as u64).sum()
 }
 
 #[derive(Debug, Default)]
@@ -279,19 +287,47 @@ impl GroupTable {
     #[inline]
     pub(in crate::groups) fn state_size(&self, group: &GroupContents) -> StateBytes {
         let plain = record_len((encoded_len(&group.root) + self.envelope) as u64, true);
-        let is_measured = self.has_codec && plain > MEASURED_ABOVE;
-        let stored = if is_measured { MEASURED_ABOVE.max(group.measured_state.into()) } else { plain };
-        StateBytes {
-            plain,
-            is_measured,
-            restated: mutant!(stored, FieldsUncounted => 0).max(group.state_bytes()),
+        let mut stored = plain;
+        let mut must_be_measured = false;
+        if self.is_measured(plain) {
+            let unmeasured = unmeasured_bytes(group);
+            let has_large_fields = unmeasured > plain / UNMEASURED_FRACTION;
+            must_be_measured =
+                group.measured_state == 0 || mutant!(has_large_fields, StateMeasuredOnce => false);
+            // Counting large fields until the measurement would grow the reserve for nothing.
+            let added = if has_large_fields { 0 } else { unmeasured };
+            stored = MEASURED_ABOVE.max(u64::from(group.measured_state) + added).min(plain);
         }
+        let restated = mutant!(stored, FieldsUncounted => 0).max(group.state_bytes());
+        StateBytes { plain, restated, must_be_measured }
+    }
+
+    /// Whether the reserve counts a State of this plain size as the codec compresses it.
+    #[inline]
+    fn is_measured(&self, plain: u64) -> bool {
+        self.has_codec && plain > MEASURED_ABOVE
+    }
+
+    /// An upper bound on the bytes that setting a field adds to [`GroupTable::restated_bytes`].
+    /// Positions that need more digits are not counted, so that raising one is never new data.
+    pub(in crate::groups) fn growth_by(&self, group: &GroupContents, field: Field, value: &[u8]) -> u64 {
+        /// The field's number, position and length.
+        const NEW_FIELD: u64 = 16;
+        let StateBytes { plain, restated, .. } = self.state_size(group);
+        let new = value.len() as u64;
+        let Some((_, old)) = group.state().get(field) else { return NEW_FIELD + new };
+        let plain_growth = new.saturating_sub(old.len() as u64);
+        if group.unmeasured.contains(field) {
+            return plain_growth;
+        }
+        // The codec may have saved the old value's space, and may not save the new one's.
+        new.min(plain_growth + plain.saturating_sub(restated))
     }
 
     /// Measures a large State with the log's codec. The caller must not hold the commit lock.
     pub(in crate::groups) fn measure_state(&self, group: &SharedGroup, wal: &Wal) {
         let contents = group.contents.read();
-        if !self.state_size(&contents).is_measured {
+        if !self.is_measured(self.state_size(&contents).plain) {
             return;
         }
         let encoded = encode_root(&contents.root);
@@ -299,11 +335,16 @@ impl GroupTable {
         let mut trial = wal.batch();
         trial.push_restated(Label::default(), &[&encoded]);
         let mut contents = group.contents.write();
-        if !contents.gone {
-            let before = self.restated_bytes(&contents);
-            contents.measured_state = u32::try_from(trial.size_in_log()).unwrap_or(u32::MAX);
-            self.resize_states(before, self.restated_bytes(&contents));
+        if contents.gone {
+            return;
         }
+        let before = self.restated_bytes(&contents);
+        contents.measured_state = u32::try_from(trial.size_in_log()).unwrap_or(u32::MAX);
+        // Another batch may have set a field meanwhile.
+        if encoded.ends_with(contents.state().as_bytes()) {
+            contents.unmeasured = FieldSet::default();
+        }
+        self.resize_states(before, self.restated_bytes(&contents));
     }
 
     /// Records the size of the live records of a log that ends at `end`.

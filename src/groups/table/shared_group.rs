@@ -21,7 +21,7 @@ use crate::groups::summary::EntryRange;
 use crate::groups::summary::changes::Change;
 use crate::groups::table::entry_waiters::EntryWaiters;
 use crate::groups::types::error::{Error, Missing, Result};
-use crate::groups::types::field::Field;
+use crate::groups::types::field::{Field, FieldSet};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
 use crate::groups::types::stream_tag::end_offset;
@@ -235,8 +235,10 @@ pub(crate) struct GroupContents {
     pub(in crate::groups) keys: KeyTable,
     /// The newest State record; `None` while replay has seen only later records.
     pub(in crate::groups) record: Option<RecordLocation>,
-    /// The size of a large State with the log's codec, as of the open, a purge or its last growth.
+    /// The size of a large State with the log's codec, when it was last measured; 0 if it never was.
     pub(in crate::groups) measured_state: u32,
+    /// The fields that were set since then.
+    pub(in crate::groups) unmeasured: FieldSet,
     /// The LSN of the group's creation or last reset, if that happened since the log was opened.
     pub(in crate::groups) reset_lsn: Option<Lsn>,
     /// Entries below this index were durable before they were relocated. Their new record may not
@@ -289,7 +291,10 @@ impl GroupContents {
             }
             Change::Truncate(from) => self.cut_for(from),
             Change::Purge(to) => self.purge(to),
-            Change::Set(field, at, bytes) => self.root.state.set_stored(field, at, bytes),
+            Change::Set(field, at, bytes) => {
+                self.root.state.set_stored(field, at, bytes);
+                self.unmeasured.insert(field);
+            }
             Change::State(kind, record, root) => {
                 let root = Root::clone(&root);
                 match kind {
@@ -328,6 +333,7 @@ impl GroupContents {
         self.durable_below = 0;
         self.root = root;
         self.record = Some(record);
+        self.measured_state = 0;
         self.reset_lsn = Some(record.lsn);
     }
 

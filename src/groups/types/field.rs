@@ -44,3 +44,18 @@ impl Field {
         self.0
     }
 }
+
+/// Some fields of a group's state.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::groups) struct FieldSet(u16);
+
+impl FieldSet {
+    #[inline]
+    pub(in crate::groups) fn insert(&mut self, field: Field) {
+        self.0 |= 1 << field.0;
+    }
+
+    pub(in crate::groups) fn contains(self, field: Field) -> bool {
+        self.0 & (1 << field.0) != 0
+    }
+}

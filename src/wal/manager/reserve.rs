@@ -179,7 +179,10 @@ impl Reserve {
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
             let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
-            self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller, Ordering::Relaxed);
+            // The last process may have grown the file without a sync.
+            let is_inherited =
+                mutant!(!self.is_allocated.load(Ordering::Relaxed), InheritedUnsynced => false);
+            self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller || is_inherited, Ordering::Relaxed);
             let made = make_reserve(&disk, wanted, sync, tracker);
             // A failed attempt may leave no reserve at all.
             let allocated = made.as_ref().map_or(0, |allocated| *allocated);
