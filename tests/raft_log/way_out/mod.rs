@@ -3,10 +3,13 @@
 
 mod drivers;
 mod groups;
+mod growth;
 mod loans;
 mod many_groups;
 mod recipes;
 mod relocation;
+mod small_log;
+mod standby;
 mod uneven_groups;
 
 use std::sync::Arc;
