@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 use seawall::Options;
 use seawall::groups::GroupOptions;
-use seawall::io::sim::{Rng, SimDisk};
+use seawall::io::Disk;
+use seawall::io::sim::Rng;
 use seawall::raft::SnapshotPolicy;
 use seawall::streams::Streams;
 use seawall_test_support::search::seeds;
@@ -47,8 +48,7 @@ fn layers(habits: Habits) -> [Layer; 9] {
 }
 
 impl way_out::Layer for Layer {
-    fn open(self, disk: &SimDisk, wal: Options) -> Opened {
-        let disk = Arc::new(disk.clone());
+    fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened {
         Ok(match self {
             Layer::Groups(items) => {
                 Box::new(OfGroups::new(GroupOptions::new().wal(wal).open_on(disk)?, items))

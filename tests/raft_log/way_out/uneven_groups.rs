@@ -209,6 +209,19 @@ fn entries_stay_compressed_if_the_codec_is_turned_off_on_a_full_disk() {
     assert_way_out(&log, 0, 100);
 }
 
+/// Relocation writes blocks of at most 1 MiB, whatever the segments' size.
+#[test]
+fn the_segment_size_can_be_lowered_to_a_mebibyte_on_a_full_disk() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(24 << 20));
+    let wal = Options::new().segment_size(4 << 20).first_segment_size(4 << 20).threads(false).mmap(false);
+    drop(dense_log(&disk, options().wal(wal), 300, 1190));
+    let log = open_with_large_segments(&disk);
+    while append(&log, 0..100, 1, 1190, 0).is_ok() {}
+    take_free_space(&disk);
+    assert_way_out(&log, 0, 3800);
+}
+
 fn open_with_large_segments(disk: &SimDisk) -> RaftLog {
     let wal = Options::new().segment_size(1 << 20).threads(false).mmap(false);
     options().wal(wal).open_on(Arc::new(disk.clone())).unwrap()

@@ -11,12 +11,13 @@
 
 use std::fmt::Debug;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use seawall::groups::Space;
-use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
+use seawall::io::{Disk, Failover, Pair};
 use seawall::{Options, SegmentId};
 
 /// The message of an error for which `is_full` is true.
@@ -84,7 +85,7 @@ pub type Opened = Result<Box<dyn Application>, Box<dyn std::error::Error>>;
 
 /// A way to use the log.
 pub trait Layer: Copy + Debug {
-    fn open(self, disk: &SimDisk, wal: Options) -> Opened;
+    fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened;
 }
 
 /// The result of `drop_group` for each group that has items to drop, in a layer that needs a call
@@ -151,6 +152,10 @@ struct Case<L> {
     /// How often the process is killed during a purge.
     kill_every: u64,
     creation: Creation,
+    /// Whether the log has a standby on the same volume, so that both are full at once.
+    has_standby: bool,
+    /// The segment size that an operator tries on the full disk, before restoring the old one.
+    tried_segment_size: Option<u64>,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -193,7 +198,22 @@ impl<L: Layer> Case<L> {
                 5 => Creation::AfterNeighbour,
                 _ => Creation::AtTheStart,
             },
+            has_standby: seed % 13 == 3,
+            tried_segment_size: match seed % 17 {
+                7 => Some(64 << 10),
+                12 => Some(4 * segment_size),
+                _ => None,
+            },
         }
+    }
+
+    fn open(&self, disk: &SimDisk) -> Opened {
+        if !self.has_standby {
+            return self.layer.open(Arc::new(disk.clone()), self.options());
+        }
+        let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
+        let pair = Pair::new(disk.subdir("primary")?, disk.subdir("standby")?, failover);
+        self.layer.open(Arc::new(pair), self.options())
     }
 
     fn options(&self) -> Options {
@@ -226,7 +246,7 @@ impl<L: Layer> Run<L> {
         let disk = SimDisk::new();
         let space = u64::MAX / 2;
         disk.set_space(Some(space));
-        let mut application = layer.open(&disk, case.options()).unwrap();
+        let mut application = case.open(&disk).unwrap();
         application.create(0..case.groups).unwrap();
         let groups = case.groups as usize;
         let mut run = Run {
@@ -249,10 +269,10 @@ impl<L: Layer> Run<L> {
 
     /// The late groups come first in most orders, and hold none of the oldest segments.
     fn start_again_with_late_groups(&mut self) {
-        let Case { layer, groups, segment_size, creation, .. } = self.case;
+        let Case { groups, segment_size, creation, .. } = self.case;
         self.disk = SimDisk::new();
         self.set_space(u64::MAX / 2);
-        self.application = layer.open(&self.disk, self.case.options()).unwrap();
+        self.application = self.case.open(&self.disk).unwrap();
         let late = groups.saturating_sub(1 + self.rng.below(8));
         let late = late.min(self.application.groups_per_segment(segment_size));
         self.application.create(late..groups).unwrap();
@@ -326,6 +346,17 @@ impl<L: Layer> Run<L> {
         self.let_neighbour_write();
     }
 
+    fn try_segment_size(&mut self, size: u64) {
+        let usual = std::mem::replace(&mut self.case.segment_size, size);
+        self.restart();
+        // A record that exceeds the tried size cannot be relocated, which fails a purge.
+        if (self.case.item_size as u64) < size / 2 {
+            self.purge();
+        }
+        self.case.segment_size = usual;
+        self.restart();
+    }
+
     fn purge(&mut self) {
         if happens(&mut self.rng, self.case.kill_every) {
             self.kill_a_purge();
@@ -357,11 +388,7 @@ impl<L: Layer> Run<L> {
     }
 
     fn open(&self, disk: &SimDisk) -> Box<dyn Application> {
-        let mut application = self
-            .case
-            .layer
-            .open(disk, self.case.options())
-            .unwrap_or_else(|e| panic!("{e}: {:?}", self.case));
+        let mut application = self.case.open(disk).unwrap_or_else(|e| panic!("{e}: {:?}", self.case));
         let stored = self.stored.iter().zip(0..);
         for (items, group) in stored {
             assert_eq!(application.count(group), items.end - items.start, "group {group}: {:?}", self.case);
@@ -561,6 +588,9 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     // Late groups are created without a limit, so the log may start with more than the volume.
     let space = run.volume.max(run.space);
     run.fill();
+    if let Some(size) = run.case.tried_segment_size {
+        run.try_segment_size(size);
+    }
     let refusals = run.drop_everything();
     run.purge_with_crashes();
     // The neighbour returns what it took, and the log has no more space than at the start.

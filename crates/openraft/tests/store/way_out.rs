@@ -10,6 +10,7 @@ use openraft::storage::{RaftLogStorage as _, RaftSnapshotBuilder as _, RaftState
 use openraft::{Config, SnapshotPolicy};
 use seawall::Options;
 use seawall::groups::Space;
+use seawall::io::Disk;
 use seawall::io::sim::{Rng, SimDisk};
 use seawall_openraft::{DurableSnapshots, GroupStore, Log, LogOptions};
 use seawall_test_support::search::seeds;
@@ -47,8 +48,8 @@ impl Habits {
 }
 
 impl Layer for Snapshots {
-    fn open(self, disk: &SimDisk, wal: Options) -> Opened {
-        let log = LogOptions::new().wal(wal).open_on(Arc::new(disk.clone()))?;
+    fn open(self, disk: Arc<dyn Disk>, wal: Options) -> Opened {
+        let log = LogOptions::new().wal(wal).open_on(disk)?;
         let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().build()?);
         Ok(Box::new(Stores { groups: HashMap::new(), log, snapshots: self, runtime }))
     }
