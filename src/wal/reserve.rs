@@ -74,11 +74,6 @@ impl Wal {
         self.log.segments.reserve_lacks_space()
     }
 
-    /// Whether the next segment can go to the inactive directory if the active one is full.
-    pub(crate) fn can_fail_over(&self) -> bool {
-        self.log.segments.can_fail_over()
-    }
-
     /// Reports the disk as full, and returns the error for a batch that needs a larger reserve.
     pub(crate) fn refuse_for_reserve(&self) -> Result<()> {
         self.log.pipeline.check_usable()?;

@@ -125,10 +125,6 @@ impl<'a> Admission<'a> {
         if !self.wal.reserve_lacks_space() || reserve.level >= reserve.target || reserve.covers(after) {
             return Ok(());
         }
-        // The next segment will be in the other directory, which gets a reserve of its own.
-        if mutant!(self.wal.can_fail_over(), StandbyUnused => false) {
-            return Ok(());
-        }
         self.wal.refuse_for_reserve()
     }
 
@@ -173,7 +169,8 @@ impl<'a> Admission<'a> {
     #[cold]
     fn outgrows_reserve(self, staged: &Staged) -> bool {
         let compactions = staged.changes.iter().filter(|(_, change)| is_compaction(change)).count();
-        if self.state_growth(staged) <= (compactions * SMALL) as u64 {
+        // A batch that only deletes keys may note its progress too.
+        if self.state_growth(staged) <= (compactions.max(1) * SMALL) as u64 {
             return false;
         }
         self.contents_with_new_data(staged).is_some_and(|after| !self.state().covers(after))

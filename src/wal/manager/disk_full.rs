@@ -54,18 +54,22 @@ impl SegmentManager {
         unless_full(self.replenish_reserve(end, self.next_capacity(end), ReserveSync::Now))
     }
 
-    /// Like [`SegmentManager::try_refill_reserve`], without providing for a larger next segment.
+    /// Like [`SegmentManager::try_refill_reserve`], without providing for a larger next segment. It
+    /// may fail over.
     pub(super) fn refill_for_prepared_segments(&self, end: Lsn) -> Result<()> {
         let prepared = self.preallocator.current_capacity().max(self.options.first_size);
         // Creating a group should cost no further sync. The reserve gets one with the next segment.
         let sync = if self.may_be_full() { ReserveSync::Now } else { ReserveSync::ByCaller };
-        unless_full(self.replenish_reserve(end, self.next_capacity(end).min(prepared), sync))
+        let refill = || self.replenish_reserve(end, self.next_capacity(end).min(prepared), sync);
+        unless_full(self.refill_in_either_dir(refill))
     }
 
-    /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. A failure does
-    /// not undo that work, so it counts as a background error. The next segment tries again.
+    /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. It may fail
+    /// over. A failure does not undo that work, so it counts as a background error. The next segment
+    /// tries again.
     pub(crate) fn refill_reserve(&self, end: Lsn) {
-        self.errors.record(&self.try_refill_reserve(end));
+        let refill = || self.replenish_reserve(end, self.next_capacity(end), ReserveSync::Now);
+        self.errors.record(&unless_full(self.refill_in_either_dir(refill)));
     }
 
     /// Whether the disk was found full, or the reserve does not show that it has space.

@@ -83,8 +83,11 @@ impl Reserve {
 
     /// The active directory and the size of its reserve.
     fn active(&self) -> (Arc<dyn Disk>, &AtomicU64) {
+        self.at(self.dirs.active())
+    }
+
+    fn at(&self, side: Side) -> (Arc<dyn Disk>, &AtomicU64) {
         let [primary, standby] = &self.bytes;
-        let side = self.dirs.active();
         (self.dirs.at(side), if side == Side::Primary { primary } else { standby })
     }
 
@@ -255,7 +258,7 @@ impl Reserve {
     /// need the rest. Returns whether the reserve was large enough.
     pub(super) fn free_for_superblock(&self) -> Result<bool> {
         const SUPERBLOCK: u64 = 2 * PAGE as u64;
-        self.cut(|bytes| {
+        self.cut(self.dirs.active(), |bytes| {
             Some(bytes.saturating_sub(SUPERBLOCK)).filter(|rest| *rest > DATA_START + SUPERBLOCK)
         })
     }
@@ -267,10 +270,10 @@ impl Reserve {
         Loan { reserve: self, _exclusive }
     }
 
-    /// Truncates the reserve to the size that `rest` gives for its present one, if any.
-    fn cut(&self, rest: impl FnOnce(u64) -> Option<u64>) -> Result<bool> {
+    /// Truncates the reserve of `side` to the size that `rest` gives for its present one, if any.
+    fn cut(&self, side: Side, rest: impl FnOnce(u64) -> Option<u64>) -> Result<bool> {
         let _locked = self.lock.lock();
-        let (disk, bytes) = self.active();
+        let (disk, bytes) = self.at(side);
         let Some(rest) = rest(bytes.load(Ordering::Relaxed)) else { return Ok(false) };
         let path = disk.path().join(RESERVE_FILE);
         let file = disk.open(RESERVE_FILE, Access::ReadWrite).map_err(Error::at("open", &path))?;
@@ -303,9 +306,13 @@ pub(super) struct Loan<'a> {
 }
 
 impl Loan<'_> {
-    /// Frees the space above `kept` bytes. Returns whether there was any.
+    /// Frees as much space as the reserve has above `kept` bytes. Returns whether there was any.
+    ///
+    /// The space comes from the primary's reserve, because snapshot files do not fail over.
     pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
-        self.reserve.cut(|bytes| (bytes > kept).then_some(kept))
+        let lent = self.reserve.bytes().saturating_sub(kept);
+        let side = mutant!(Side::Primary, StandbyLends => self.reserve.dirs.active());
+        self.reserve.cut(side, |bytes| Some(bytes.saturating_sub(lent)).filter(|rest| *rest < bytes))
     }
 
     /// Takes back the space that is still free, as [`Reserve::replenish`] does.

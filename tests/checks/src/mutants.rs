@@ -148,6 +148,8 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("InheritedUnsynced", "a power failure undoes the reserve's growth from before a kill", at("raft_log", &["way_out::growth::a_power_failure_keeps"])),
     ("DropsCarryData", "fields outgrow the reserve in batches that drop one entry", at("raft_log", &["way_out::growth::a_batch_that_drops"])),
     ("FailsOverToFullDisk", "a standby on the same volume takes the space that a purge frees", at("raft_log", &["way_out::a_full_disk_always"])),
+    ("SmallerReserveStays", "a restart on two full disks leaves the standby's larger reserve behind", at("raft_log", &["way_out::standby::a_restart"])),
+    ("StandbyLends", "a snapshot on the primary gets its loan on the standby", at("raft_log", &["way_out::standby::a_snapshot"])),
     ("FullStandbyStaysActive", "a log whose standby is over its quota leaves its reserve behind", at("raft_log", &["way_out::standby::a_standby_over"])),
     ("ShortLogLosesShare", "a short log sizes its reserve by an old measurement", at("lib", &["table::tests::all_that_was_appended"])),
     ("FieldsUncounted", "the reserve pays for a State without its later fields", at("raft_log", &["way_out::relocation::the_reserve_pays"])),

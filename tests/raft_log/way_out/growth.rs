@@ -173,6 +173,20 @@ fn a_batch_that_drops_one_entry_cannot_grow_the_states_without_limit() {
     assert_way_out(&log);
 }
 
+#[test]
+fn a_batch_that_deletes_keys_may_note_its_progress_when_no_state_may_grow() {
+    let log = with_prepared_segments(options());
+    let mut batch = log.batch();
+    batch.put(0, b"key", b"value").unwrap();
+    log.commit(batch).unwrap();
+    grow_until_refused(&log, |groups| with_fields(&log, groups, 1, 980));
+    let with_note = |group| with_fields(&log, group..group + 1, 2, 400);
+    let refused = (0..MANY).rev().find(|group| log.commit(with_note(*group)).is_err()).unwrap();
+    let mut batch = with_note(refused);
+    batch.delete(0, b"key").unwrap();
+    log.commit(batch).unwrap();
+}
+
 #[cfg(feature = "lz4")]
 #[test]
 fn a_value_that_does_not_compress_can_be_replaced_when_no_state_may_grow() {

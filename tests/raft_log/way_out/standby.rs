@@ -2,21 +2,28 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use seawall::groups::{Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::sim::SimDisk;
 use seawall::io::{Disk, Failover, Pair};
+use seawall::raft::RaftOptions;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
+use seawall_test_support::raft::{conf, entry, hard};
 
 use super::small_log::{
-    SPACE, append, assert_way_out, create_groups, options, small_disk, spend_reserve, take_free_space,
+    SPACE, append, assert_way_out, create_groups, options, set_field, small_disk, spend_reserve,
+    take_free_space,
 };
 
-fn open_pair(primary: &SimDisk, standby: &dyn Disk) -> GroupLog {
+fn pair(primary: &dyn Disk, standby: &dyn Disk) -> Arc<Pair> {
     let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
-    let pair = Pair::new(primary.subdir("a").unwrap(), standby.subdir("b").unwrap(), failover);
-    GroupOptions::new().wal(options()).open_on(Arc::new(pair)).unwrap()
+    Arc::new(Pair::new(primary.subdir("a").unwrap(), standby.subdir("b").unwrap(), failover))
+}
+
+fn open_pair(primary: &dyn Disk, standby: &dyn Disk) -> GroupLog {
+    GroupOptions::new().wal(options()).open_on(pair(primary, standby)).unwrap()
 }
 
 /// A log that has some segments, and whose neighbours have filled both disks.
@@ -85,10 +92,13 @@ fn a_standby_over_its_quota_leaves_a_way_out() {
         let standby = InterceptedDisk::wrap(Arc::new(SimDisk::new()), Quota);
         let log = open_pair(&primary, &*standby);
         create_groups(&log, 0..1, 1);
-        while append(&log, 0, 3000) {}
+        (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
         take_free_space(&primary);
+        create_until_refused(&log);
+        while append(&log, 0, 3000) {}
         (0..refusals).for_each(|_| assert!(!append(&log, 0, 3000)));
         assert!(log.wal().health().on_standby.is_none());
+        assert_eq!(log.wal().stats().failovers, 0);
         spend_reserve(&log);
         assert_way_out(&log);
     }
@@ -112,4 +122,75 @@ fn data_is_accepted_as_soon_as_either_disk_has_space() {
         create_groups(&log, refused..refused + 50, 3900);
         (0..200).for_each(|_| assert!(append(&log, 0, 3000)));
     }
+}
+
+/// The States grow after the failover, so only the standby's reserve provides for them.
+#[test]
+fn a_restart_finds_the_larger_reserve_on_the_standby() {
+    let disks = [small_disk(), small_disk()];
+    let log = open_pair(&disks[0], &disks[1]);
+    create_groups(&log, 0..600, 1);
+    while log.wal().health().on_standby.is_none() {
+        assert!(append(&log, 0, 3000));
+    }
+    for first in (0..600).step_by(20) {
+        let mut batch = log.batch();
+        (first..first + 20)
+            .for_each(|group| batch.set(group, Field::ALL[8], Position::default(), &[7; 980]).unwrap());
+        log.commit(batch).unwrap();
+    }
+    while append(&log, 0, 3000) {}
+    drop(log);
+    let log = open_pair(&disks[0], &disks[1]);
+    while set_field(&log, 0, &[7; 980]) {}
+    assert_way_out(&log);
+}
+
+/// Once it is set, the next attempt to create a file fails.
+#[derive(Clone, Default)]
+struct OneError(Arc<AtomicBool>);
+
+impl Interceptor for OneError {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if op == Op::Create && self.0.swap(false, Ordering::Relaxed) {
+            return Err(io::Error::other("the device failed"));
+        }
+        call()
+    }
+}
+
+#[test]
+fn one_error_of_a_full_primary_does_not_leave_the_log_on_a_full_standby() {
+    let disks = [small_disk(), small_disk()];
+    let error = OneError::default();
+    let log = open_pair(&*InterceptedDisk::wrap(Arc::new(disks[0].clone()), error.clone()), &disks[1]);
+    create_groups(&log, 0..1, 1);
+    take_free_space(&disks[1]);
+    while append(&log, 0, 3000) {}
+    take_free_space(&disks[0]);
+    error.0.store(true, Ordering::Relaxed);
+    assert!(!append(&log, 0, 3000));
+    assert!(!error.0.load(Ordering::Relaxed));
+    assert_way_out(&log);
+}
+
+#[test]
+fn a_snapshot_gets_its_loan_on_the_primary_while_the_log_is_on_the_standby() {
+    let disks = [small_disk(), small_disk()];
+    let log = RaftOptions::new().node_id(1).wal(options()).open_on(pair(&disks[0], &disks[1])).unwrap();
+    let storage = log.create_group(0, conf(&[1, 2])).unwrap();
+    let is_appended = |index: &u64| {
+        let mut entry = entry(*index, 1);
+        entry.data = vec![7; 3000].into();
+        let mut batch = log.batch();
+        batch.append(0, &[entry]).unwrap();
+        batch.set_hard_state(0, &hard(1, 0, *index)).unwrap();
+        log.commit(batch).is_ok()
+    };
+    let last = (1..).take_while(is_appended).last().unwrap();
+    disks.iter().for_each(take_free_space);
+    assert!(log.wal().health().on_standby.is_some());
+    storage.checkpoint(last, &conf(&[1, 2]), [1; 3000], 0).unwrap();
+    log.purge().unwrap();
+    assert!(is_appended(&(last + 1)));
 }

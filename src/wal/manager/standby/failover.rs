@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::format::DATA_START;
 use crate::io::{Disk as _, Pair, Side, extend_timeouts};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::trace::event;
 use crate::wal::manager::SegmentManager;
-use crate::wal::segment::{Plan, RESERVE_FILE, Segment, size_of};
+use crate::wal::segment::{Plan, Segment};
 
 /// How long [`SegmentManager::with_failover`] keeps retrying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,29 +75,19 @@ impl SegmentManager {
         let before = pair.active();
         pair.fail_over_from(side);
         if pair.active() != before {
-            self.counters.failovers.add(1);
-            event!(
-                warn,
-                left = pair.at(side).path().display().to_string(),
-                "the log switched to the other of its directories"
-            );
-            self.on_directory_change();
+            self.announce_failover(pair, side);
         }
     }
 
-    /// Whether the next segment can go to the inactive directory if the active one is full.
-    pub(crate) fn can_fail_over(&self) -> bool {
-        let Some(pair) = self.dirs.pair() else { return false };
-        let other = pair.active().other();
-        !pair.is_stalled(other) && self.standby_failed().is_none() && !self.lacks_space(other)
-    }
-
-    /// Whether a directory is known to have no space for a segment and a whole reserve.
-    fn lacks_space(&self, side: Side) -> bool {
-        let disk = self.dirs.at(side);
-        let Ok(free) = disk.free_space() else { return false };
-        let segment = self.options.first_size.min(DATA_START + self.options.capacity);
-        free.saturating_add(size_of(&disk, RESERVE_FILE)) < self.reserve.target() + segment
+    /// Counts and reports that the log has switched from `left` to its other directory.
+    pub(super) fn announce_failover(&self, pair: &Pair, left: Side) {
+        self.counters.failovers.add(1);
+        event!(
+            warn,
+            left = pair.at(left).path().display().to_string(),
+            "the log switched to the other of its directories"
+        );
+        self.on_directory_change();
     }
 
     /// Fails back to the primary if it has been healthy for long enough. Returns whether it did.
@@ -134,24 +122,17 @@ impl SegmentManager {
             let first = create(id);
             let (Err(first_error), Some(pair)) = (&first, self.dirs.pair()) else { return first };
             id = self.jobs.next_id();
+            if first_error.is_full() && retry == Retry::WhileBothStall {
+                return self.leave_full_dir(side, || create(id)).map_or(first, Ok);
+            }
             let mut second_error = None;
             if !pair.is_stalled(side.other()) {
-                // The log can free space only in a directory that has a reserve.
-                let may_refuse = first_error.is_full() && retry == Retry::WhileBothStall;
-                if mutant!(may_refuse, FailsOverToFullDisk => false) && self.lacks_space(side.other()) {
-                    return first;
-                }
                 self.fail_over_from(pair, side);
                 match create(id) {
                     Err(e) => second_error = Some(e),
                     second => return second,
                 }
                 id = self.jobs.next_id();
-            }
-            // A quota can fill a directory whose volume has free space.
-            let both_are_full = first_error.is_full() && second_error.as_ref().is_some_and(Error::is_full);
-            if mutant!(both_are_full, FullStandbyStaysActive => false) {
-                self.fail_over_from(pair, side.other());
             }
             let second_timed_out = second_error.as_ref().map(timed_out);
             let should_retry = match retry {

@@ -16,6 +16,7 @@
 
 mod attach;
 mod failover;
+mod full_dir;
 mod prefetch_with_timeout;
 mod probe;
 mod save_last_durable_block;

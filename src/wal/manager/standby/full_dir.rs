@@ -1,0 +1,74 @@
+//! Chooses the active directory when one of the two is full.
+//!
+//! The log frees space with the reserve of the active directory only. So it leaves a full directory
+//! for one that has the space for a segment and a whole reserve, or for a larger reserve than its own.
+
+use std::io::ErrorKind;
+
+use crate::error::Result;
+use crate::format::DATA_START;
+use crate::io::Side;
+use crate::util::mutant::mutant;
+use crate::wal::manager::SegmentManager;
+use crate::wal::segment::{RESERVE_FILE, size_of};
+
+impl SegmentManager {
+    /// Calls `refill`, and again in the inactive directory if the reserve cannot grow in the active one.
+    pub(in crate::wal::manager) fn refill_in_either_dir(
+        &self,
+        refill: impl Fn() -> Result<()>,
+    ) -> Result<()> {
+        let side = self.dirs.active();
+        match refill() {
+            Err(e) if mutant!(e.is_full(), StandbyUnused => false) => {
+                self.leave_full_dir(side, refill).ok_or(e)
+            }
+            refilled => refilled,
+        }
+    }
+
+    /// Repeats an `attempt` that found `side` full in the other directory, if that has better space.
+    /// Returns its result if it succeeds there.
+    pub(super) fn leave_full_dir<T>(&self, side: Side, attempt: impl FnOnce() -> Result<T>) -> Option<T> {
+        let pair = self.dirs.pair()?;
+        let other = side.other();
+        if pair.is_stalled(other) || !self.has_better_space(other) {
+            return None;
+        }
+        // The first attempt has used up the recycled files, so the switch needs no preparation.
+        pair.fail_over_from(side);
+        let second = attempt();
+        // The attempt can fail despite free space, because of a quota.
+        let should_return =
+            second.is_err() && !pair.is_stalled(side) && self.reserve_in(side) >= self.reserve_in(other);
+        if mutant!(should_return, FullStandbyStaysActive => false) {
+            pair.fail_over_from(other);
+        } else {
+            // Only a switch that lasts is announced. That repeats the deferred footers, each of which
+            // reads its segment, and refills the reserve again.
+            self.announce_failover(pair, side);
+        }
+        second.ok()
+    }
+
+    /// Whether the log should try `other`, because the opposite directory is full.
+    fn has_better_space(&self, other: Side) -> bool {
+        let free = match self.dirs.at(other).free_space() {
+            Ok(free) => free,
+            // Only an attempt can tell, which must not wait for a disk that has just stalled.
+            Err(e) => return e.kind() != ErrorKind::TimedOut,
+        };
+        let space = free.saturating_add(self.reserve_in(other));
+        let level = self.reserve_in(other.other());
+        let target = self.reserve.target();
+        if mutant!(level < target, SmallerReserveStays => false) {
+            return space > level;
+        }
+        let segment = self.options.first_size.min(DATA_START + self.options.capacity);
+        mutant!(space >= target + segment, FailsOverToFullDisk => true)
+    }
+
+    fn reserve_in(&self, side: Side) -> u64 {
+        size_of(&self.dirs.at(side), RESERVE_FILE)
+    }
+}
