@@ -263,7 +263,8 @@ struct Tally {
 fn sweep(order: Order) -> Tally {
     let (disk, done, seen) = whole_run(order);
     let mut tally = Tally { states: 0, completed: 0, wrong: Vec::new() };
-    for cut in disk.history().into_iter().step_by(sized(13, 1)) {
+    // The state machine is ahead of the log for four calls, which a wider sample can miss.
+    for cut in disk.history().into_iter().step_by(sized(3, 1)) {
         let before = disk.before(cut).unwrap();
         let acknowledged = done.iter().filter(|at| **at <= cut).count().checked_sub(1);
         let mut rng = Rng::new(cut);
