@@ -29,7 +29,7 @@ use crate::util::size_conversions::in_memory;
 use crate::wal::options::ReadMode;
 use crate::wal::segment::{
     RESERVE_FILE, ReserveSync, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block,
-    size_of,
+    rename_reserve, size_of,
 };
 use crate::wal::stall_detector::CallTracker;
 
@@ -171,7 +171,7 @@ impl Rewrite<'_> {
         let file = match pool {
             SpacePool::Ordinary => create_in_place(&**self.disk, &temporary).map_err(io("create"))?,
             SpacePool::Reserve => {
-                self.disk.rename(RESERVE_FILE, &temporary).map_err(io("rename the reserve to"))?;
+                rename_reserve(&**self.disk, &temporary).map_err(io("rename the reserve to"))?;
                 reuse_in_place(&**self.disk, &temporary).map_err(io("open"))?.file
             }
         };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::commit_progress::Progress;
 use super::zero_fill::{Blank, RealTimer, fill};
-use super::{Segment, SpacePool};
+use super::{RESERVE_FILE, Segment, SpacePool, rename_reserve};
 use crate::error::{Error, LogUuid, Result, SYNC_NAMES};
 use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
@@ -74,8 +74,12 @@ pub(crate) fn prepare(
         let id = plan.id;
         return Err(Unprepared { error: Error::Exhausted { dir, lsn, id }, left: Vec::new() });
     }
+    let rename = |old| match old {
+        RESERVE_FILE => rename_reserve(&**disk, &name),
+        _ => disk.rename(old, &name),
+    };
     let made = match recycled {
-        Some(old) => caller.call("rename", &disk.path().join(old), || disk.rename(old, &name)).map(|()| None),
+        Some(old) => caller.call("rename", &disk.path().join(old), || rename(old)).map(|()| None),
         None => caller.call("create", &path, || create_in_place(&**disk, &name)).map(Some),
     };
     let created = made.map_err(|error| {

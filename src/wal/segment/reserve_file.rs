@@ -18,6 +18,7 @@
 //! file. If there is no space for it, an empty file remains. If the superblock is lost, that file
 //! shows that a directory without segments belongs to a log.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use crate::error::{Result, SYNC_NAMES};
@@ -84,7 +85,7 @@ pub(crate) fn make_reserve(
 ) -> Result<u64> {
     let path = disk.path().join(RESERVE_FILE);
     let file = match caller.call("open", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)) {
-        Err(e) if e.io_kind() == Some(std::io::ErrorKind::NotFound) => {
+        Err(e) if e.io_kind() == Some(ErrorKind::NotFound) => {
             caller.call("create", &path, || create_in_place(&**disk, RESERVE_FILE))?
         }
         opened => opened?,
@@ -139,6 +140,24 @@ fn grow(file: &dyn File, mut bytes: u64, limit: u64, unit: u64) -> std::io::Resu
         step = ((too_large - bytes) / 2 / unit * unit).max(unit);
     }
     Ok(bytes)
+}
+
+/// Gives the reserve the name of the segment that it becomes. The caller sets its size afterwards.
+pub(crate) fn rename_reserve(disk: &dyn Disk, to: &str) -> std::io::Result<()> {
+    /// A directory that outgrows its first block needs two more on ext4.
+    const FOR_DIRECTORY: u64 = 4 * PAGE as u64;
+    let full = match disk.rename(RESERVE_FILE, to) {
+        Err(e) if e.kind() == ErrorKind::StorageFull || e.kind() == ErrorKind::QuotaExceeded => e,
+        renamed => return renamed,
+    };
+    // The new entry needs a block of the directory, and the reserve has taken the last free one.
+    let Ok(file) = disk.open(RESERVE_FILE, Access::ReadWrite) else { return Err(full) };
+    let had = file.len()?;
+    if had <= DATA_START {
+        return Err(full);
+    }
+    file.set_len(had.saturating_sub(FOR_DIRECTORY).max(DATA_START))?;
+    disk.rename(RESERVE_FILE, to)
 }
 
 /// Frees the reserve's space. Returns whether it had any.

@@ -1,10 +1,13 @@
 //! The records that a purge relocates on a full disk, and recovery's copy of them.
 
 use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 
-use seawall::groups::GroupLog;
+use seawall::groups::{GroupLog, GroupOptions};
+use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 use super::small_log::{
     append, assert_way_out, drop_entries, encrypted, full_of_groups, open, options, small_disk,
@@ -175,4 +178,29 @@ fn a_purge_regains_the_unused_end_of_the_piece_of_an_interrupted_one() {
         }
         assert!(log.purge().unwrap().segments_freed > 0, "call {call}");
     }
+}
+
+/// Like ext4 when a directory's blocks are full: a new name needs a free page.
+#[derive(Clone)]
+struct FullDirectory(SimDisk);
+
+impl Interceptor for FullDirectory {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if matches!(op, Op::Rename { .. }) && self.0.free_space()? < 4096 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        call()
+    }
+}
+
+#[test]
+fn the_reserve_pays_for_the_directory_entry_of_its_piece() {
+    let disk = small_disk();
+    drop(full_of_groups(&disk, 1, 0));
+    let full = InterceptedDisk::wrap(Arc::new(disk.clone()), FullDirectory(disk.clone()));
+    let log = GroupOptions::new().wal(options()).open_on(full).unwrap();
+    while append(&log, 0, 100) {}
+    disk.set_space(Some(u64::MAX / 2));
+    disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
+    assert_way_out(&log);
 }
