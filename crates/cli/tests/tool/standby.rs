@@ -26,6 +26,8 @@ pub fn log_in_two_directories(dir: &Path) -> Wal {
     gate.close_all();
     append(10..40);
     gate.open();
+    // The close skips the primary's superblock while a stalled call has not returned.
+    std::thread::sleep(Duration::from_millis(200));
     wal.close().unwrap();
     wal
 }
