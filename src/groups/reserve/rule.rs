@@ -116,8 +116,8 @@ impl Contents {
         self.key_bytes / 8 * 5
     }
 
-    /// The fields and the snapshot's metadata of a group's first checkpoint stay live, and raise the
-    /// floor and the share too. The dropped entries pay for that, unless they are very few.
+    /// The fields and the snapshot's metadata of a group's first checkpoint stay live, and raise
+    /// the floor and the share too. The dropped entries pay for that, unless they are very few.
     fn for_first_checkpoints(&self) -> u64 {
         const PER_GROUP: u64 = 512;
         // The bound includes padding and dead records, so only a part of it counts.

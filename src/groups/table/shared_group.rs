@@ -235,7 +235,8 @@ pub(crate) struct GroupContents {
     pub(in crate::groups) keys: KeyTable,
     /// The newest State record; `None` while replay has seen only later records.
     pub(in crate::groups) record: Option<RecordLocation>,
-    /// The size of a large State with the log's codec, when it was last measured; 0 if it never was.
+    /// The size of a large State with the log's codec, when it was last measured; 0 if it never
+    /// was.
     pub(in crate::groups) measured_state: u32,
     /// The fields that were set since then.
     pub(in crate::groups) unmeasured: FieldSet,

@@ -65,8 +65,8 @@ impl SegmentManager {
     }
 
     /// Like [`SegmentManager::try_refill_reserve`], after work that has freed space. It may fail
-    /// over. A failure does not undo that work, so it counts as a background error. The next segment
-    /// tries again.
+    /// over. A failure does not undo that work, so it counts as a background error. The next
+    /// segment tries again.
     pub(crate) fn refill_reserve(&self, end: Lsn) {
         let refill = || self.replenish_reserve(end, self.next_capacity(end), ReserveSync::Now);
         self.errors.record(&unless_full(self.refill_in_either_dir(refill)));

@@ -1,7 +1,8 @@
 //! Chooses the active directory when one of the two is full.
 //!
 //! The log frees space with the reserve of the active directory only. So it leaves a full directory
-//! for one that has the space for a segment and a whole reserve, or for a larger reserve than its own.
+//! for one that has the space for a segment and a whole reserve, or for a larger reserve than its
+//! own.
 
 use std::io::ErrorKind;
 
@@ -13,7 +14,8 @@ use crate::wal::manager::SegmentManager;
 use crate::wal::segment::{RESERVE_FILE, size_of};
 
 impl SegmentManager {
-    /// Calls `refill`, and again in the inactive directory if the reserve cannot grow in the active one.
+    /// Calls `refill`, and again in the inactive directory if the reserve cannot grow in the active
+    /// one.
     pub(in crate::wal::manager) fn refill_in_either_dir(
         &self,
         refill: impl Fn() -> Result<()>,
@@ -27,8 +29,8 @@ impl SegmentManager {
         }
     }
 
-    /// Repeats an `attempt` that found `side` full in the other directory, if that has better space.
-    /// Returns its result if it succeeds there.
+    /// Repeats an `attempt` that found `side` full in the other directory, if that has better
+    /// space. Returns its result if it succeeds there.
     pub(super) fn leave_full_dir<T>(&self, side: Side, attempt: impl FnOnce() -> Result<T>) -> Option<T> {
         let pair = self.dirs.pair()?;
         let other = side.other();
@@ -44,8 +46,8 @@ impl SegmentManager {
         if mutant!(should_return, FullStandbyStaysActive => false) {
             pair.fail_over_from(other);
         } else {
-            // Only a switch that lasts is announced. That repeats the deferred footers, each of which
-            // reads its segment, and refills the reserve again.
+            // Only a switch that lasts is announced. That repeats the deferred footers, each of
+            // which reads its segment, and refills the reserve again.
             self.announce_failover(pair, side);
         }
         second.ok()
