@@ -134,14 +134,19 @@ impl Interceptor for Arc<ReadFaults> {
         if op == Op::Create && name.contains(".snap") && std::mem::take(&mut *self.fails_next_save.lock()) {
             return Err(io::Error::other(FAILED_SAVE));
         }
-        let mut syncs = self.snapshot_syncs.lock();
-        match op {
-            Op::Rename { to } if to.ends_with(".snap") => syncs.has_new_name = true,
-            Op::SyncDirectory if std::mem::take(&mut syncs.has_new_name) => syncs.count += 1,
-            _ => {}
+        if matches!(op, Op::Rename { to } if to.ends_with(".snap")) {
+            self.snapshot_syncs.lock().has_new_name = true;
         }
-        drop(syncs);
         call()
+    }
+
+    fn sync_directory(&self, disk: &dyn Disk) -> io::Result<()> {
+        // The log's own directory is synced too, whenever a loan changes the size of the reserve.
+        if disk.path().ends_with("snapshots") {
+            let mut syncs = self.snapshot_syncs.lock();
+            syncs.count += u64::from(std::mem::take(&mut syncs.has_new_name));
+        }
+        disk.sync()
     }
 
     fn read_at(&self, file: &dyn File, name: &str, buf: &mut [u8], offset: u64) -> io::Result<usize> {
