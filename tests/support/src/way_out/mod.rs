@@ -1,5 +1,5 @@
-//! A full disk always has a way out: a search over the layers, the sizes of commits, restarts, and
-//! a neighbour that takes every freed byte.
+//! A full disk always has a way out: a search over the layers, the sizes of commits, restarts, a
+//! standby, and a neighbour that takes every freed byte.
 //!
 //! An application fills the disk, and then drops its data in steps. It repeats a refused commit
 //! with all that it has dropped since. The search checks that
@@ -9,6 +9,8 @@
 //!   groups that hold the oldest segment;
 //! * the log opens at every point, with exactly the data that was acknowledged.
 
+mod volumes;
+
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,9 +18,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use seawall::groups::Space;
+use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
-use seawall::io::{Disk, Failover, Pair};
 use seawall::{Options, SegmentId};
+
+use volumes::{Standby, UNLIMITED, Volume, Volumes};
 
 /// The message of an error for which `is_full` is true.
 #[derive(Debug)]
@@ -152,8 +156,7 @@ struct Case<L> {
     /// How often the process is killed during a purge.
     kill_every: u64,
     creation: Creation,
-    /// Whether the log has a standby on the same volume, so that both are full at once.
-    has_standby: bool,
+    standby: Standby,
     /// The segment size that an operator tries on the full disk, before restoring the old one.
     tried_segment_size: Option<u64>,
 }
@@ -176,11 +179,12 @@ impl<L: Layer> Case<L> {
         let groups = pick(rng, &[1, 1, 2, 3, 16, 17, 60, 200]);
         // A generator of their own keeps the other parameters of the known seeds.
         let later = &mut Rng::new(item_size << 32 | groups);
+        let space = 4 * segment_size + (rng.below(700) << 10);
         Case {
             layer,
             groups,
             segment_size,
-            space: 4 * segment_size + (rng.below(700) << 10),
+            space,
             item_size: item_size as usize,
             items_per_append: 1 + rng.below((20_000 / item_size).max(1)),
             items_per_step: pick(rng, &[1, 1, 3, 30, 1000]),
@@ -198,7 +202,11 @@ impl<L: Layer> Case<L> {
                 5 => Creation::AfterNeighbour,
                 _ => Creation::AtTheStart,
             },
-            has_standby: seed % 13 == 3,
+            standby: match seed {
+                _ if seed % 13 == 3 => Standby::SameVolume,
+                _ if seed % 11 == 8 => Standby::OwnVolume { space: later.below(3 * space) },
+                _ => Standby::None,
+            },
             tried_segment_size: match seed % 17 {
                 7 => Some(64 << 10),
                 12 => Some(4 * segment_size),
@@ -207,13 +215,8 @@ impl<L: Layer> Case<L> {
         }
     }
 
-    fn open(&self, disk: &SimDisk) -> Opened {
-        if !self.has_standby {
-            return self.layer.open(Arc::new(disk.clone()), self.options());
-        }
-        let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
-        let pair = Pair::new(disk.subdir("primary")?, disk.subdir("standby")?, failover);
-        self.layer.open(Arc::new(pair), self.options())
+    fn open(&self, volumes: &Volumes) -> Opened {
+        self.layer.open(volumes.disk()?, self.options())
     }
 
     fn options(&self) -> Options {
@@ -228,9 +231,8 @@ impl<L: Layer> Case<L> {
 struct Run<L> {
     case: Case<L>,
     rng: Rng,
-    disk: SimDisk,
-    space: u64,
-    /// The space without the neighbour.
+    volumes: Volumes,
+    /// The size of the primary's volume without the neighbour.
     volume: u64,
     application: Box<dyn Application>,
     /// The acknowledged items of each group.
@@ -243,26 +245,25 @@ impl<L: Layer> Run<L> {
     fn start(layer: L, seed: u64) -> Run<L> {
         let mut rng = Rng::new(seed);
         let case = Case::draw(layer, seed, &mut rng);
-        let disk = SimDisk::new();
-        let space = u64::MAX / 2;
-        disk.set_space(Some(space));
-        let mut application = case.open(&disk).unwrap();
+        let mut volumes = Volumes::unlimited(case.standby);
+        let mut application = case.open(&volumes).unwrap();
         application.create(0..case.groups).unwrap();
+        volumes.primary.leave_free(case.space);
         let groups = case.groups as usize;
         let mut run = Run {
             case,
             rng,
-            disk,
-            space,
-            volume: space,
+            volume: volumes.primary.size(),
+            volumes,
             application,
             stored: vec![0..0; groups],
             wanted: vec![0; groups],
         };
-        run.volume = run.used() + run.case.space;
-        run.set_space(run.volume);
         if run.case.creation != Creation::AtTheStart {
             run.start_again_with_late_groups();
+        }
+        if let (Some(standby), Standby::OwnVolume { space }) = (&mut run.volumes.standby, run.case.standby) {
+            standby.leave_free(space);
         }
         run
     }
@@ -270,45 +271,29 @@ impl<L: Layer> Run<L> {
     /// The late groups come first in most orders, and hold none of the oldest segments.
     fn start_again_with_late_groups(&mut self) {
         let Case { groups, segment_size, creation, .. } = self.case;
-        self.disk = SimDisk::new();
-        self.set_space(u64::MAX / 2);
-        self.application = self.case.open(&self.disk).unwrap();
+        self.volumes = Volumes::unlimited(self.case.standby);
+        self.application = self.case.open(&self.volumes).unwrap();
         let late = groups.saturating_sub(1 + self.rng.below(8));
         let late = late.min(self.application.groups_per_segment(segment_size));
         self.application.create(late..groups).unwrap();
         let most = pick(&mut self.rng, &[1, segment_size, self.case.space - 2 * segment_size]);
-        let used = self.used() + self.rng.below(most);
-        while self.append_to_each(late..groups) && self.used() < used {}
+        let used = self.volumes.primary.used() + self.rng.below(most);
+        while self.append_to_each(late..groups) && self.volumes.primary.used() < used {}
         if creation == Creation::AfterNeighbour {
-            self.set_space(self.used());
+            self.volumes.primary.leave_free(0);
         }
         if self.application.create(0..late).is_err() {
             // The reserve could not grow for them, so the neighbour must leave for a moment.
             assert_eq!(creation, Creation::AfterNeighbour);
-            self.set_space(u64::MAX / 2);
+            self.volumes.primary.resize(UNLIMITED);
             self.application.create(0..late).unwrap();
         }
-        self.set_space(self.used());
-    }
-
-    /// The names and sizes of the log's files, for a failure's message.
-    fn files(&self) -> String {
-        let size_of = |name: String| (self.disk.contents(&name).map(|contents| contents.len()), name);
-        format!("{:?}", self.disk.files().into_iter().map(size_of).collect::<Vec<_>>())
-    }
-
-    fn used(&self) -> u64 {
-        self.space - self.disk.free_space().unwrap()
-    }
-
-    fn set_space(&mut self, space: u64) {
-        self.space = space;
-        self.disk.set_space(Some(space));
+        self.volumes.primary.leave_free(0);
     }
 
     fn let_neighbour_write(&mut self) {
         if self.case.has_neighbour {
-            self.set_space(self.used());
+            self.volumes.take_free_space();
         }
     }
 
@@ -367,28 +352,27 @@ impl<L: Layer> Run<L> {
 
     /// Continues from a random moment of a purge.
     fn kill_a_purge(&mut self) {
-        self.disk.keep_history();
+        self.volumes.keep_history();
         self.application.purge();
-        let calls = self.disk.history();
-        self.disk = match calls.is_empty() {
-            true => self.disk.kill(),
-            false => self.disk.before(pick(&mut self.rng, &calls)).unwrap(),
-        };
-        self.application = self.open(&self.disk);
+        self.volumes = self.volumes.killed_at_random(&mut self.rng);
+        self.application = self.open(&self.volumes);
     }
 
     fn restart(&mut self) {
         match self.rng.below(3) {
             0 => self.application.close(),
-            1 => self.disk = self.disk.kill(),
-            _ => self.disk = self.disk.crash(CrashStyle::LoseAll),
+            1 => self.volumes = self.volumes.after(SimDisk::kill),
+            _ => self.volumes = self.volumes.after(|disk| disk.crash(CrashStyle::LoseAll)),
         }
-        self.application = self.open(&self.disk);
+        self.application = self.open(&self.volumes);
         self.let_neighbour_write();
     }
 
-    fn open(&self, disk: &SimDisk) -> Box<dyn Application> {
-        let mut application = self.case.open(disk).unwrap_or_else(|e| panic!("{e}: {:?}", self.case));
+    fn open(&self, volumes: &Volumes) -> Box<dyn Application> {
+        let mut application = self
+            .case
+            .open(volumes)
+            .unwrap_or_else(|e| panic!("{e}: {:?}: {}", self.case, volumes.describe()));
         let stored = self.stored.iter().zip(0..);
         for (items, group) in stored {
             assert_eq!(application.count(group), items.end - items.start, "group {group}: {:?}", self.case);
@@ -510,19 +494,30 @@ impl<L: Layer> Run<L> {
 
     /// The commit that drops the rest may be refused only if it would cost space: each group that
     /// is left needs a snapshot's file that is larger than its items. The log must have given back
-    /// all other space, so it accepts them once the neighbour has left.
+    /// all other space, so it accepts them once the neighbour has left. Files that have outgrown the
+    /// primary need a larger one.
     fn check_last_refusal(&mut self, message: &str) {
         const SMALLEST_FILE: u64 = 4096;
         let size = self.case.item_size as u64;
         let costs_space = self.stored.iter().all(|items| (items.end - items.start) * size < SMALLEST_FILE);
-        let has_neighbour = self.case.has_neighbour || self.space < self.volume;
-        let is_excused = has_neighbour && message.contains(".snap") && costs_space;
-        assert!(is_excused, "dead end: {message}: {:?}: {}", self.case, self.files());
+        let has_neighbour = self.case.has_neighbour || self.volumes.primary.size() < self.volume;
+        let is_of_file = message.contains(".snap");
+        let is_excused = is_of_file && ((has_neighbour && costs_space) || self.has_outgrown_primary());
+        assert!(is_excused, "dead end: {message}: {:?}: {}", self.case, self.volumes.describe());
         self.case.has_neighbour = false;
-        self.set_space(self.volume);
+        self.volumes.primary.resize(if self.has_outgrown_primary() { UNLIMITED } else { self.volume });
         if let Err(Refused(message)) = self.commit_with_purge() {
             panic!("dead end without the neighbour: {message}: {:?}", self.case);
         }
+    }
+
+    /// Snapshot files do not fail over, so the entries that a group drops on the standby do not pay
+    /// for its file. Whether the primary has given all its space to such files.
+    fn has_outgrown_primary(&self) -> bool {
+        const LARGEST_FILE: u64 = 4096;
+        let Volumes { primary, standby, .. } = &self.volumes;
+        let is_on_standby = standby.as_ref().is_some_and(|standby| standby.bytes_of(".seg") > 0);
+        is_on_standby && primary.size() - primary.used() + primary.bytes_of("reserve") < LARGEST_FILE
     }
 
     /// Compares the groups that an error names with the log's own account, and returns them.
@@ -553,11 +548,10 @@ impl<L: Layer> Run<L> {
 
     /// Purges, and checks the states in which a crash could have left that purge.
     fn purge_with_crashes(&mut self) {
-        self.disk.keep_history();
+        self.volumes.keep_history();
         self.application.purge();
-        let calls = self.disk.history();
-        for _ in 0..calls.len().min(2) {
-            let killed = self.disk.before(pick(&mut self.rng, &calls)).unwrap();
+        for _ in 0..self.volumes.moments().min(2) {
+            let killed = self.volumes.killed_at_random(&mut self.rng);
             drop(self.open(&killed));
         }
     }
@@ -586,7 +580,8 @@ impl Holders {
 pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     let mut run = Run::start(layers[(seed % layers.len() as u64) as usize], seed);
     // Late groups are created without a limit, so the log may start with more than the volume.
-    let space = run.volume.max(run.space);
+    let space = run.volume.max(run.volumes.primary.size());
+    let of_standby = run.volumes.standby.as_ref().map(Volume::size);
     run.fill();
     if let Some(size) = run.case.tried_segment_size {
         run.try_segment_size(size);
@@ -594,13 +589,14 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     let refusals = run.drop_everything();
     run.purge_with_crashes();
     // The neighbour returns what it took, and the log has no more space than at the start.
-    run.set_space(space);
+    run.volumes.primary.resize(space);
+    run.volumes.standby.iter_mut().zip(of_standby).for_each(|(standby, size)| standby.resize(size));
     let mut appended = run.append(0);
     if appended.is_err() {
         // The last purge may not have known that the disk is still full.
         run.application.purge();
         appended = run.append(0);
     }
-    assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {}", run.case, run.files());
+    assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {}", run.case, run.volumes.describe());
     refusals
 }
