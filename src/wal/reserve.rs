@@ -49,13 +49,13 @@ impl Wal {
 
     /// On a full disk, refills the reserve before another program takes the space that was freed.
     pub(crate) fn refill_reserve_if_full(&self) {
-        if self.is_disk_full() {
+        if self.is_disk_full() || self.log.segments.is_inactive_primary_full() {
             self.refill_reserve();
         }
     }
 
-    /// Calls `write` with more free disk space, which the log takes from its own files. The reserve
-    /// keeps `kept` bytes. Returns `None` if the log has none to give.
+    /// Calls `write` with more free disk space, which the log takes from its own files. The
+    /// primary's reserve keeps `kept` bytes. Returns `None` if the log has none to give.
     ///
     /// No segment is prepared meanwhile, so `write` must not submit a batch or wait for one.
     pub(crate) fn lend<T>(&self, kept: u64, write: impl FnOnce() -> T) -> Result<Option<T>> {

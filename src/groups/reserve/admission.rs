@@ -195,9 +195,10 @@ impl<'a> Admission<'a> {
             return Decision::Admitted(None);
         }
         let claim = self.ledger.claim(write.bytes);
-        let reserve = self.state().without(claim.earlier);
+        let state = self.state();
+        let reserve = state.without(claim.earlier);
         let writers = staged.into_iter().flat_map(Staged::groups).map(|in_batch| in_batch.draft.group.id);
-        let Terms { contents, purpose } = self.terms_for(write.purpose, writers);
+        let Terms { contents, purpose } = self.terms_for(state, write.purpose, writers);
         let write = Write { purpose, ..write };
         let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
         // Unless the disk is known to be full, the batch tries ordinary space before the costly
@@ -287,10 +288,9 @@ impl<'a> Admission<'a> {
         contents
     }
 
-    /// The terms for a write that belongs to the groups `writers`.
-    fn terms_for(self, purpose: Purpose, writers: impl IntoIterator<Item = u64>) -> Terms {
+    /// The terms on which `reserve` pays for a write that belongs to the groups `writers`.
+    fn terms_for(self, reserve: Reserve, purpose: Purpose, writers: impl IntoIterator<Item = u64>) -> Terms {
         let contents = self.contents();
-        let reserve = self.state();
         if !purpose.is_final()
             || reserve.has_share(Outlook { contents, segments: &[] })
             || self.ledger.is_relocating()
@@ -318,8 +318,8 @@ impl<'a> Admission<'a> {
     }
 
     /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's
-    /// spare files, or with up to `max_loan` bytes of the reserve if the rule admits the file.
-    /// Returns `None` if there is none.
+    /// spare files, or with up to `max_loan` bytes of the primary's reserve if the rule admits the
+    /// file. Returns `None` if there is none.
     ///
     /// `write` must not submit a batch or wait for one.
     pub(in crate::groups) fn with_loan<T>(
@@ -331,9 +331,11 @@ impl<'a> Admission<'a> {
         write: impl FnOnce() -> T,
     ) -> Result<Option<T>, LogError> {
         self.wal.refill_reserve();
-        let Terms { contents, purpose } = self.terms_for(purpose, group);
-        let reserve = self.state();
-        let Some(lowest) = reserve.lends(contents, purpose, file_bytes) else {
+        let space = self.wal.reserve_space();
+        let reserve =
+            Reserve { level: mutant!(space.of_primary, ActiveJudgesLoan => space.file), ..self.state() };
+        let Terms { contents, purpose } = self.terms_for(reserve, purpose, group);
+        let Some(lowest) = reserve.lends(contents, purpose, file_bytes, space.of_standby) else {
             return self.wal.lend(u64::MAX, write);
         };
         // Concurrent decisions count the lent space as part of the reserve.

@@ -375,14 +375,20 @@ impl Reserve {
     /// Returns the lowest level to which the reserve may be cut while the file is written, or
     /// `None` to refuse it. A file system may need spare blocks to create a file, but another
     /// program may take what is lent, so the loan is half of the reserve if the rule allows that.
+    ///
+    /// If the reserve of a standby, of `standby` bytes, pays for all final commits, this one need
+    /// only pay for their files.
     pub(in crate::groups) fn lends(
         &self,
         contents: Contents,
         purpose: Purpose,
         file_bytes: u64,
+        standby: u64,
     ) -> Option<u64> {
         // Of a restart's cost, only the header is lost: the footer cuts off the copied block.
-        let lowest = (DATA_START + self.floor(contents, purpose)).next_multiple_of(PAGE);
+        let lowest_for = |purpose| (DATA_START + self.floor(contents, purpose)).next_multiple_of(PAGE);
+        let is_spare = purpose.is_final() && standby >= lowest_for(Purpose::Final);
+        let lowest = if mutant!(is_spare, PrimaryKeepsFloor => false) { 0 } else { lowest_for(purpose) };
         let rest = self.level.checked_sub(file_bytes)?;
         if rest < lowest {
             return None;
@@ -578,7 +584,7 @@ mod tests {
         let is_lent = |include_writer| {
             let purpose = Purpose::FinalSnapshot { bytes: 60_000, replaced: 70_000 };
             let terms = reserve.terms_of_final(log, purpose, |_| Holders { count: 5, include_writer });
-            reserve.lends(terms.contents, terms.purpose, 60_000).is_some()
+            reserve.lends(terms.contents, terms.purpose, 60_000, 0).is_some()
         };
         assert!(is_lent(true));
         assert!(!is_lent(false));

@@ -127,7 +127,7 @@ impl SegmentManager {
     }
 }
 
-fn unless_full(result: Result<()>) -> Result<()> {
+pub(super) fn unless_full(result: Result<()>) -> Result<()> {
     match result {
         Err(e) if e.is_full() => Ok(()),
         result => result,

@@ -5,7 +5,8 @@
 //! the whole reserve became one segment, a restart on a full disk would therefore be a dead end.
 //!
 //! The reserve can also *lend* its space to another file. No other thread grows the reserve or cuts
-//! a piece off it during a loan, so none takes the lent space back.
+//! a piece off it during a loan, so none takes the lent space back. Only the primary's reserve
+//! lends, because snapshot files do not fail over.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -28,22 +29,16 @@ const MIN_PIECE: u64 = DATA_START + 4 * PAGE as u64;
 /// The reserve files of a log. Methods act on the one in the active directory.
 pub(super) struct Reserve {
     dirs: Dirs,
-    /// The bytes known to be allocated in the primary's and the standby's reserve. Zero means that
-    /// the file must be allocated again before the next ordinary segment.
-    bytes: [AtomicU64; 2],
+    primary: ReserveFile,
+    standby: ReserveFile,
     /// Held while a reserve file is created, resized or consumed.
     lock: Mutex<()>,
-    /// Held during a loan, and by the calls that must wait for its end. It is taken before `lock`.
-    /// Each directory has its own, so that a loan on a stalled disk does not block the other.
-    loans: [Mutex<()>; 2],
-    /// The size of the reserve before the present loan, or 0.
+    /// The size of the primary's reserve before the present loan, or 0.
     before_loan: AtomicU64,
     /// The size that the reserve should have.
     target: AtomicU64,
     /// Whether the reserve was allocated since the log was opened, as far as there was space.
     is_allocated: AtomicBool,
-    /// Whether the last attempt to grow it found the disk full.
-    lacks_space: AtomicBool,
     /// Whether the file was allocated without a sync, so that a power failure may undo that.
     is_unsynced: AtomicBool,
     /// The capacity that the layer above has chosen for the next piece, or 0.
@@ -52,11 +47,28 @@ pub(super) struct Reserve {
     segment: [AtomicU64; 2],
 }
 
+/// The reserve of one directory.
+#[derive(Default)]
+struct ReserveFile {
+    /// The bytes known to be allocated. Zero means that the file must be allocated again before the
+    /// next ordinary segment.
+    bytes: AtomicU64,
+    /// Whether the last attempt to grow it found the disk full.
+    lacks_space: AtomicBool,
+    /// Held during a loan, and by the calls that must wait for its end. It is taken before
+    /// `Reserve::lock`. A loan on a stalled primary does not block the standby.
+    loan: Mutex<()>,
+}
+
 /// The state of the reserve, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReserveSpace {
     /// The size of the reserve file, with the space that it has lent.
     pub(crate) file: u64,
+    /// The same for the primary's reserve, whether or not that directory is active.
+    pub(crate) of_primary: u64,
+    /// The size of the standby's reserve; 0 without one.
+    pub(crate) of_standby: u64,
     /// The size that the file should have; 0 if the log has not worked that out since it was
     /// opened.
     pub(crate) target: u64,
@@ -68,13 +80,12 @@ impl Reserve {
     pub(super) fn new(dirs: &Dirs) -> Self {
         Reserve {
             dirs: dirs.clone(),
-            bytes: Default::default(),
+            primary: ReserveFile::default(),
+            standby: ReserveFile::default(),
             lock: Mutex::default(),
-            loans: Default::default(),
             before_loan: AtomicU64::new(0),
             target: Default::default(),
             is_allocated: AtomicBool::new(false),
-            lacks_space: AtomicBool::new(false),
             is_unsynced: AtomicBool::new(false),
             next_piece: AtomicU64::new(0),
             segment: Default::default(),
@@ -87,13 +98,11 @@ impl Reserve {
     }
 
     fn at(&self, side: Side) -> (Arc<dyn Disk>, &AtomicU64) {
-        let [primary, standby] = &self.bytes;
-        (self.dirs.at(side), if side == Side::Primary { primary } else { standby })
+        (self.dirs.at(side), &self.file(side).bytes)
     }
 
-    fn exclude_loans(&self) -> MutexGuard<'_, ()> {
-        let [primary, standby] = &self.loans;
-        if self.dirs.active() == Side::Primary { primary.lock() } else { standby.lock() }
+    fn file(&self, side: Side) -> &ReserveFile {
+        if side == Side::Primary { &self.primary } else { &self.standby }
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -115,10 +124,15 @@ impl Reserve {
     pub(super) fn space(&self, end: Lsn) -> ReserveSpace {
         let [start, limit] = self.segment.each_ref().map(|lsn| lsn.load(Ordering::Relaxed));
         let in_segment = limit.saturating_sub(start.max(end.get()));
-        let is_allocated = self.is_allocated.load(Ordering::Relaxed);
-        let bytes = if is_allocated { self.bytes() } else { size_of(&self.active().0, RESERVE_FILE) };
-        let file = bytes.max(self.before_loan.load(Ordering::Relaxed));
-        ReserveSpace { file, target: self.target(), in_segment }
+        let active = self.dirs.active();
+        let size_at = |side: Side| match side == active && !self.is_allocated.load(Ordering::Relaxed) {
+            true => size_of(&self.dirs.at(side), RESERVE_FILE),
+            false => self.file(side).bytes.load(Ordering::Relaxed),
+        };
+        let of_primary = size_at(Side::Primary).max(self.before_loan.load(Ordering::Relaxed));
+        let of_standby = size_at(Side::Standby);
+        let file = if active == Side::Primary { of_primary } else { of_standby };
+        ReserveSpace { file, of_primary, of_standby, target: self.target(), in_segment }
     }
 
     /// Whether the reserve has been allocated at its full size since the log was opened, and still
@@ -128,7 +142,11 @@ impl Reserve {
     }
 
     pub(super) fn lacks_space(&self) -> bool {
-        self.lacks_space.load(Ordering::Relaxed)
+        self.lacks_space_at(self.dirs.active())
+    }
+
+    pub(super) fn lacks_space_at(&self, side: Side) -> bool {
+        self.file(side).lacks_space.load(Ordering::Relaxed)
     }
 
     pub(super) fn size_next_piece(&self, capacity: u64) {
@@ -161,24 +179,33 @@ impl Reserve {
         syncs_later: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
-        let _no_loan = self.exclude_loans();
+        let side = self.dirs.active();
+        let ReserveFile { bytes, loan, .. } = self.file(side);
+        let _no_loan = loan.lock();
         self.target.store(wanted, Ordering::Relaxed);
-        let (_, bytes) = self.active();
         if shrink && bytes.load(Ordering::Relaxed) > wanted {
             bytes.store(0, Ordering::Relaxed);
         }
-        self.grow(tracker, syncs_later, free_space)
+        self.grow(side, tracker, syncs_later, free_space)
     }
 
-    /// Grows the reserve to its target. The caller excludes loans.
+    /// Grows the reserve of an inactive directory, unless a loan is about to do that.
+    pub(super) fn top_up(&self, side: Side, tracker: &CallTracker) -> Result<()> {
+        let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
+        self.grow(side, tracker, || false, || Ok(false))
+    }
+
+    /// Grows the reserve of `side` to its target. The caller excludes loans.
     fn grow(
         &self,
+        side: Side,
         tracker: &CallTracker,
         syncs_later: impl Fn() -> bool,
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
         let wanted = self.target();
-        let (disk, bytes) = self.active();
+        let disk = self.dirs.at(side);
+        let ReserveFile { bytes, lacks_space, .. } = self.file(side);
         while bytes.load(Ordering::Relaxed) < wanted {
             let locked = self.lock.lock();
             let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
@@ -196,13 +223,13 @@ impl Reserve {
             self.is_allocated.store(true, Ordering::Relaxed);
             drop(locked);
             if allocated < wanted && !free_space()? {
-                self.lacks_space.store(true, Ordering::Relaxed);
+                lacks_space.store(true, Ordering::Relaxed);
                 let full =
                     || Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into());
                 return Err(made.err().unwrap_or_else(full));
             }
         }
-        self.lacks_space.store(false, Ordering::Relaxed);
+        lacks_space.store(false, Ordering::Relaxed);
         Ok(())
     }
 
@@ -216,9 +243,10 @@ impl Reserve {
         tracker: &CallTracker,
         convert: impl FnOnce(&Arc<dyn Disk>, u64) -> Result<T>,
     ) -> Result<T> {
-        let _no_loan = self.exclude_loans();
+        let side = self.dirs.active();
+        let _no_loan = self.file(side).loan.lock();
         let _locked = self.lock.lock();
-        let (disk, bytes) = self.active();
+        let (disk, bytes) = self.at(side);
         let had = bytes.load(Ordering::Relaxed);
         if had == 0 {
             let path = disk.path().join(RESERVE_FILE);
@@ -265,8 +293,8 @@ impl Reserve {
 
     /// Begins a loan, after any other one has ended.
     pub(super) fn begin_loan(&self) -> Loan<'_> {
-        let _exclusive = self.exclude_loans();
-        self.before_loan.store(self.bytes(), Ordering::Relaxed);
+        let _exclusive = self.primary.loan.lock();
+        self.before_loan.store(self.primary.bytes.load(Ordering::Relaxed), Ordering::Relaxed);
         Loan { reserve: self, _exclusive }
     }
 
@@ -294,8 +322,8 @@ impl Reserve {
 
     /// Forgets the reserve of a standby that was detached.
     pub(super) fn forget_standby(&self) {
-        let [_, standby] = &self.bytes;
-        standby.store(0, Ordering::Relaxed);
+        self.standby.bytes.store(0, Ordering::Relaxed);
+        self.standby.lacks_space.store(false, Ordering::Relaxed);
     }
 }
 
@@ -307,17 +335,14 @@ pub(super) struct Loan<'a> {
 
 impl Loan<'_> {
     /// Frees as much space as the reserve has above `kept` bytes. Returns whether there was any.
-    ///
-    /// The space comes from the primary's reserve, because snapshot files do not fail over.
     pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
-        let lent = self.reserve.bytes().saturating_sub(kept);
         let side = mutant!(Side::Primary, StandbyLends => self.reserve.dirs.active());
-        self.reserve.cut(side, |bytes| Some(bytes.saturating_sub(lent)).filter(|rest| *rest < bytes))
+        self.reserve.cut(side, |bytes| Some(kept).filter(|kept| *kept < bytes))
     }
 
     /// Takes back the space that is still free, as [`Reserve::replenish`] does.
     pub(super) fn end(self, tracker: &CallTracker, free_space: impl Fn() -> Result<bool>) -> Result<()> {
-        self.reserve.grow(tracker, || false, free_space)
+        self.reserve.grow(Side::Primary, tracker, || false, free_space)
     }
 }
 

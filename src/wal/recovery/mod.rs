@@ -493,7 +493,6 @@ impl Tail {
         random: Random<'_>,
         opened: &mut Opened,
     ) -> Result<()> {
-        let disk = dirs.disk();
         let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
         let Some(BlockBoundary { lsn: start, digest: previous }) = unproven else {
             mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
@@ -504,7 +503,7 @@ impl Tail {
             None => Some(Predecessor { id: self.segment.id(), end: start, digest: previous }),
         };
         let rewrite = Rewrite {
-            disk,
+            disk: &dirs.at(Side::Primary),
             from: &self.segment,
             start,
             end: self.end,
@@ -515,17 +514,21 @@ impl Tail {
             read_mode: options.read_mode(),
             version: version_of(dirs, options, opened.superblock.content()),
         };
-        let is_relocation = || self.is_relocation(start, options, layer);
+        // A standby that is being attached must hold no file of the log yet.
+        let standby = dirs.standby().filter(|_| opened.superblock.content().other.is_some());
         let copied = match opened.copy_into_free_space(dirs, &rewrite)? {
-            Err(_) if !rewrite.fits_reserve() && is_relocation() => {
-                rewrite.run_in_place(self.replaces.as_ref())?;
-                self.segment.set_end(self.end);
-                opened.report.rewritten = self.end.since(start);
-                return Ok(());
-            }
-            // Report the full disk, rather than the reason why the reserve did not help.
-            Err(full) => rewrite.run_from_reserve().map_err(|_| full)?,
             Ok(copied) => copied,
+            Err(full) => {
+                let rewrite = rewrite.where_it_fits(standby.as_ref());
+                if !rewrite.fits_reserve() && self.is_relocation(start, options, layer) {
+                    rewrite.run_in_place(self.replaces.as_ref())?;
+                    self.segment.set_end(self.end);
+                    opened.report.rewritten = self.end.since(start);
+                    return Ok(());
+                }
+                // Report the full disk, rather than the reason why the reserve did not help.
+                rewrite.run_from_reserve().map_err(|_| full)?
+            }
         };
         self.segment.set_end(start);
         let segment = Arc::clone(&copied.segment);

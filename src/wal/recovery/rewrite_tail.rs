@@ -13,6 +13,7 @@
 //! which loses nothing: a release of the originals would have proven the tail durable. An entry
 //! that replaced a corrupt one is then reported as corrupt again.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,16 +26,19 @@ use crate::io::{
     Access, Disk, File, create_in_place, read_exact_at, reuse_in_place, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
+use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::wal::options::ReadMode;
 use crate::wal::segment::{
     RESERVE_FILE, ReserveSync, Segment, SpacePool, check_block, decompress_block, make_reserve, move_block,
-    rename_reserve, size_of,
+    rename_with_reserve, size_of,
 };
 use crate::wal::stall_detector::CallTracker;
 
 /// The source range and the target segment of a tail rewrite.
+#[derive(Clone, Copy)]
 pub(crate) struct Rewrite<'a> {
+    /// The directory that gets the copy. It is never a pair, whose directories each have a reserve.
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) from: &'a Segment,
     /// The first block to copy.
@@ -79,7 +83,7 @@ impl Copied {
         let disk = Arc::clone(&self.disk);
         let made = Arc::clone(&self.segment);
         let temporary = disk.path_of(&self.temporary);
-        disk.rename(&self.temporary, &made.name).map_err(Error::at("rename", temporary))?;
+        rename_with_reserve(&*disk, &self.temporary, &made.name).map_err(Error::at("rename", temporary))?;
         self.has_name = true;
         sync_names(&*disk)?;
         let file = disk.open(&made.name, Access::ReadWrite).map_err(Error::at("open", &made.path))?;
@@ -100,7 +104,7 @@ impl Drop for Copied {
     }
 }
 
-impl Rewrite<'_> {
+impl<'a> Rewrite<'a> {
     /// The temporary file name of the tail's copy.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
@@ -109,6 +113,12 @@ impl Rewrite<'_> {
     pub(crate) fn fits_reserve(&self) -> bool {
         let free = self.disk.free_space().unwrap_or(0);
         DATA_START + self.end.since(self.start) <= size_of(self.disk, RESERVE_FILE).saturating_add(free)
+    }
+
+    /// The same rewrite into the `standby`, if only that has the space for it.
+    pub(crate) fn where_it_fits(self, standby: Option<&'a Arc<dyn Disk>>) -> Rewrite<'a> {
+        let on_standby = mutant!(standby, CopyOnPrimary => None).map(|disk| Rewrite { disk, ..self });
+        on_standby.filter(|on_standby| !self.fits_reserve() && on_standby.fits_reserve()).unwrap_or(self)
     }
 
     /// Makes the tail durable where it is, with the segment's header if that is unproven too. The
@@ -138,7 +148,11 @@ impl Rewrite<'_> {
     /// new reserve from the space that is left.
     pub(crate) fn run_from_reserve(&self) -> Result<Copied> {
         let had = size_of(self.disk, RESERVE_FILE);
-        let copied = self.run(SpacePool::Reserve)?;
+        let copied = match self.run(SpacePool::Reserve) {
+            // An interrupted open has used the reserve up, and its copy has been deleted since.
+            Err(e) if e.io_kind() == Some(ErrorKind::NotFound) => self.run(SpacePool::Ordinary)?,
+            copied => copied?,
+        };
         // Best effort: the request for the first segment tries again, and reports a failure.
         let rest = had.saturating_sub(copied.segment.file_bytes());
         drop(make_reserve(self.disk, rest, ReserveSync::Now, &CallTracker::default()));
@@ -171,7 +185,8 @@ impl Rewrite<'_> {
         let file = match pool {
             SpacePool::Ordinary => create_in_place(&**self.disk, &temporary).map_err(io("create"))?,
             SpacePool::Reserve => {
-                rename_reserve(&**self.disk, &temporary).map_err(io("rename the reserve to"))?;
+                rename_with_reserve(&**self.disk, RESERVE_FILE, &temporary)
+                    .map_err(io("rename the reserve to"))?;
                 reuse_in_place(&**self.disk, &temporary).map_err(io("open"))?.file
             }
         };

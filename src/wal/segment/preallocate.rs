@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::commit_progress::Progress;
 use super::zero_fill::{Blank, RealTimer, fill};
-use super::{RESERVE_FILE, Segment, SpacePool, rename_reserve};
+use super::{RESERVE_FILE, Segment, SpacePool, rename_with_reserve};
 use crate::error::{Error, LogUuid, Result, SYNC_NAMES};
 use crate::format::segment::{Generation, file_name, has_room};
 use crate::format::{DATA_START, PAGE};
@@ -75,7 +75,7 @@ pub(crate) fn prepare(
         return Err(Unprepared { error: Error::Exhausted { dir, lsn, id }, left: Vec::new() });
     }
     let rename = |old| match old {
-        RESERVE_FILE => rename_reserve(&**disk, &name),
+        RESERVE_FILE => rename_with_reserve(&**disk, RESERVE_FILE, &name),
         _ => disk.rename(old, &name),
     };
     let made = match recycled {

@@ -142,22 +142,22 @@ fn grow(file: &dyn File, mut bytes: u64, limit: u64, unit: u64) -> std::io::Resu
     Ok(bytes)
 }
 
-/// Gives the reserve the name of the segment that it becomes. The caller sets its size afterwards.
-pub(crate) fn rename_reserve(disk: &dyn Disk, to: &str) -> std::io::Result<()> {
+/// Renames the reserve, or a file that was made from it. The reserve may become smaller.
+pub(crate) fn rename_with_reserve(disk: &dyn Disk, from: &str, to: &str) -> std::io::Result<()> {
     /// A directory that outgrows its first block needs two more on ext4.
     const FOR_DIRECTORY: u64 = 4 * PAGE as u64;
-    let full = match disk.rename(RESERVE_FILE, to) {
+    let full = match disk.rename(from, to) {
         Err(e) if e.kind() == ErrorKind::StorageFull || e.kind() == ErrorKind::QuotaExceeded => e,
         renamed => return renamed,
     };
     // The new entry needs a block of the directory, and the reserve has taken the last free one.
     let Ok(file) = disk.open(RESERVE_FILE, Access::ReadWrite) else { return Err(full) };
     let had = file.len()?;
-    if had <= DATA_START {
+    if mutant!(had <= DATA_START, DirectoryBlockUnpaid => true) {
         return Err(full);
     }
     file.set_len(had.saturating_sub(FOR_DIRECTORY).max(DATA_START))?;
-    disk.rename(RESERVE_FILE, to)
+    disk.rename(from, to)
 }
 
 /// Frees the reserve's space. Returns whether it had any.

@@ -10,6 +10,7 @@ mod recipes;
 mod relocation;
 mod small_log;
 mod standby;
+mod two_reserves;
 mod uneven_groups;
 
 use std::sync::Arc;

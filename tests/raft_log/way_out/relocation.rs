@@ -204,3 +204,15 @@ fn the_reserve_pays_for_the_directory_entry_of_its_piece() {
     disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
     assert_way_out(&log);
 }
+
+#[test]
+fn the_reserve_pays_for_the_directory_entry_of_a_copied_tail() {
+    let disk = small_disk();
+    let log = full_of_groups(&disk, 1, 0);
+    while append(&log, 0, 100) {}
+    let disk = disk.kill();
+    let full = InterceptedDisk::wrap(Arc::new(disk.clone()), FullDirectory(disk.clone()));
+    let log = GroupOptions::new().wal(options()).open_on(full).unwrap();
+    assert!(log.wal().recovery().rewritten > 0);
+    assert_way_out(&log);
+}

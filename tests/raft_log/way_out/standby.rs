@@ -17,12 +17,12 @@ use super::small_log::{
     take_free_space,
 };
 
-fn pair(primary: &dyn Disk, standby: &dyn Disk) -> Arc<Pair> {
+pub fn pair(primary: &dyn Disk, standby: &dyn Disk) -> Arc<Pair> {
     let failover = Failover { after: Duration::from_secs(60), back_after: Duration::from_secs(3600) };
     Arc::new(Pair::new(primary.subdir("a").unwrap(), standby.subdir("b").unwrap(), failover))
 }
 
-fn open_pair(primary: &dyn Disk, standby: &dyn Disk) -> GroupLog {
+pub fn open_pair(primary: &dyn Disk, standby: &dyn Disk) -> GroupLog {
     GroupOptions::new().wal(options()).open_on(pair(primary, standby)).unwrap()
 }
 
@@ -61,7 +61,7 @@ fn a_full_primary_fails_over_although_its_reserve_cannot_grow() {
 
 #[test]
 fn two_full_disks_have_a_way_out() {
-    // Each failed request for a segment tries the other directory.
+    // Each failed request for a segment tries the standby.
     for refusals in 0..2 {
         let log = with_both_full(&small_disk(), &small_disk());
         while append(&log, 0, 3000) {}

@@ -79,7 +79,7 @@ impl SegmentManager {
         }
     }
 
-    /// Counts and reports that the log has switched from `left` to its other directory.
+    /// Counts and reports that the log has switched away from `left`.
     pub(super) fn announce_failover(&self, pair: &Pair, left: Side) {
         self.counters.failovers.add(1);
         event!(

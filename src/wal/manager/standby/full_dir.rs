@@ -2,15 +2,16 @@
 //!
 //! The log frees space with the reserve of the active directory only. So it leaves a full directory
 //! for one that has the space for a segment and a whole reserve, or for a larger reserve than its
-//! own.
+//! own. A purge frees segments in both directories, and each reserve takes what is freed in its own.
 
 use std::io::ErrorKind;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::io::Side;
 use crate::util::mutant::mutant;
 use crate::wal::manager::SegmentManager;
+use crate::wal::manager::disk_full::unless_full;
 use crate::wal::segment::{RESERVE_FILE, size_of};
 
 impl SegmentManager {
@@ -21,7 +22,12 @@ impl SegmentManager {
         refill: impl Fn() -> Result<()>,
     ) -> Result<()> {
         let side = self.dirs.active();
-        match refill() {
+        let refilled = refill();
+        // Snapshot files need the primary's reserve even while the standby has space.
+        if refilled.as_ref().is_err_and(Error::is_full) || self.is_inactive_primary_full() {
+            mutant!(self.top_up_reserve(side.other()), InactiveReserveUnfilled => ());
+        }
+        match refilled {
             Err(e) if mutant!(e.is_full(), StandbyUnused => false) => {
                 self.leave_full_dir(side, refill).ok_or(e)
             }
@@ -29,7 +35,20 @@ impl SegmentManager {
         }
     }
 
-    /// Repeats an `attempt` that found `side` full in the other directory, if that has better
+    /// Whether the log is on the standby, and the primary's reserve waits for space.
+    pub(crate) fn is_inactive_primary_full(&self) -> bool {
+        self.dirs.active() == Side::Standby && self.reserve.lacks_space_at(Side::Primary)
+    }
+
+    fn top_up_reserve(&self, inactive: Side) {
+        let is_usable = self.dirs.pair().is_some_and(|pair| !pair.is_stalled(inactive));
+        // A standby that was never used needs no reserve, and may share the primary's volume.
+        if is_usable && (inactive == Side::Primary || self.reserve_in(inactive) > 0) {
+            self.errors.record(&unless_full(self.reserve.top_up(inactive, &self.monitor.background)));
+        }
+    }
+
+    /// Repeats an `attempt` that found `side` full in the inactive directory, if that has better
     /// space. Returns its result if it succeeds there.
     pub(super) fn leave_full_dir<T>(&self, side: Side, attempt: impl FnOnce() -> Result<T>) -> Option<T> {
         let pair = self.dirs.pair()?;

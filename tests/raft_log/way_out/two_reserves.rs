@@ -1,0 +1,116 @@
+//! A log that has failed over from a full primary, and has a reserve in each directory.
+
+use seawall::groups::GroupOptions;
+use seawall::io::sim::{FaultPlan, SimDisk};
+use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::raft::{conf, entry, hard};
+
+use super::small_log::{self, create_groups, options, small_disk, take_free_space};
+use super::standby::{open_pair, pair};
+
+const GROUPS: u64 = 40;
+
+/// Each group has this many entries before the failover.
+const ENTRIES: u64 = 10;
+
+fn reserve_of(primary: &SimDisk) -> usize {
+    primary.contents("a/reserve").unwrap().len()
+}
+
+fn append(log: &RaftLog, group: u64) {
+    let index = log.group(group).unwrap().recovered().last_index + 1;
+    let mut entry = entry(index, 1);
+    entry.data = vec![7; 3000].into();
+    let mut batch = log.batch();
+    batch.append(group, &[entry]).unwrap();
+    batch.set_hard_state(group, &hard(1, 0, index)).unwrap();
+    log.commit(batch).unwrap();
+}
+
+/// Group 0 has filled the primary. The standby has space.
+fn failed_over(primary: &SimDisk) -> RaftLog {
+    let log = RaftOptions::new().node_id(1).wal(options()).open_on(pair(primary, &SimDisk::new())).unwrap();
+    (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
+    for _ in 0..ENTRIES {
+        (1..=GROUPS).for_each(|group| append(&log, group));
+    }
+    while log.wal().health().on_standby.is_none() {
+        append(&log, 0);
+    }
+    take_free_space(primary);
+    log
+}
+
+fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> bool {
+    let saved = log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), vec![1; size], 0);
+    saved.map_err(|refused| assert!(refused.is_full(), "{refused}")).is_ok()
+}
+
+#[test]
+fn earlier_snapshots_leave_the_space_for_the_last_ones() {
+    let primary = small_disk();
+    let log = failed_over(&primary);
+    let is_saved = |group: &u64| checkpoint(&log, *group, 1, 20_000);
+    let saved = (1..=GROUPS).filter(is_saved).count();
+    assert!((2..GROUPS as usize).contains(&saved), "{saved}");
+    (1..=GROUPS).rev().for_each(|group| assert!(checkpoint(&log, group, ENTRIES, 100), "group {group}"));
+}
+
+#[test]
+fn last_snapshots_get_the_whole_reserve_of_the_primary() {
+    const SIZE: usize = 25_000;
+    let primary = small_disk();
+    let log = failed_over(&primary);
+    assert!(!(1..=GROUPS).all(|group| checkpoint(&log, group, ENTRIES, SIZE)));
+    assert!(reserve_of(&primary) < SIZE + 4096, "{}", reserve_of(&primary));
+}
+
+#[test]
+fn a_purge_refills_the_reserve_of_the_inactive_primary() {
+    let primary = small_disk();
+    let log = failed_over(&primary);
+    let whole = reserve_of(&primary);
+    (1..=GROUPS).for_each(|group| assert!(checkpoint(&log, group, ENTRIES, 3000)));
+    assert!(reserve_of(&primary) < whole);
+    log.purge().unwrap();
+    assert!(log.wal().health().on_standby.is_some());
+    assert!(reserve_of(&primary) >= whole, "{} of {whole}", reserve_of(&primary));
+}
+
+/// Both disks are full, and the primary has lent all of its reserve.
+fn killed_with_a_tail() -> [SimDisk; 2] {
+    let disks = [small_disk(), small_disk()];
+    let log = open_pair(&disks[0], &disks[1]);
+    create_groups(&log, 0..1, 1);
+    while small_log::append(&log, 0, 3000) {}
+    let killed = disks.each_ref().map(SimDisk::kill);
+    killed[0].put("a/reserve", []);
+    killed.iter().for_each(take_free_space);
+    killed
+}
+
+#[test]
+fn recovery_copies_the_tail_into_the_reserve_of_the_standby() {
+    let [primary, standby] = killed_with_a_tail();
+    let dirs = pair(&primary, &standby);
+    standby.plan(FaultPlan::none());
+    standby.keep_history();
+    let log = GroupOptions::new().wal(options()).open_on(dirs).unwrap();
+    assert!(log.wal().recovery().rewritten > 0);
+    let entries = log.group(0).unwrap().indexes().unwrap();
+    let calls = standby.history();
+    small_log::assert_way_out(&log);
+
+    // A kill at any change of the standby leaves a log that opens.
+    for call in calls {
+        let [primary, standby] = killed_with_a_tail();
+        let dirs = pair(&primary, &standby);
+        standby.plan(FaultPlan::power_off_at(call));
+        let first = GroupOptions::new().wal(options()).open_on(dirs);
+        let killed = [primary, standby].each_ref().map(SimDisk::kill);
+        drop(first);
+        let log = open_pair(&killed[0], &killed[1]);
+        assert_eq!(log.group(0).unwrap().indexes().unwrap(), entries, "call {call}");
+        small_log::assert_way_out(&log);
+    }
+}
