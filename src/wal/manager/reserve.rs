@@ -189,10 +189,13 @@ impl Reserve {
         self.grow(side, tracker, syncs_later, free_space)
     }
 
-    /// Grows the reserve of an inactive directory, unless a loan is about to do that.
+    /// Grows the reserve of an inactive directory, unless a loan is about to do that. A whole one is
+    /// allocated again, because nothing else shows that its disk still works.
     pub(super) fn top_up(&self, side: Side, tracker: &CallTracker) -> Result<()> {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
-        self.grow(side, tracker, || false, || Ok(false))
+        let allocated = self.allocate(side, self.target(), tracker, || false);
+        self.file(side).lacks_space.store(allocated.as_ref().is_err_and(Error::is_full), Ordering::Relaxed);
+        allocated
     }
 
     /// Grows the reserve of `side` to its target. The caller excludes loans.
@@ -204,32 +207,44 @@ impl Reserve {
         free_space: impl Fn() -> Result<bool>,
     ) -> Result<()> {
         let wanted = self.target();
-        let disk = self.dirs.at(side);
         let ReserveFile { bytes, lacks_space, .. } = self.file(side);
         while bytes.load(Ordering::Relaxed) < wanted {
-            let locked = self.lock.lock();
-            let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
-            // The last process may have grown the file without a sync.
-            let is_inherited =
-                mutant!(!self.is_allocated.load(Ordering::Relaxed), InheritedUnsynced => false);
-            self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller || is_inherited, Ordering::Relaxed);
-            let made = make_reserve(&disk, wanted, sync, tracker);
-            // A failed attempt may leave no reserve at all.
-            let allocated = made.as_ref().map_or(0, |allocated| *allocated);
-            bytes.store(allocated, Ordering::Relaxed);
-            if let Some(e) = made.as_ref().err().filter(|e| !e.is_full()) {
-                return Err(e.clone());
-            }
-            self.is_allocated.store(true, Ordering::Relaxed);
-            drop(locked);
-            if allocated < wanted && !free_space()? {
-                lacks_space.store(true, Ordering::Relaxed);
-                let full =
-                    || Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into());
-                return Err(made.err().unwrap_or_else(full));
+            match self.allocate(side, wanted, tracker, &syncs_later) {
+                Err(e) if !e.is_full() => return Err(e),
+                Err(full) if !free_space()? => {
+                    lacks_space.store(true, Ordering::Relaxed);
+                    return Err(full);
+                }
+                _ => {}
             }
         }
         lacks_space.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Allocates as much of `wanted` bytes as there is space for, and fails unless that is all.
+    fn allocate(
+        &self,
+        side: Side,
+        wanted: u64,
+        tracker: &CallTracker,
+        syncs_later: impl Fn() -> bool,
+    ) -> Result<()> {
+        let _locked = self.lock.lock();
+        let (disk, bytes) = self.at(side);
+        let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
+        // The last process may have grown the file without a sync.
+        let is_inherited = mutant!(!self.is_allocated.load(Ordering::Relaxed), InheritedUnsynced => false);
+        self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller || is_inherited, Ordering::Relaxed);
+        let made = make_reserve(&disk, wanted, sync, tracker);
+        // A failed attempt may leave no reserve at all.
+        bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);
+        if made.as_ref().err().is_none_or(Error::is_full) {
+            self.is_allocated.store(true, Ordering::Relaxed);
+        }
+        if made? < wanted {
+            return Err(Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into()));
+        }
         Ok(())
     }
 
@@ -320,7 +335,7 @@ impl Reserve {
         }
     }
 
-    /// Forgets the reserve of a standby that was detached.
+    /// Forgets the reserve of a standby that was detached, or cannot be used.
     pub(super) fn forget_standby(&self) {
         self.standby.bytes.store(0, Ordering::Relaxed);
         self.standby.lacks_space.store(false, Ordering::Relaxed);

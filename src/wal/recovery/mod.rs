@@ -517,18 +517,15 @@ impl Tail {
         // A standby that is being attached must hold no file of the log yet.
         let standby = dirs.standby().filter(|_| opened.superblock.content().other.is_some());
         let copied = match opened.copy_into_free_space(dirs, &rewrite)? {
-            Ok(copied) => copied,
-            Err(full) => {
-                let rewrite = rewrite.where_it_fits(standby.as_ref());
-                if !rewrite.fits_reserve() && self.is_relocation(start, options, layer) {
-                    rewrite.run_in_place(self.replaces.as_ref())?;
-                    self.segment.set_end(self.end);
-                    opened.report.rewritten = self.end.since(start);
-                    return Ok(());
-                }
-                // Report the full disk, rather than the reason why the reserve did not help.
-                rewrite.run_from_reserve().map_err(|_| full)?
+            Err(_) if !rewrite.fits_reserve() && self.is_relocation(start, options, layer) => {
+                rewrite.run_in_place(self.replaces.as_ref())?;
+                self.segment.set_end(self.end);
+                opened.report.rewritten = self.end.since(start);
+                return Ok(());
             }
+            // Report the full disk, rather than the reason why the reserve did not help.
+            Err(full) => rewrite.run_from_either_reserve(standby.as_ref()).map_err(|_| full)?,
+            Ok(copied) => copied,
         };
         self.segment.set_end(start);
         let segment = Arc::clone(&copied.segment);

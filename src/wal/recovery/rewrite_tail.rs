@@ -104,7 +104,7 @@ impl Drop for Copied {
     }
 }
 
-impl<'a> Rewrite<'a> {
+impl Rewrite<'_> {
     /// The temporary file name of the tail's copy.
     pub(crate) fn temporary(&self) -> String {
         format!("{}{TEMPORARY}", file_name(self.id, self.start))
@@ -113,12 +113,6 @@ impl<'a> Rewrite<'a> {
     pub(crate) fn fits_reserve(&self) -> bool {
         let free = self.disk.free_space().unwrap_or(0);
         DATA_START + self.end.since(self.start) <= size_of(self.disk, RESERVE_FILE).saturating_add(free)
-    }
-
-    /// The same rewrite into the `standby`, if only that has the space for it.
-    pub(crate) fn where_it_fits(self, standby: Option<&'a Arc<dyn Disk>>) -> Rewrite<'a> {
-        let on_standby = mutant!(standby, CopyOnPrimary => None).map(|disk| Rewrite { disk, ..self });
-        on_standby.filter(|on_standby| !self.fits_reserve() && on_standby.fits_reserve()).unwrap_or(self)
     }
 
     /// Makes the tail durable where it is, with the segment's header if that is unproven too. The
@@ -144,9 +138,19 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
+    /// Copies the tail into this directory's reserve, or into that of the `standby`.
+    pub(crate) fn run_from_either_reserve(self, standby: Option<&Arc<dyn Disk>>) -> Result<Copied> {
+        let Some(disk) = mutant!(standby, CopyOnPrimary => None) else { return self.run_from_reserve() };
+        let on_standby = Rewrite { disk, ..self };
+        // A failed attempt loses its reserve, so the likelier one comes first. Free space is only a
+        // hint, because of quotas.
+        let [first, second] = if self.fits_reserve() { [self, on_standby] } else { [on_standby, self] };
+        first.run_from_reserve().or_else(|_| second.run_from_reserve())
+    }
+
     /// Copies the tail into the reserve (the file that holds space for a full disk), and creates a
     /// new reserve from the space that is left.
-    pub(crate) fn run_from_reserve(&self) -> Result<Copied> {
+    fn run_from_reserve(&self) -> Result<Copied> {
         let had = size_of(self.disk, RESERVE_FILE);
         let copied = match self.run(SpacePool::Reserve) {
             // An interrupted open has used the reserve up, and its copy has been deleted since.

@@ -74,7 +74,7 @@ fn two_full_disks_have_a_way_out() {
 
 /// Refuses to create segments and reserves, although its volume has free space.
 #[derive(Clone)]
-struct Quota;
+pub struct Quota;
 
 impl Interceptor for Quota {
     fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {

@@ -1,12 +1,19 @@
 //! A log that has failed over from a full primary, and has a reserve in each directory.
 
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use seawall::groups::GroupOptions;
 use seawall::io::sim::{FaultPlan, SimDisk};
+use seawall::io::{Access, Disk as _, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
 
-use super::small_log::{self, create_groups, options, small_disk, take_free_space};
-use super::standby::{open_pair, pair};
+use super::small_log::{self, SPACE, create_groups, options, small_disk, take_free_space};
+use super::standby::{Quota, open_pair, pair};
 
 const GROUPS: u64 = 40;
 
@@ -77,6 +84,54 @@ fn a_purge_refills_the_reserve_of_the_inactive_primary() {
     assert!(reserve_of(&primary) >= whole, "{} of {whole}", reserve_of(&primary));
 }
 
+/// A disk that can fail. It then refuses every call, or all but reads.
+#[derive(Clone)]
+struct Failing {
+    has_failed: Arc<AtomicBool>,
+    stays_readable: bool,
+}
+
+impl Interceptor for Failing {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let is_read = matches!(op, Op::Open(Access::Read) | Op::Read | Op::Len | Op::List | Op::FreeSpace);
+        if self.has_failed.load(Ordering::Relaxed) && !(is_read && self.stays_readable) {
+            return Err(io::Error::other("the device failed"));
+        }
+        call()
+    }
+}
+
+#[test]
+fn a_failed_standby_does_not_stand_in_for_the_reserve_of_the_primary() {
+    for stays_readable in [false, true] {
+        let primary = small_disk();
+        let failing = Failing { has_failed: Arc::default(), stays_readable };
+        let standby = InterceptedDisk::wrap(SimDisk::new().subdir("b").unwrap(), failing.clone());
+        let failover = Failover { after: Duration::ZERO, back_after: Duration::ZERO };
+        let dirs = Pair::new(primary.subdir("a").unwrap(), standby, failover);
+        let log = RaftOptions::new().node_id(1).wal(options()).open_on(Arc::new(dirs)).unwrap();
+        (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
+        (0..ENTRIES).for_each(|_| (1..=GROUPS).for_each(|group| append(&log, group)));
+
+        // The standby gets its reserve during a short failover.
+        primary.set_space(Some(SPACE - primary.free_space().unwrap()));
+        while log.wal().health().on_standby.is_none() {
+            append(&log, 0);
+        }
+        primary.set_space(Some(2 * SPACE));
+        while log.wal().health().on_standby.is_some() {
+            append(&log, 0);
+        }
+        // The log uses up the segments that it has prepared on the standby.
+        (0..150).for_each(|_| append(&log, 0));
+        failing.has_failed.store(true, Ordering::Relaxed);
+        primary.set_space(Some(2 * SPACE - primary.free_space().unwrap()));
+
+        assert!(!(1..=GROUPS).all(|group| checkpoint(&log, group, ENTRIES, 25_000)));
+        assert!(reserve_of(&primary) > 64 << 10, "{}", reserve_of(&primary));
+    }
+}
+
 /// Both disks are full, and the primary has lent all of its reserve.
 fn killed_with_a_tail() -> [SimDisk; 2] {
     let disks = [small_disk(), small_disk()];
@@ -113,4 +168,12 @@ fn recovery_copies_the_tail_into_the_reserve_of_the_standby() {
         assert_eq!(log.group(0).unwrap().indexes().unwrap(), entries, "call {call}");
         small_log::assert_way_out(&log);
     }
+}
+
+#[test]
+fn recovery_tries_the_standby_if_a_quota_refuses_the_free_space_of_the_primary() {
+    let [primary, standby] = killed_with_a_tail();
+    primary.set_space(Some(2 * SPACE));
+    let log = open_pair(&*InterceptedDisk::wrap(Arc::new(primary), Quota), &standby);
+    assert!(log.wal().recovery().rewritten > 0);
 }

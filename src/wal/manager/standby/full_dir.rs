@@ -45,6 +45,9 @@ impl SegmentManager {
         // A standby that was never used needs no reserve, and may share the primary's volume.
         if is_usable && (inactive == Side::Primary || self.reserve_in(inactive) > 0) {
             self.errors.record(&unless_full(self.reserve.top_up(inactive, &self.monitor.background)));
+        } else if mutant!(inactive == Side::Standby, FailedStandbyCounts => false) {
+            // The primary's reserve must not rely on it.
+            self.reserve.forget_standby();
         }
     }
 
