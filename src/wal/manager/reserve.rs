@@ -232,7 +232,11 @@ impl Reserve {
     ) -> Result<()> {
         let _locked = self.lock.lock();
         let (disk, bytes) = self.at(side);
-        let sync = if syncs_later() { ReserveSync::ByCaller } else { ReserveSync::Now };
+        let sync = match side {
+            _ if syncs_later() => ReserveSync::ByCaller,
+            Side::Primary => ReserveSync::Now,
+            Side::Standby => mutant!(ReserveSync::Always, StandbyReserveUnsynced => ReserveSync::Now),
+        };
         // The last process may have grown the file without a sync.
         let is_inherited = mutant!(!self.is_allocated.load(Ordering::Relaxed), InheritedUnsynced => false);
         self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller || is_inherited, Ordering::Relaxed);

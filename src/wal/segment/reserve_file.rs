@@ -71,6 +71,8 @@ const LEAST: u64 = DATA_START + PAGE as u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReserveSync {
     Now,
+    /// Even if the size stays the same, to find out whether the device still takes writes.
+    Always,
     /// The syncs are skipped, because the caller is about to sync the directory.
     ByCaller,
 }
@@ -114,7 +116,7 @@ pub(crate) fn make_reserve(
         let next_page = bytes.min(want + PAGE as u64);
         want = caller.call("allocate", &path, || grow(&*file, want, next_page, 1))?;
     }
-    if sync == ReserveSync::ByCaller || want == had {
+    if sync == ReserveSync::ByCaller || (sync == ReserveSync::Now && want == had) {
         return Ok(want);
     }
     caller.call("fsync", &path, || file.sync_all())?;

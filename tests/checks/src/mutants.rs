@@ -154,6 +154,8 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("PrimaryKeepsFloor", "the primary's reserve keeps space for commits that go to the standby", at("raft_log", &["way_out::two_reserves::last_snapshots"])),
     ("InactiveReserveUnfilled", "a neighbour takes what a purge frees in the inactive directory", at("raft_log", &["way_out::two_reserves::a_purge_refills"])),
     ("FailedStandbyCounts", "snapshots empty the primary's reserve although the standby has failed", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
+    ("StandbyReserveUnsynced", "a standby that takes no writes still counts with its reserve", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
+    ("BrokenStandbyStaysActive", "a full log stays on a read-only standby", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
     ("CopyOnPrimary", "recovery cannot use the standby's reserve", at("raft_log", &["way_out::two_reserves::recovery"])),
     ("DirectoryBlockUnpaid", "the reserve leaves no space for a directory that grows", at("raft_log", &["way_out::relocation::the_reserve_pays_for_the_directory"])),
     ("FullStandbyStaysActive", "a log whose standby is over its quota leaves its reserve behind", at("raft_log", &["way_out::standby::a_standby_over"])),

@@ -84,17 +84,32 @@ fn a_purge_refills_the_reserve_of_the_inactive_primary() {
     assert!(reserve_of(&primary) >= whole, "{} of {whole}", reserve_of(&primary));
 }
 
-/// A disk that can fail. It then refuses every call, or all but reads.
+/// The calls that a failed disk refuses.
+#[derive(Clone, Copy, Debug)]
+enum Refuses {
+    All,
+    AllButReads,
+    WritesAndSyncs,
+}
+
 #[derive(Clone)]
 struct Failing {
     has_failed: Arc<AtomicBool>,
-    stays_readable: bool,
+    refuses: Refuses,
 }
 
 impl Interceptor for Failing {
     fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let is_read = matches!(op, Op::Open(Access::Read) | Op::Read | Op::Len | Op::List | Op::FreeSpace);
-        if self.has_failed.load(Ordering::Relaxed) && !(is_read && self.stays_readable) {
+        let is_refused = match self.refuses {
+            Refuses::All => true,
+            Refuses::AllButReads => {
+                !matches!(op, Op::Open(Access::Read) | Op::Read | Op::Len | Op::List | Op::FreeSpace)
+            }
+            Refuses::WritesAndSyncs => {
+                matches!(op, Op::Write | Op::SyncData | Op::SyncAll | Op::SyncDirectory)
+            }
+        };
+        if is_refused && self.has_failed.load(Ordering::Relaxed) {
             return Err(io::Error::other("the device failed"));
         }
         call()
@@ -103,9 +118,9 @@ impl Interceptor for Failing {
 
 #[test]
 fn a_failed_standby_does_not_stand_in_for_the_reserve_of_the_primary() {
-    for stays_readable in [false, true] {
+    for refuses in [Refuses::All, Refuses::AllButReads, Refuses::WritesAndSyncs] {
         let primary = small_disk();
-        let failing = Failing { has_failed: Arc::default(), stays_readable };
+        let failing = Failing { has_failed: Arc::default(), refuses };
         let standby = InterceptedDisk::wrap(SimDisk::new().subdir("b").unwrap(), failing.clone());
         let failover = Failover { after: Duration::ZERO, back_after: Duration::ZERO };
         let dirs = Pair::new(primary.subdir("a").unwrap(), standby, failover);
@@ -128,7 +143,8 @@ fn a_failed_standby_does_not_stand_in_for_the_reserve_of_the_primary() {
         primary.set_space(Some(2 * SPACE - primary.free_space().unwrap()));
 
         assert!(!(1..=GROUPS).all(|group| checkpoint(&log, group, ENTRIES, 25_000)));
-        assert!(reserve_of(&primary) > 64 << 10, "{}", reserve_of(&primary));
+        assert!(reserve_of(&primary) > 64 << 10, "{refuses:?}: {}", reserve_of(&primary));
+        assert!(log.wal().health().on_standby.is_none(), "{refuses:?}");
     }
 }
 

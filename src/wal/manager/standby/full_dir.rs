@@ -62,9 +62,12 @@ impl SegmentManager {
         // The first attempt has used up the recycled files, so the switch needs no preparation.
         pair.fail_over_from(side);
         let second = attempt();
-        // The attempt can fail despite free space, because of a quota.
-        let should_return =
-            second.is_err() && !pair.is_stalled(side) && self.reserve_in(side) >= self.reserve_in(other);
+        // The attempt can fail despite free space, because of a quota or a broken disk.
+        let is_worse = |e: &Error| {
+            mutant!(!e.is_full(), BrokenStandbyStaysActive => false)
+                || self.reserve_in(side) >= self.reserve_in(other)
+        };
+        let should_return = !pair.is_stalled(side) && second.as_ref().is_err_and(is_worse);
         if mutant!(should_return, FullStandbyStaysActive => false) {
             pair.fail_over_from(other);
         } else {
