@@ -14,6 +14,8 @@
 //! prepare a new segment. If the disk is still full, that batch is rejected before it is assigned
 //! an LSN.
 
+use std::ops::DerefMut;
+
 use super::SegmentManager;
 use super::superblock::update_in_either_dir;
 use crate::error::Result;
@@ -30,7 +32,7 @@ impl SegmentManager {
             // Rewrite the superblock while there is space, so that it shares no disk blocks with a
             // reflink copy. A release must update the superblock, and may come when the disk is
             // full again.
-            self.errors.record(&self.superblock.lock().write_again());
+            self.errors.record(&self.active_superblock().write_again());
         }
         has_freed
     }
@@ -116,7 +118,7 @@ impl SegmentManager {
     /// precede turning the reserve file into a segment: afterwards no space would be left to record
     /// that segment.
     pub(super) fn unshare_superblock(&self) -> Result<()> {
-        let mut superblock = self.superblock.lock();
+        let mut superblock = self.active_superblock();
         loop {
             match superblock.write_again() {
                 // One cut is too little if the volume is over its quota.
@@ -124,6 +126,14 @@ impl SegmentManager {
                 done => return done,
             }
         }
+    }
+
+    /// The superblock beside the reserve that is in use. The last update may have gone to a disk
+    /// that has failed since.
+    fn active_superblock(&self) -> impl DerefMut<Target = SuperblockFile> {
+        let mut superblock = self.superblock.lock();
+        superblock.switch_to(self.dirs.active());
+        superblock
     }
 }
 

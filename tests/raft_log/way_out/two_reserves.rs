@@ -193,3 +193,17 @@ fn recovery_tries_the_standby_if_a_quota_refuses_the_free_space_of_the_primary()
     let log = open_pair(&*InterceptedDisk::wrap(Arc::new(primary), Quota), &standby);
     assert!(log.wal().recovery().rewritten > 0);
 }
+
+/// The standby's superblock was the last to be written.
+#[test]
+fn the_reserve_of_the_primary_takes_a_drop_after_a_full_standby_has_failed() {
+    let disks = [small_disk(), small_disk()];
+    let failing = Failing { has_failed: Arc::default(), refuses: Refuses::WritesAndSyncs };
+    let log = open_pair(&disks[0], &*InterceptedDisk::wrap(Arc::new(disks[1].clone()), failing.clone()));
+    create_groups(&log, 0..1, 1);
+    while small_log::append(&log, 0, 3000) {}
+    disks.iter().for_each(take_free_space);
+    assert!(log.wal().health().on_standby.is_some());
+    failing.has_failed.store(true, Ordering::Relaxed);
+    small_log::drop_entries(&log, 0);
+}
