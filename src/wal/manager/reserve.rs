@@ -189,7 +189,7 @@ impl Reserve {
         self.grow(side, tracker, syncs_later, free_space)
     }
 
-    /// Grows the reserve of an inactive directory, unless a loan is about to do that. A whole one is
+    /// Grows an inactive directory's reserve, unless a loan is about to do that. A whole one is
     /// allocated again, because nothing else shows that its disk still works.
     pub(super) fn top_up(&self, side: Side, tracker: &CallTracker) -> Result<()> {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };

@@ -2,7 +2,7 @@
 //!
 //! The log frees space with the reserve of the active directory only. So it leaves a full directory
 //! for one that has the space for a segment and a whole reserve, or for a larger reserve than its
-//! own. A purge frees segments in both directories, and each reserve takes what is freed in its own.
+//! own. A purge frees segments in both directories, and each reserve takes what is freed beside it.
 
 use std::io::ErrorKind;
 

@@ -494,7 +494,7 @@ impl<L: Layer> Run<L> {
 
     /// The commit that drops the rest may be refused only if it would cost space: each group that
     /// is left needs a snapshot's file that is larger than its items. The log must have given back
-    /// all other space, so it accepts them once the neighbour has left. Files that have outgrown the
+    /// all other space, so it accepts them once the neighbour has left. Files that outgrow the
     /// primary need a larger one.
     fn check_last_refusal(&mut self, message: &str) {
         const SMALLEST_FILE: u64 = 4096;
