@@ -146,10 +146,15 @@ const FINAL_COMMITS: u64 = 5;
 const CHECKPOINTS: u64 = (FINAL_COMMITS + 1) * PAGE;
 
 /// The space for the final writes of so many Raft groups, with snapshots of one page, and a restart
-/// for each group. A single group may be restarted before each commit.
+/// for each group.
+fn least_checkpoints(groups: u64) -> u64 {
+    groups * CHECKPOINTS + interruptions(groups)
+}
+
+/// The same, but the only group of a log may be restarted before each commit.
 fn plain_checkpoints(groups: u64) -> u64 {
     let of_one = groups.min(1) * (CHECKPOINTS + interruptions(FINAL_COMMITS));
-    of_one.max(groups * CHECKPOINTS + interruptions(groups))
+    of_one.max(least_checkpoints(groups))
 }
 
 /// The space that so many restarts between final writes take. Each also ends a piece.
@@ -311,7 +316,7 @@ impl Reserve {
                 self.share(contents, Purpose::Drops)
             }
             Purpose::FinalSnapshot { .. } if is_paid => {
-                plain_checkpoints(contents.raft_groups.saturating_sub(1))
+                least_checkpoints(contents.raft_groups.saturating_sub(1))
             }
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
             Purpose::Final if is_paid => 0,

@@ -212,6 +212,12 @@ fn the_reserve_pays_for_the_first_checkpoints_of_idle_groups() {
     run(37_811);
 }
 
+/// The group that holds the snapshots counts as a second one, and must not claim the whole share.
+#[test]
+fn the_last_snapshot_of_a_single_group_may_use_the_share() {
+    run(60_695);
+}
+
 /// Hundreds of purges each free a part of a page, which a neighbour would take.
 #[test]
 fn a_neighbour_cannot_wear_the_reserve_down() {
