@@ -21,6 +21,7 @@ use super::superblock::update_in_either_dir;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
 use crate::lsn::Lsn;
+use crate::util::mutant::mutant;
 use crate::wal::segment::{ReserveSync, SuperblockFile};
 
 impl SegmentManager {
@@ -132,7 +133,7 @@ impl SegmentManager {
     /// that has failed since.
     fn active_superblock(&self) -> impl DerefMut<Target = SuperblockFile> {
         let mut superblock = self.superblock.lock();
-        superblock.switch_to(self.dirs.active());
+        mutant!(superblock.switch_to(self.dirs.active()), LastSuperblockUnshared => ());
         superblock
     }
 }

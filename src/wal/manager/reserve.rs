@@ -37,10 +37,9 @@ pub(super) struct Reserve {
     before_loan: AtomicU64,
     /// The size that the reserve should have.
     target: AtomicU64,
-    /// Whether the reserve was allocated since the log was opened, as far as there was space.
+    /// Whether any reserve was allocated since the log was opened, as far as there was space.
+    /// Until then, the size of the active one is read from its file.
     is_allocated: AtomicBool,
-    /// Whether the file was allocated without a sync, so that a power failure may undo that.
-    is_unsynced: AtomicBool,
     /// The capacity that the layer above has chosen for the next piece, or 0.
     next_piece: AtomicU64,
     /// The first LSN and the limit of the last segment that was made from the reserve.
@@ -55,6 +54,9 @@ struct ReserveFile {
     bytes: AtomicU64,
     /// Whether the last attempt to grow it found the disk full.
     lacks_space: AtomicBool,
+    /// Whether a power failure cannot undo its growth. The last process may have grown the file
+    /// without a sync, so this is false at first.
+    is_synced: AtomicBool,
     /// Held during a loan, and by the calls that must wait for its end. It is taken before
     /// `Reserve::lock`. A loan on a stalled primary does not block the standby.
     loan: Mutex<()>,
@@ -86,7 +88,6 @@ impl Reserve {
             before_loan: AtomicU64::new(0),
             target: Default::default(),
             is_allocated: AtomicBool::new(false),
-            is_unsynced: AtomicBool::new(false),
             next_piece: AtomicU64::new(0),
             segment: Default::default(),
         }
@@ -195,7 +196,7 @@ impl Reserve {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
         let allocated = self.allocate(side, self.target(), tracker, || false);
         self.file(side).lacks_space.store(allocated.as_ref().is_err_and(Error::is_full), Ordering::Relaxed);
-        allocated
+        mutant!(self.sync_at(side, tracker), InactiveGrowthUnsynced => Ok(())).and(allocated)
     }
 
     /// Grows the reserve of `side` to its target. The caller excludes loans.
@@ -233,13 +234,19 @@ impl Reserve {
         let _locked = self.lock.lock();
         let (disk, bytes) = self.at(side);
         let sync = match side {
-            _ if syncs_later() => ReserveSync::ByCaller,
+            Side::Primary if syncs_later() => ReserveSync::ByCaller,
             Side::Primary => ReserveSync::Now,
+            // A loan from the primary's reserve relies on this one, even after a power failure.
+            Side::Standby if mutant!(false, NewStandbyReserveUnsynced => syncs_later()) => {
+                ReserveSync::ByCaller
+            }
             Side::Standby => mutant!(ReserveSync::Always, StandbyReserveUnsynced => ReserveSync::Now),
         };
-        // The last process may have grown the file without a sync.
-        let is_inherited = mutant!(!self.is_allocated.load(Ordering::Relaxed), InheritedUnsynced => false);
-        self.is_unsynced.fetch_or(sync == ReserveSync::ByCaller || is_inherited, Ordering::Relaxed);
+        let is_synced = &self.file(side).is_synced;
+        mutant!(InheritedUnsynced => if !self.is_allocated.load(Ordering::Relaxed) {
+            is_synced.store(true, Ordering::Relaxed);
+        });
+        is_synced.fetch_and(sync != ReserveSync::ByCaller, Ordering::Relaxed);
         let made = make_reserve(&disk, wanted, sync, tracker);
         // A failed attempt may leave no reserve at all.
         bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);
@@ -284,13 +291,20 @@ impl Reserve {
     /// Makes the allocation of the reserve durable. On a full disk, another program could
     /// take its space after a power failure.
     pub(super) fn sync(&self, tracker: &CallTracker) -> Result<()> {
+        self.sync_at(self.dirs.active(), tracker)
+    }
+
+    fn sync_at(&self, side: Side, tracker: &CallTracker) -> Result<()> {
         let _locked = self.lock.lock();
-        if !self.is_unsynced.swap(false, Ordering::Relaxed) {
+        let (disk, bytes) = self.at(side);
+        let is_synced = &self.file(side).is_synced;
+        if bytes.load(Ordering::Relaxed) == 0 || is_synced.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let (disk, _) = self.active();
         let path = disk.path().join(RESERVE_FILE);
-        tracker.call("fsync", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)?.sync_all())
+        tracker.call("fsync", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)?.sync_all())?;
+        is_synced.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Frees all of the reserve's space. Returns whether it had any.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use seawall::groups::GroupOptions;
-use seawall::io::sim::{FaultPlan, SimDisk};
+use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall::io::{Access, Disk as _, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
@@ -82,6 +82,37 @@ fn a_purge_refills_the_reserve_of_the_inactive_primary() {
     log.purge().unwrap();
     assert!(log.wal().health().on_standby.is_some());
     assert!(reserve_of(&primary) >= whole, "{} of {whole}", reserve_of(&primary));
+}
+
+#[test]
+fn a_power_failure_keeps_the_growth_of_the_reserve_that_the_log_has_left() {
+    let primary = small_disk();
+    let log = open_pair(&primary, &SimDisk::new());
+    create_groups(&log, 0..1, 1);
+    (0..10).for_each(|_| assert!(small_log::append(&log, 0, 50_000)));
+    create_groups(&log, 1..20, 3900);
+    take_free_space(&primary);
+    create_groups(&log, 20..60, 3900);
+    (0..10).for_each(|_| assert!(small_log::append(&log, 0, 50_000)));
+    assert!(log.wal().health().on_standby.is_some());
+    assert_eq!(reserve_of(&primary), reserve_of(&primary.crash(CrashStyle::LoseAll)));
+}
+
+/// Last snapshots may empty the primary's reserve because of that one.
+#[test]
+fn a_reserve_that_new_groups_create_on_the_standby_is_durable() {
+    let [primary, standby] = [small_disk(), SimDisk::new()];
+    let log = open_pair(&primary, &standby);
+    create_groups(&log, 0..1, 1);
+    (0..10).for_each(|_| assert!(small_log::append(&log, 0, 50_000)));
+    take_free_space(&primary);
+    let fails_over = |group: u64| {
+        create_groups(&log, group..group + 1, 3900);
+        log.wal().health().on_standby.is_some()
+    };
+    assert!((1..100).any(fails_over));
+    let reserve = |disk: &SimDisk| disk.contents("b/reserve").map(|bytes| bytes.len());
+    assert_eq!(reserve(&standby.crash(CrashStyle::LoseAll)), Some(reserve(&standby).unwrap()));
 }
 
 /// The calls that a failed disk refuses.
