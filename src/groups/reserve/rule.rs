@@ -41,6 +41,11 @@
 //! A snapshot's file gets its space as a loan ([`Reserve::lends`]). No purge returns that space, so
 //! the file may use the share only if that has paid for it, or if it lets as much be dropped.
 //!
+//! **With a standby.** Each directory has a reserve, and the rule judges a commit by the one that
+//! it takes space from. If neither can grow, the log moves to the larger one. Only the primary's
+//! lends, and a loan takes it below the floor only while the standby's is at the floor. So the log
+//! can always move to a reserve for which the argument above holds, unless that disk fails.
+//!
 //! **If the floor was never reached.** An older release, or a program that fills the disk at once,
 //! can leave a reserve that is too small for the log. A write is then admitted if it does not widen
 //! the gap between the reach and the floor. What is left of the share goes to the groups that hold
@@ -105,10 +110,9 @@ impl Contents {
     /// The space for the final writes of so many Raft groups, with large snapshots and a restart
     /// before each commit. A short log pays for a part only, or no small volume could hold one.
     fn worst_checkpoints(&self, groups: u64) -> u64 {
-        /// Coarse steps make resizing rare.
-        const STEP: u64 = 128 << 10;
         let worst = groups * (CHECKPOINTS + SMALL_SNAPSHOT as u64) + interruptions(groups * FINAL_COMMITS);
-        worst.min(plain_checkpoints(groups) + self.log_len / 4 / STEP * STEP)
+        let for_snapshots = mutant!(self.log_len / 4, ShortLogPaysNoSnapshot => self.log_len >> 19 << 17);
+        worst.min(plain_checkpoints(groups) + for_snapshots)
     }
 
     /// A purge that relocates all keys should regain more than its padding costs.
@@ -316,7 +320,8 @@ impl Reserve {
                 self.share(contents, Purpose::Drops)
             }
             Purpose::FinalSnapshot { .. } if is_paid => {
-                least_checkpoints(contents.raft_groups.saturating_sub(1))
+                let others = contents.raft_groups.saturating_sub(1);
+                mutant!(least_checkpoints(others), OtherGroupKeepsShare => plain_checkpoints(others))
             }
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
             Purpose::Final if is_paid => 0,
@@ -381,8 +386,8 @@ impl Reserve {
     /// `None` to refuse it. A file system may need spare blocks to create a file, but another
     /// program may take what is lent, so the loan is half of the reserve if the rule allows that.
     ///
-    /// If the reserve of a standby, of `standby` bytes, pays for all final commits, this one need
-    /// only pay for their files.
+    /// `standby` is the size of the standby's reserve. If that pays for all final commits, the
+    /// file of a final snapshot may use up this reserve.
     pub(in crate::groups) fn lends(
         &self,
         contents: Contents,
@@ -593,6 +598,21 @@ mod tests {
         };
         assert!(is_lent(true));
         assert!(!is_lent(false));
+    }
+
+    #[test]
+    fn a_large_last_snapshot_leaves_another_group_only_its_part_of_the_share() {
+        let contents =
+            Contents { groups: 2, raft_groups: 2, live: 64 << 10, log_len: 0, ..Contents::default() };
+        let segment = 1 << 20;
+        let packing = Packing::dense(segment);
+        let level = DATA_START + contents.floor(segment) + contents.share(segment, packing).whole();
+        let reserve = Reserve { level, target: level, in_piece: 0, segment, packing };
+        let lends =
+            |bytes| reserve.lends(contents, Purpose::FinalSnapshot { bytes, replaced: bytes }, bytes, 0);
+        let lowest = lends(8 * PAGE).unwrap();
+        assert!(lowest >= contents.floor(segment) + CHECKPOINTS + RESTART);
+        assert!(lends(level - contents.floor(segment) - CHECKPOINTS).is_none());
     }
 
     proptest! {

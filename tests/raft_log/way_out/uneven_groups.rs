@@ -336,7 +336,7 @@ fn late_groups_have_a_way_out(entry_size: usize, snapshot_size: usize) {
     take_free_space(&disk);
     add_groups(&log, 2..202);
     let refused = (2..202).find(|group| append(&log, *group..group + 1, 1, entry_size, 0).is_err()).unwrap();
-    assert!(refused >= 9, "only {refused} groups got entries");
+    assert!(refused >= 7, "only {refused} groups got entries");
     while append(&log, 0..2, 1, 20_000, 0).is_ok() {}
     take_free_space(&disk);
     assert_way_out_for(&log, (0..refused).rev().collect(), 0, snapshot_size);
@@ -363,4 +363,29 @@ fn a_log_of_two_segments_keeps_its_share_when_a_neighbour_fills_the_disk() {
     assert!(disk.contents("reserve").unwrap().len() >= reserve);
     take_free_space(&disk);
     assert_way_out(&log, 0, 100);
+}
+
+/// The log has less than 512 KiB, and earlier snapshots have spent all that they may.
+#[test]
+fn a_short_log_pays_for_a_large_last_snapshot() {
+    let disk = SimDisk::new();
+    let wal = Options::new().segment_size(128 << 10).threads(false).mmap(false);
+    let log = options().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    add_groups(&log, 0..3);
+    let grow = || -> Result<()> {
+        append(&log, 0..1, 30, 1000, 0)?;
+        let mut batch = log.batch();
+        batch.set_applied(0, last(&log, 0), 1)?;
+        log.commit(batch)?;
+        append(&log, 1..3, 10, 1000, 0)
+    };
+    (0..3).for_each(|_| grow().unwrap());
+    take_free_space(&disk);
+    while grow().is_ok() {}
+    take_free_space(&disk);
+    let save = |index| log.group(0).unwrap().save_snapshot(index, conf(&[1, 2]), [1; 10]);
+    let refused = (1..90).find_map(|index| save(index).err()).unwrap();
+    assert!(refused.is_full(), "{refused}");
+    checkpoint(&log, 0, last(&log, 0), 64 << 10).unwrap();
+    assert_way_out_for(&log, vec![1, 2], 0, 100);
 }
