@@ -38,7 +38,8 @@ use crate::wal::stall_detector::CallTracker;
 /// The source range and the target segment of a tail rewrite.
 #[derive(Clone, Copy)]
 pub(crate) struct Rewrite<'a> {
-    /// The directory that gets the copy. It is never a pair, whose directories each have a reserve.
+    /// The disk that gets the copy. A copy into the reserve needs a disk with only one reserve, so
+    /// it must not be a pair that has a standby.
     pub(crate) disk: &'a Arc<dyn Disk>,
     pub(crate) from: &'a Segment,
     /// The first block to copy.
