@@ -196,7 +196,7 @@ impl Reserve {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
         let allocated = self.allocate(side, self.target(), tracker, || false);
         self.file(side).lacks_space.store(allocated.as_ref().is_err_and(Error::is_full), Ordering::Relaxed);
-        mutant!(self.sync_at(side, tracker), InactiveGrowthUnsynced => Ok(())).and(allocated)
+        allocated
     }
 
     /// Grows the reserve of `side` to its target. The caller excludes loans.
@@ -254,6 +254,8 @@ impl Reserve {
             self.is_allocated.store(true, Ordering::Relaxed);
         }
         if made? < wanted {
+            // No further segment, which would sync it, may ever be prepared in this directory.
+            mutant!(self.sync_file(side, tracker)?, FullReserveUnsynced => ());
             return Err(Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into()));
         }
         Ok(())
@@ -291,11 +293,12 @@ impl Reserve {
     /// Makes the allocation of the reserve durable. On a full disk, another program could
     /// take its space after a power failure.
     pub(super) fn sync(&self, tracker: &CallTracker) -> Result<()> {
-        self.sync_at(self.dirs.active(), tracker)
+        let _locked = self.lock.lock();
+        self.sync_file(self.dirs.active(), tracker)
     }
 
-    fn sync_at(&self, side: Side, tracker: &CallTracker) -> Result<()> {
-        let _locked = self.lock.lock();
+    /// The caller holds `lock`.
+    fn sync_file(&self, side: Side, tracker: &CallTracker) -> Result<()> {
         let (disk, bytes) = self.at(side);
         let is_synced = &self.file(side).is_synced;
         if bytes.load(Ordering::Relaxed) == 0 || is_synced.load(Ordering::Relaxed) {

@@ -156,7 +156,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("FailedStandbyCounts", "snapshots empty the primary's reserve although the standby has failed", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
     ("StandbyReserveUnsynced", "a standby that takes no writes still counts with its reserve", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
     ("BrokenStandbyStaysActive", "a full log stays on a read-only standby", at("raft_log", &["way_out::two_reserves::a_failed_standby"])),
-    ("InactiveGrowthUnsynced", "a power failure undoes the growth of the reserve that the log has left", at("raft_log", &["way_out::two_reserves::a_power_failure"])),
+    ("FullReserveUnsynced", "a power failure undoes the reserve's growth on a disk that is known to be full", at("raft_log", &["way_out::growth::a_power_failure_keeps"])),
     ("NewStandbyReserveUnsynced", "a power failure removes the standby's reserve, on which a loan has relied", at("raft_log", &["way_out::two_reserves::a_reserve_that_new_groups"])),
     ("ShortLogPaysNoSnapshot", "the share of a log below 512 KiB has no space for large snapshots", at("raft_log", &["a_short_log_pays_for_a_large_last_snapshot"])),
     ("LastSuperblockUnshared", "a failed standby's superblock keeps the primary's reserve from being used", at("raft_log", &["way_out::two_reserves::the_reserve_of_the_primary"])),

@@ -116,6 +116,18 @@ fn a_power_failure_keeps_the_reserve_that_has_grown_for_new_groups() {
     }
 }
 
+/// The log is still in its first segment, so it has never asked for another.
+#[test]
+fn a_power_failure_keeps_a_reserve_that_could_not_grow_further() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    create_groups(&log, 0..10, 3900);
+    take_free_space(&disk);
+    create_groups(&log, 10..30, 3900);
+    let reserve = |disk: &SimDisk| disk.contents("reserve").unwrap().len();
+    assert_eq!(reserve(&disk), reserve(&disk.crash(CrashStyle::LoseAll)));
+}
+
 const MANY: u64 = 1000;
 
 /// A log of many groups, whose neighbour has left it two nearly empty segments.

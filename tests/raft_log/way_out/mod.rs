@@ -95,3 +95,10 @@ fn data_that_the_reserve_could_not_grow_for_has_a_way_out() {
         run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
     }
 }
+
+/// The log refuses new data within its first segment, and then the power fails.
+#[test]
+fn a_reserve_that_has_grown_in_the_first_segment_survives_a_power_failure() {
+    let seed = 61_717u64;
+    run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
+}
