@@ -150,6 +150,14 @@ impl Reserve {
         self.file(side).lacks_space.load(Ordering::Relaxed)
     }
 
+    /// The size of the reserve file of `side`, or 0 if the disk was too full to keep its space.
+    /// Some file systems accept an allocation, and report that only in the sync.
+    pub(super) fn usable_size_at(&self, side: Side) -> u64 {
+        let (disk, bytes) = self.at(side);
+        let is_void = self.lacks_space_at(side) && bytes.load(Ordering::Relaxed) == 0;
+        if mutant!(is_void, VoidReserveCounts => false) { 0 } else { size_of(&disk, RESERVE_FILE) }
+    }
+
     pub(super) fn size_next_piece(&self, capacity: u64) {
         self.next_piece.store(capacity, Ordering::Relaxed);
     }
@@ -195,7 +203,11 @@ impl Reserve {
     pub(super) fn top_up(&self, side: Side, tracker: &CallTracker) -> Result<()> {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
         let allocated = self.allocate(side, self.target(), tracker, || false);
-        self.file(side).lacks_space.store(allocated.as_ref().is_err_and(Error::is_full), Ordering::Relaxed);
+        // Another error says nothing about the space, and the reserve must not stop waiting for it.
+        if mutant!(allocated.as_ref().err().is_none_or(Error::is_full), ErrorEndsTopUps => true) {
+            let is_full = allocated.as_ref().is_err_and(Error::is_full);
+            self.file(side).lacks_space.store(is_full, Ordering::Relaxed);
+        }
         allocated
     }
 
@@ -246,8 +258,8 @@ impl Reserve {
         mutant!(InheritedUnsynced => if !self.is_allocated.load(Ordering::Relaxed) {
             is_synced.store(true, Ordering::Relaxed);
         });
-        is_synced.fetch_and(sync != ReserveSync::ByCaller, Ordering::Relaxed);
         let made = make_reserve(&disk, wanted, sync, tracker);
+        is_synced.fetch_and(made.is_ok() && sync != ReserveSync::ByCaller, Ordering::Relaxed);
         // A failed attempt may leave no reserve at all.
         bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);
         if made.as_ref().err().is_none_or(Error::is_full) {
@@ -255,7 +267,10 @@ impl Reserve {
         }
         if made? < wanted {
             // No further segment, which would sync it, may ever be prepared in this directory.
-            mutant!(self.sync_file(side, tracker)?, FullReserveUnsynced => ());
+            // The lack of space is the error to report, because it stops new data. A failed sync is
+            // repeated with the next attempt.
+            let synced = mutant!(self.sync_file(side, tracker), FullReserveUnsynced => Ok(()));
+            mutant!(drop(synced), SyncErrorHidesFullDisk => synced?);
             return Err(Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into()));
         }
         Ok(())

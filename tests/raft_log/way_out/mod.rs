@@ -8,6 +8,7 @@ mod loans;
 mod many_groups;
 mod recipes;
 mod relocation;
+mod reserve_errors;
 mod small_log;
 mod standby;
 mod two_reserves;

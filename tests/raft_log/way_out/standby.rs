@@ -37,7 +37,7 @@ fn with_both_full(primary: &SimDisk, standby: &SimDisk) -> GroupLog {
 }
 
 /// Commits groups with large States until one is refused, and returns its id.
-fn create_until_refused(log: &GroupLog) -> u64 {
+pub fn create_until_refused(log: &GroupLog) -> u64 {
     let state = State::new().with(Field::ALL[8], Position::default(), &[7; 3900]);
     let is_refused = |group: &u64| {
         let mut batch = log.batch();

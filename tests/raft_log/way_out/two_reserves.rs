@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use seawall::groups::GroupOptions;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
-use seawall::io::{Access, Disk as _, Failover, Pair};
+use seawall::io::{Access, Disk, Failover, Pair};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, entry, hard};
@@ -15,12 +15,12 @@ use seawall_test_support::raft::{conf, entry, hard};
 use super::small_log::{self, SPACE, create_groups, options, small_disk, take_free_space};
 use super::standby::{Quota, open_pair, pair};
 
-const GROUPS: u64 = 40;
+pub const GROUPS: u64 = 40;
 
 /// Each group has this many entries before the failover.
-const ENTRIES: u64 = 10;
+pub const ENTRIES: u64 = 10;
 
-fn reserve_of(primary: &SimDisk) -> usize {
+pub fn reserve_of(primary: &SimDisk) -> usize {
     primary.contents("a/reserve").unwrap().len()
 }
 
@@ -36,6 +36,13 @@ fn append(log: &RaftLog, group: u64) {
 
 /// Group 0 has filled the primary. The standby has space.
 fn failed_over(primary: &SimDisk) -> RaftLog {
+    let log = filled(primary);
+    take_free_space(primary);
+    log
+}
+
+/// Appends to group 0 until the log fails over.
+pub fn filled(primary: &dyn Disk) -> RaftLog {
     let log = RaftOptions::new().node_id(1).wal(options()).open_on(pair(primary, &SimDisk::new())).unwrap();
     (0..=GROUPS).for_each(|group| drop(log.create_group(group, conf(&[1, 2])).unwrap()));
     for _ in 0..ENTRIES {
@@ -44,11 +51,10 @@ fn failed_over(primary: &SimDisk) -> RaftLog {
     while log.wal().health().on_standby.is_none() {
         append(&log, 0);
     }
-    take_free_space(primary);
     log
 }
 
-fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> bool {
+pub fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> bool {
     let saved = log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), vec![1; size], 0);
     saved.map_err(|refused| assert!(refused.is_full(), "{refused}")).is_ok()
 }

@@ -43,7 +43,8 @@ impl SegmentManager {
     fn top_up_reserve(&self, inactive: Side) {
         let is_usable = self.dirs.pair().is_some_and(|pair| !pair.is_stalled(inactive));
         // A standby that was never used needs no reserve, and may share the primary's volume.
-        if is_usable && (inactive == Side::Primary || self.reserve_in(inactive) > 0) {
+        let was_used = || inactive == Side::Primary || size_of(&self.dirs.at(inactive), RESERVE_FILE) > 0;
+        if is_usable && was_used() {
             self.errors.record(&unless_full(self.reserve.top_up(inactive, &self.monitor.background)));
         } else if mutant!(inactive == Side::Standby, FailedStandbyCounts => false) {
             // The primary's reserve must not rely on it.
@@ -65,7 +66,7 @@ impl SegmentManager {
         // The attempt can fail despite free space, because of a quota or a broken disk.
         let is_worse = |e: &Error| {
             mutant!(!e.is_full(), BrokenStandbyStaysActive => false)
-                || self.reserve_in(side) >= self.reserve_in(other)
+                || self.reserve.usable_size_at(side) >= self.reserve.usable_size_at(other)
         };
         let should_return = !pair.is_stalled(side) && second.as_ref().is_err_and(is_worse);
         if mutant!(should_return, FullStandbyStaysActive => false) {
@@ -85,17 +86,13 @@ impl SegmentManager {
             // Only an attempt can tell, which must not wait for a disk that has just stalled.
             Err(e) => return e.kind() != ErrorKind::TimedOut,
         };
-        let space = free.saturating_add(self.reserve_in(other));
-        let level = self.reserve_in(other.other());
+        let space = free.saturating_add(self.reserve.usable_size_at(other));
+        let level = self.reserve.usable_size_at(other.other());
         let target = self.reserve.target();
         if mutant!(level < target, SmallerReserveStays => false) {
             return space > level;
         }
         let segment = self.options.first_size.min(DATA_START + self.options.capacity);
         mutant!(space >= target + segment, FailsOverToFullDisk => true)
-    }
-
-    fn reserve_in(&self, side: Side) -> u64 {
-        size_of(&self.dirs.at(side), RESERVE_FILE)
     }
 }
