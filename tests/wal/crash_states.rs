@@ -30,7 +30,7 @@ fn form_without_wipes() -> Form {
 
 #[test]
 fn w1_to_w6_fault_at_every_call() {
-    // Seed 1 catches the mutants `OpenNames` and `ReleaseOrder`, which many seeds miss.
+    // Seed 1 catches the mutant `ReleaseOrder`, which many seeds miss.
     let tally = search(&Core::new(), &form(), [1, 20]);
     // The sweep reaches the intended situations.
     for (what, n) in [

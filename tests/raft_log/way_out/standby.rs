@@ -72,6 +72,19 @@ fn two_full_disks_have_a_way_out() {
     }
 }
 
+/// A second reserve would keep space that the log needs for its next segment.
+#[test]
+fn a_standby_on_the_same_volume_gets_no_reserve() {
+    let disk = small_disk();
+    let log = open_pair(&disk, &disk);
+    create_groups(&log, 0..1, 1);
+    (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
+    disk.set_space(Some(SPACE - disk.free_space().unwrap() + (100 << 10)));
+    while append(&log, 0, 3000) {}
+    assert_eq!(disk.contents("b/reserve").map_or(0, |reserve| reserve.len()), 0);
+    assert_way_out(&log);
+}
+
 /// Refuses to create segments and reserves, although its volume has free space.
 #[derive(Clone)]
 pub struct Quota;
