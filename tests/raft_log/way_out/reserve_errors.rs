@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use seawall::groups::{Field, GroupOptions, Position, State};
+use seawall::groups::{Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
@@ -15,6 +15,7 @@ use super::small_log::{
 use super::standby::{create_until_refused, open_pair};
 use super::two_reserves::{ENTRIES, GROUPS, checkpoint, filled, reserve_of};
 
+/// While it is on, each call `op` on a reserve file fails with `error`.
 #[derive(Clone)]
 struct ReserveFault {
     op: Op<'static>,
@@ -45,13 +46,18 @@ impl Interceptor for ReserveFault {
     }
 }
 
+fn with_some_segments(disk: Arc<dyn Disk>) -> GroupLog {
+    let log = GroupOptions::new().wal(options()).open_on(disk).unwrap();
+    create_groups(&log, 0..1, 1);
+    (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
+    log
+}
+
 #[test]
 fn a_failed_sync_does_not_excuse_data_that_the_reserve_cannot_grow_for() {
     let disk = small_disk();
     let fault = ReserveFault::new(Op::SyncAll, ErrorKind::Other);
-    let log = GroupOptions::new().wal(options()).open_on(fault.wrap(&disk)).unwrap();
-    create_groups(&log, 0..1, 1);
-    (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
+    let log = with_some_segments(fault.wrap(&disk));
     create_groups(&log, 1000..1010, 3900);
     take_free_space(&disk);
     fault.set(true);
@@ -64,9 +70,7 @@ fn a_failed_sync_does_not_excuse_data_that_the_reserve_cannot_grow_for() {
 fn growth_whose_sync_has_failed_is_synced_with_the_next_attempt() {
     let disk = small_disk();
     let fault = ReserveFault::new(Op::SyncAll, ErrorKind::Other);
-    let log = GroupOptions::new().wal(options()).open_on(fault.wrap(&disk)).unwrap();
-    create_groups(&log, 0..1, 1);
-    (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
+    let log = with_some_segments(fault.wrap(&disk));
     let space = SPACE - disk.free_space().unwrap();
     disk.set_space(Some(space));
     create_until_refused(&log);
