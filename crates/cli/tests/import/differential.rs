@@ -89,7 +89,8 @@ impl Both {
     }
 
     /// Repeats the deletes and compactions that raft-engine has forgotten: see
-    /// `only_raft_engine_brings_back_deleted_keys_and_compacted_entries`.
+    /// `only_raft_engine_brings_back_deleted_keys_and_compacted_entries`. If the entries that
+    /// replaced a suffix were all compacted, that suffix can return too.
     fn remove_what_returned(&self) {
         let mut batch = raft_engine::LogBatch::default();
         for (region, key) in &self.deleted {
@@ -98,8 +99,12 @@ impl Both {
             }
         }
         for (region, span) in &self.spans {
-            if self.theirs().first_index(*region).is_some_and(|first| first < span.start) {
-                batch.add_command(*region, raft_engine::Command::Compact { index: span.start });
+            let index = match self.theirs().last_index(*region) {
+                Some(last) if span.is_empty() => last + 1,
+                _ => span.start,
+            };
+            if self.theirs().first_index(*region).is_some_and(|first| first < index) {
+                batch.add_command(*region, raft_engine::Command::Compact { index });
             }
         }
         self.theirs().write(&mut batch, false).unwrap();
@@ -257,7 +262,8 @@ impl Both {
 
 #[test]
 fn the_example_answers_as_raft_engine_does() {
-    for seed in seeds(0..6) {
+    // With the last seed, raft-engine brings back a replaced suffix.
+    for seed in seeds((0..6).chain([1_849_931_371_000_059])) {
         let mut both = Both::new(seed);
         for _ in 0..250 {
             both.step();
