@@ -5,6 +5,7 @@ use std::path::Path;
 use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Label, LogView, Options};
+use seawall_test_support::copy::copy_log;
 use tempfile::TempDir;
 
 use crate::tool_support::{contents, edit, is_refused_for_lost_data, seawall, segments, text};
@@ -182,6 +183,18 @@ fn an_undo_is_late_even_if_the_later_writes_are_lost() {
     assert!(!later.is_empty());
     later.iter().for_each(|segment| std::fs::remove_file(segment).unwrap());
     assert!(run(2, "repair", &dir, &["--undo", "--yes"]).contains("--accept-loss"));
+}
+
+#[test]
+fn an_end_that_was_lost_before_the_repair_is_no_later_write() {
+    let dir = member_that_lost_its_vote();
+    let backup = TempDir::new().unwrap();
+    copy_log(dir.path(), backup.path());
+    corrupt(&dir, "shared 5.");
+    // Without consent to the loss, the repair restores only the entry.
+    run(1, "repair", &dir, &["--from", backup.path().to_str().unwrap(), "--yes"]);
+    assert!(dir.path().join("repair-1/lacks-end").is_file());
+    run(0, "repair", &dir, &["--undo", "--yes"]);
 }
 
 #[test]
