@@ -1,5 +1,5 @@
+use raft::eraftpb::Message;
 use seawall::raft::Refusal;
-use seawall::raft::raft::eraftpb::Message;
 
 impl Member {
     /// A refused message is like a lost one: log the refusal, and continue.

@@ -1,4 +1,4 @@
-use seawall::raft::raft::{Config, RawNode};
+use raft::{Config, RawNode};
 use seawall::raft::slog::Logger;
 use seawall::raft::{GroupStorage, ReadyLoop, Result, SafeStorage, Work};
 
