@@ -179,7 +179,10 @@ fn corrupt_source_fails_and_cleans_up() {
     let path =
         path.into_iter().find(|p| p.file_name().unwrap().to_str().unwrap().starts_with(&name)).unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
-    bytes[8192 + 4096 + 60] ^= 1;
+    // A fixed offset could be the padding of a marker block, which a slow run has.
+    let record = wal.iter().map(Result::unwrap).find(|record| record.lsn() >= damaged.first_lsn).unwrap();
+    let at = bytes.windows(record.payload().len()).position(|window| window == record.payload()).unwrap();
+    bytes[at] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let target = dir.path().join("backup");
     match wal.backup(&target) {
