@@ -73,11 +73,10 @@ raft-master() {
 long+=(oldest-openraft)
 oldest-openraft() {
     cargo test --manifest-path tests/oldest_openraft/Cargo.toml --locked --target-dir "$target/oldest-openraft"
-    local release
-    for release in da96aa3e "${releases[-1]}"; do
-        CARGO_TARGET_DIR=$target/oldest-openraft .ci/release-tests --openraft "$release" --profile release \
-            --package seawall-openraft --package seawall-openraft-09
-    done
+    local stores=(--openraft --profile release --package seawall-openraft --package seawall-openraft-09)
+    export CARGO_TARGET_DIR=$target/oldest-openraft
+    .ci/release-tests --older da96aa3e "${stores[@]}"
+    .ci/release-tests "${releases[-1]}" "${stores[@]}"
 }
 
 # Users do not have our `Cargo.lock`, and get the newest version of each dependency. This step runs the
