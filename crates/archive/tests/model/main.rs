@@ -21,8 +21,6 @@ mod store;
 mod truth;
 mod world;
 
-use std::ops::Range;
-
 use operations::{Action, Operations};
 #[cfg(mutation)]
 use seawall_archive::Mutant;
@@ -44,12 +42,14 @@ fn nothing_recent_is_lost_and_archiving_and_expiry_resume() {
 #[test]
 fn nothing_recent_is_lost_among_many_timelines() {
     let actions = [Action::Restore, Action::RestoreWithSkew, Action::ShutDown, Action::Hours];
-    search(0..10, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
+    // With the last seed, production returns after a contested timeline has taken over.
+    let known = (0..10).chain([1_849_931_371_004_703]);
+    search(known, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
 }
 
 /// Runs `history` for the `known` seeds and for new ones. At least this many `kinds` of events must
 /// occur in the tally.
-fn search(known: Range<u64>, kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome) {
+fn search(known: impl IntoIterator<Item = u64>, kinds: usize, history: impl Fn(u64, &mut Tally) -> Outcome) {
     let mut tally = Tally::new();
     for seed in seeds(known) {
         let mut own = Tally::new();

@@ -161,16 +161,16 @@ impl Operations<'_> {
         let timeline = self.machines.remove(machine).timeline;
         let timelines = status(&*self.store).map(|status| status.timelines).unwrap_or_default();
         let side = timelines.iter().find(|found| Some(found.number) == timeline && found.role == Role::Side);
-        let successor = |side: &Timeline| {
-            let later = timelines.iter().filter(|found| found.number > side.number);
-            later
-                .filter(|found| matches!(found.role, Role::Current | Role::Former))
-                .map(|found| found.number)
-                .min()
+        // The successor may be contested, so only the role of the replaced one shows a takeover.
+        let replaced = |side: &Timeline| {
+            let has_successor = timelines.iter().any(|it| it.number > side.number && it.role != Role::Side);
+            let mut earlier = timelines.iter().filter(|it| it.number < side.number);
+            let last = earlier.rfind(|it| matches!(it.role, Role::Current | Role::Former))?;
+            (has_successor && last.role == Role::Former).then_some(last.number)
         };
         if let Some(side) = side {
             let was_ahead = self.machines.iter().any(|machine| machine.wal.now() < side.end.1);
-            self.ended_sides.insert(side.number, EndedSide { successor: successor(side), was_ahead });
+            self.ended_sides.insert(side.number, EndedSide { replaced: replaced(side), was_ahead });
         }
     }
 

@@ -147,16 +147,14 @@ impl Operations<'_> {
             return Ok(());
         }
         let timelines = status(&*self.store).map_err(|e| format!("status fails: {e}"))?.timelines;
-        let mut revived =
-            timelines.iter().filter(|t| self.ended_sides.contains_key(&t.number) && t.role != Role::Side);
         // A timeline that production never saw is a side branch only because a later one has taken
         // over. If production returns and contests that, both are candidates again.
-        let has_lost_its_reason = |side: &Timeline| {
-            let successor = self.ended_sides[&side.number].successor;
-            let is_undone = |found: &Timeline| matches!(found.role, Role::Contested | Role::Side);
-            timelines.iter().any(|found| Some(found.number) == successor && is_undone(found))
-        };
-        let revived = revived.find(|side| !self.may_have_run_last(side) && !has_lost_its_reason(side));
+        self.ended_sides.retain(|_, side| {
+            !timelines.iter().any(|found| Some(found.number) == side.replaced && found.role != Role::Former)
+        });
+        let mut revived =
+            timelines.iter().filter(|t| self.ended_sides.contains_key(&t.number) && t.role != Role::Side);
+        let revived = revived.find(|side| !self.may_have_run_last(side));
         ensure!(revived.is_none(), "a side branch that had ended is back: {revived:?}");
         self.count("ended side branch");
         Ok(())

@@ -40,8 +40,8 @@ struct Written {
 
 /// The circumstances in which a side branch ended.
 struct EndedSide {
-    /// The later timeline that had taken over by then.
-    successor: Option<u32>,
+    /// The earlier timeline from which a later one had taken over by then.
+    replaced: Option<u32>,
     /// Whether its clock was ahead of that of a running log.
     was_ahead: bool,
 }
