@@ -42,8 +42,11 @@ fn nothing_recent_is_lost_and_archiving_and_expiry_resume() {
 #[test]
 fn nothing_recent_is_lost_among_many_timelines() {
     let actions = [Action::Restore, Action::RestoreWithSkew, Action::ShutDown, Action::Hours];
-    // With the last seed, production returns after a contested timeline has taken over.
-    let known = (0..10).chain([1_849_931_371_004_703]);
+    // Production returns after a contested timeline has taken over.
+    let late_return = 1_849_931_371_004_703;
+    // Production's clock is a day behind, and only a rival has renewed its claim.
+    let rival_claim = 1_849_931_371_007_106;
+    let known = (0..10).chain([late_return, rival_claim]);
     search(known, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
 }
 

@@ -169,8 +169,9 @@ impl Operations<'_> {
             (has_successor && last.role == Role::Former).then_some(last.number)
         };
         if let Some(side) = side {
-            let was_ahead = self.machines.iter().any(|machine| machine.wal.now() < side.end.1);
-            self.ended_sides.insert(side.number, EndedSide { replaced: replaced(side), was_ahead });
+            let behind = self.machines.iter().filter(|machine| machine.wal.now() < side.end.1);
+            let behind = behind.map(|machine| machine.timeline).collect();
+            self.ended_sides.insert(side.number, EndedSide { replaced: replaced(side), behind });
         }
     }
 

@@ -117,20 +117,31 @@ impl Operations<'_> {
 
     /// Whether the archive cannot tell that `side` ended before the running logs' last runs: its
     /// clock was ahead of theirs, it ran for longer than their shortest lease, and no earlier
-    /// timeline has a later claim. Their next session, within an hour, ends the doubt.
-    fn may_have_run_last(&self, side: &Timeline) -> bool {
+    /// timeline has a later claim. Their next session, within an hour, ends the doubt. If a log that
+    /// was behind is contested, only its own claim counts, because its rival may be a mere copy.
+    fn may_have_run_last(&self, side: &Timeline, timelines: &[Timeline]) -> bool {
         let prefix = format!("{:04}", side.number);
-        let up_to_side = self.stored_points().into_iter().filter(|id| id[..4] <= *prefix);
-        let last_claimed = up_to_side.max_by(|a, b| a[5..].cmp(&b[5..]));
+        let behind = &self.ended_sides[&side.number].behind;
+        let last_claim = |number: u32| {
+            let prefix = format!("{number:04}-");
+            self.stored_points()
+                .into_iter()
+                .filter_map(|id| id.strip_prefix(&prefix).map(str::to_owned))
+                .max()
+        };
+        let claimed_before = |other: &Timeline| last_claim(other.number) < last_claim(side.number);
+        let earlier = || timelines.iter().filter(|other| other.number < side.number);
+        let is_doubted =
+            |other: &&Timeline| other.role == Role::Contested && behind.contains(&Some(other.number));
+        let has_last_claim =
+            earlier().all(claimed_before) || earlier().filter(is_doubted).any(claimed_before);
         let runs =
             || self.written.iter().filter(|(id, _)| id.starts_with(&prefix)).map(|(_, written)| written);
         let ran_for =
             runs().next().zip(runs().next_back()).map_or(0, |(first, last)| last.last - first.first);
         let began = side.ranges.first().map(|range| *range.start());
         let spans = began.and_then(|began| side.end.1.duration_since(began).ok()).unwrap_or_default();
-        last_claimed.is_some_and(|id| id.starts_with(&prefix))
-            && ran_for.max(spans.as_secs()) > 600
-            && self.ended_sides[&side.number].was_ahead
+        has_last_claim && ran_for.max(spans.as_secs()) > 600 && !behind.is_empty()
     }
 
     pub(super) fn print_roles(&self) {
@@ -154,7 +165,7 @@ impl Operations<'_> {
         });
         let mut revived =
             timelines.iter().filter(|t| self.ended_sides.contains_key(&t.number) && t.role != Role::Side);
-        let revived = revived.find(|side| !self.may_have_run_last(side));
+        let revived = revived.find(|side| !self.may_have_run_last(side, &timelines));
         ensure!(revived.is_none(), "a side branch that had ended is back: {revived:?}");
         self.count("ended side branch");
         Ok(())

@@ -42,8 +42,9 @@ struct Written {
 struct EndedSide {
     /// The earlier timeline from which a later one had taken over by then.
     replaced: Option<u32>,
-    /// Whether its clock was ahead of that of a running log.
-    was_ahead: bool,
+    /// The timelines of the running logs whose clocks were behind its own; `None` for a log that
+    /// had not archived yet.
+    behind: Vec<Option<u32>>,
 }
 
 pub struct Operations<'a> {
