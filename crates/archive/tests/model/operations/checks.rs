@@ -117,8 +117,8 @@ impl Operations<'_> {
 
     /// Whether the archive cannot tell that `side` ended before the running logs' last runs: its
     /// clock was ahead of theirs, it ran for longer than their shortest lease, and no earlier
-    /// timeline has a later claim. Their next session, within an hour, ends the doubt. If a log that
-    /// was behind is contested, only its own claim counts, because its rival may be a mere copy.
+    /// timeline has a later claim. Their next session, within an hour, ends the doubt. If a log
+    /// that was behind is contested, only its own claim counts, because its rival may be a copy.
     fn may_have_run_last(&self, side: &Timeline, timelines: &[Timeline]) -> bool {
         let prefix = format!("{:04}", side.number);
         let behind = &self.ended_sides[&side.number].behind;
