@@ -6,6 +6,7 @@ use raft::eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
 use raft::eraftpb::ConfState;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{ChangeOutcome, ScanOrder, Work};
+use seawall_test_support::golden;
 use seawall_test_support::raft::conf;
 
 use super::member::Member;
@@ -22,6 +23,18 @@ fn outcomes(member: &mut Member) -> Vec<ChangeOutcome> {
     outcomes
 }
 
+/// The outcomes if the only voter removes itself, adds a learner, removes itself again, and removes
+/// the learner.
+fn expected_outcomes() -> [ChangeOutcome; 4] {
+    let with_learner = ConfState::from((vec![1], vec![2]));
+    [
+        ChangeOutcome::Ignored,
+        ChangeOutcome::Applied(with_learner),
+        ChangeOutcome::Ignored,
+        ChangeOutcome::Applied(conf(&[1])),
+    ]
+}
+
 #[test]
 fn a_replay_has_the_outcomes_of_the_first_time() {
     let disk = SimDisk::new();
@@ -34,13 +47,7 @@ fn a_replay_has_the_outcomes_of_the_first_time() {
         member.propose_change(kind, id);
         first_time.extend(outcomes(&mut member));
     }
-    let with_learner = ConfState::from((vec![1], vec![2]));
-    let expected = [
-        ChangeOutcome::Ignored,
-        ChangeOutcome::Applied(with_learner),
-        ChangeOutcome::Ignored,
-        ChangeOutcome::Applied(conf(&[1])),
-    ];
+    let expected = expected_outcomes();
     assert_eq!(first_time, expected);
 
     // All four changes come in one `Work::Apply` now.
@@ -48,4 +55,12 @@ fn a_replay_has_the_outcomes_of_the_first_time() {
     assert_eq!(outcomes(&mut restarted), expected);
     let log = restarted.storage().log();
     assert_eq!(log.scan(GROUP, .., ScanOrder::Descending, 1).unwrap(), []);
+}
+
+/// A `ReadyLoop` of release 0cbfb3aa wrote this log. Only its member history has the outcomes.
+#[test]
+fn a_released_member_history_gives_the_outcomes() {
+    let copy = golden::copy_of("v2-raft-members");
+    let log = options(false).open(copy.path()).unwrap();
+    assert_eq!(outcomes(&mut Member::on(1, &log, &conf(&[1]))), expected_outcomes());
 }
