@@ -19,7 +19,7 @@ use crate::lsn::Lsn;
 use crate::util::mutant::mutant;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::util::sync::{Mutex, MutexGuard};
-use crate::wal::segment::{RESERVE_FILE, ReserveSync, empty_reserve, make_reserve, size_of};
+use crate::wal::segment::{RESERVE_FILE, ReserveSync, empty_reserve, make_reserve, size_of, sync_reserve};
 use crate::wal::stall_detector::CallTracker;
 
 /// The smallest piece that is split off the reserve to become a segment, or left as the remaining
@@ -54,12 +54,32 @@ struct ReserveFile {
     bytes: AtomicU64,
     /// Whether the last attempt to grow it found the disk full.
     lacks_space: AtomicBool,
-    /// Whether a power failure cannot undo its growth. The last process may have grown the file
-    /// without a sync, so this is false at first.
+    /// Whether a power failure can neither remove the file nor undo its growth. The last process
+    /// may have left either without a sync, so this is false at first.
     is_synced: AtomicBool,
     /// Held during a loan, and by the calls that must wait for its end. It is taken before
     /// `Reserve::lock`. A loan on a stalled primary does not block the standby.
     loan: Mutex<()>,
+}
+
+impl ReserveFile {
+    /// Calls [`make_reserve`], and records the outcome. The caller holds `Reserve::lock`.
+    fn resize(
+        &self,
+        disk: &Arc<dyn Disk>,
+        wanted: u64,
+        sync: ReserveSync,
+        tracker: &CallTracker,
+    ) -> Result<u64> {
+        let made = make_reserve(disk, wanted, sync, tracker);
+        let has_failed = mutant!(made.is_err(), FailedResizeStaysSynced => false);
+        if has_failed || sync == ReserveSync::ByCaller {
+            self.is_synced.store(false, Ordering::Relaxed);
+        }
+        // A failed attempt may leave no reserve at all.
+        self.bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);
+        made
+    }
 }
 
 /// The state of the reserve, in bytes.
@@ -244,7 +264,6 @@ impl Reserve {
         syncs_later: impl Fn() -> bool,
     ) -> Result<()> {
         let _locked = self.lock.lock();
-        let (disk, bytes) = self.at(side);
         let sync = match side {
             Side::Primary if syncs_later() => ReserveSync::ByCaller,
             Side::Primary => ReserveSync::Now,
@@ -254,14 +273,11 @@ impl Reserve {
             }
             Side::Standby => mutant!(ReserveSync::Always, StandbyReserveUnsynced => ReserveSync::Now),
         };
-        let is_synced = &self.file(side).is_synced;
         mutant!(InheritedUnsynced => if !self.is_allocated.load(Ordering::Relaxed) {
-            is_synced.store(true, Ordering::Relaxed);
+            self.file(side).is_synced.store(true, Ordering::Relaxed);
         });
-        let made = make_reserve(&disk, wanted, sync, tracker);
-        is_synced.fetch_and(made.is_ok() && sync != ReserveSync::ByCaller, Ordering::Relaxed);
-        // A failed attempt may leave no reserve at all.
-        bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);
+        let disk = self.dirs.at(side);
+        let made = self.file(side).resize(&disk, wanted, sync, tracker);
         if made.as_ref().err().is_none_or(Error::is_full) {
             self.is_allocated.store(true, Ordering::Relaxed);
         }
@@ -297,11 +313,12 @@ impl Reserve {
         }
         let piece = mutant!(self.piece_of(had, block, ordinary), WholeReserve => had);
         let converted = convert(&disk, piece);
-        // If the remaining reserve cannot be recreated, the request for the next segment tries
-        // again, and reports the error.
-        let rest = (converted.is_ok() && piece < had)
-            .then(|| make_reserve(&disk, had - piece, ReserveSync::Now, tracker));
-        bytes.store(rest.and_then(Result::ok).unwrap_or(0), Ordering::Relaxed);
+        if converted.is_ok() && piece < had {
+            // After a failure, the request for the next segment tries again, and reports the error.
+            drop(self.file(side).resize(&disk, had - piece, ReserveSync::Now, tracker));
+        } else {
+            bytes.store(0, Ordering::Relaxed);
+        }
         converted
     }
 
@@ -320,7 +337,8 @@ impl Reserve {
             return Ok(());
         }
         let path = disk.path().join(RESERVE_FILE);
-        tracker.call("fsync", &path, || disk.open(RESERVE_FILE, Access::ReadWrite)?.sync_all())?;
+        let file = tracker.call("open", &path, || disk.open(RESERVE_FILE, Access::ReadWrite))?;
+        sync_reserve(&*disk, &*file, tracker)?;
         is_synced.store(true, Ordering::Relaxed);
         Ok(())
     }

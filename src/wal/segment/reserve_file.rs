@@ -119,9 +119,15 @@ pub(crate) fn make_reserve(
     if sync == ReserveSync::ByCaller || (sync == ReserveSync::Now && want == had) {
         return Ok(want);
     }
-    caller.call("fsync", &path, || file.sync_all())?;
-    caller.call(SYNC_NAMES, disk.path(), || disk.sync())?;
+    sync_reserve(&**disk, &*file, caller)?;
     Ok(want)
+}
+
+/// Makes the reserve's space and its name durable. The file may be new, because each segment that
+/// is made from the reserve takes the old one.
+pub(crate) fn sync_reserve(disk: &dyn Disk, file: &dyn File, caller: &CallTracker) -> Result<()> {
+    caller.call("fsync", &disk.path().join(RESERVE_FILE), || file.sync_all())?;
+    mutant!(caller.call(SYNC_NAMES, disk.path(), || disk.sync()), ReserveNameUnsynced => Ok(()))
 }
 
 /// Grows an allocated file of `bytes` in multiples of `unit`, to less than `limit`, and returns its

@@ -10,7 +10,8 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 use super::small_log::{
-    SPACE, append, assert_way_out, create_groups, options, small_disk, spend_reserve, take_free_space,
+    SPACE, append, assert_way_out, create_groups, drop_entries, options, small_disk, spend_reserve,
+    take_free_space,
 };
 use super::standby::{create_until_refused, open_pair};
 use super::two_reserves::{ENTRIES, GROUPS, checkpoint, filled, reserve_of};
@@ -46,6 +47,10 @@ impl Interceptor for ReserveFault {
     }
 }
 
+fn reserve_size(disk: &SimDisk) -> usize {
+    disk.contents("reserve").map_or(0, |bytes| bytes.len())
+}
+
 fn with_some_segments(disk: Arc<dyn Disk>) -> GroupLog {
     let log = GroupOptions::new().wal(options()).open_on(disk).unwrap();
     create_groups(&log, 0..1, 1);
@@ -74,8 +79,7 @@ fn growth_whose_sync_has_failed_is_synced_with_the_next_attempt() {
     let space = SPACE - disk.free_space().unwrap();
     disk.set_space(Some(space));
     create_until_refused(&log);
-    let reserve = |disk: &SimDisk| disk.contents("reserve").unwrap().len();
-    let before = reserve(&disk);
+    let before = reserve_size(&disk);
 
     disk.set_space(Some(space + 4096));
     // Each refusal follows an attempt to grow the reserve.
@@ -86,8 +90,26 @@ fn growth_whose_sync_has_failed_is_synced_with_the_next_attempt() {
         (1000..1005).for_each(|group| batch.create_group(group, None, state.clone()).unwrap());
         assert!(log.commit(batch).is_err_and(|refused| refused.is_full()));
     }
-    assert!(reserve(&disk) > before);
-    assert_eq!(reserve(&disk), reserve(&disk.crash(CrashStyle::LoseAll)));
+    assert!(reserve_size(&disk) > before);
+    assert_eq!(reserve_size(&disk), reserve_size(&disk.crash(CrashStyle::LoseAll)));
+}
+
+#[test]
+fn a_recreated_reserve_whose_sync_has_failed_is_synced_with_the_next_attempt() {
+    let disk = small_disk();
+    let fault = ReserveFault::new(Op::SyncAll, ErrorKind::Other);
+    let log = with_some_segments(fault.wrap(&disk));
+    take_free_space(&disk);
+    while append(&log, 0, 3000) {}
+    let whole = reserve_size(&disk);
+
+    // The reserve becomes a segment, and the rest of its space becomes a new file.
+    fault.set(true);
+    drop_entries(&log, 0);
+    fault.set(false);
+    assert!(!append(&log, 0, 3000));
+    assert!((1..whole).contains(&reserve_size(&disk)));
+    assert_eq!(reserve_size(&disk), reserve_size(&disk.crash(CrashStyle::LoseAll)));
 }
 
 #[test]
