@@ -73,8 +73,9 @@ impl ReserveFile {
     ) -> Result<u64> {
         let made = make_reserve(disk, wanted, sync, tracker);
         let has_failed = mutant!(made.is_err(), FailedResizeStaysSynced => false);
-        if has_failed || sync == ReserveSync::ByCaller {
-            self.is_synced.store(false, Ordering::Relaxed);
+        // `Now` syncs only its own changes, so it leaves the reserve as durable as it was.
+        if has_failed || sync != ReserveSync::Now {
+            self.is_synced.store(!has_failed && sync == ReserveSync::Always, Ordering::Relaxed);
         }
         // A failed attempt may leave no reserve at all.
         self.bytes.store(made.as_ref().map_or(0, |allocated| *allocated), Ordering::Relaxed);

@@ -109,6 +109,8 @@ pub(crate) fn make_reserve(
         // A reserve that cannot grow keeps its size.
         want = if (want / 2..want).contains(&had) { had } else { want / 2 / PAGE as u64 * PAGE as u64 };
     }
+    // A power failure could keep the smaller size, even if the file regains its old one below.
+    let has_shrunk = mutant!(want < had, RegainedSizeUnsynced => false);
     if want < bytes {
         want = caller.call("allocate", &path, || grow(&*file, want, bytes, PAGE as u64))?;
         // Footers end within a page. If the file system's blocks are smaller than that, another
@@ -116,7 +118,7 @@ pub(crate) fn make_reserve(
         let next_page = bytes.min(want + PAGE as u64);
         want = caller.call("allocate", &path, || grow(&*file, want, next_page, 1))?;
     }
-    if sync == ReserveSync::ByCaller || (sync == ReserveSync::Now && want == had) {
+    if sync == ReserveSync::ByCaller || (sync == ReserveSync::Now && want == had && !has_shrunk) {
         return Ok(want);
     }
     sync_reserve(&**disk, &*file, caller)?;

@@ -160,6 +160,7 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("SyncErrorHidesFullDisk", "a reserve that cannot be synced admits data that it does not cover", at("raft_log", &["way_out::reserve_errors::a_failed_sync"])),
     ("ReserveNameUnsynced", "a power failure removes a recreated reserve", at("raft_log", &["way_out::reserve_errors::a_recreated_reserve"])),
     ("FailedResizeStaysSynced", "the failed sync of a recreated reserve is never repeated", at("raft_log", &["way_out::reserve_errors::a_recreated_reserve"])),
+    ("RegainedSizeUnsynced", "a power failure halves a reserve after one failed allocation", at("raft_log", &["way_out::reserve_errors::a_reserve_that_shrinks"])),
     ("VoidReserveCounts", "the log stays on a standby that cannot keep its reserve's space", at("raft_log", &["way_out::reserve_errors::the_log_leaves"])),
     ("ErrorEndsTopUps", "after one error, the inactive primary's reserve never grows again", at("raft_log", &["way_out::reserve_errors::the_inactive_primary"])),
     ("NewStandbyReserveUnsynced", "a power failure removes the standby's reserve, on which a loan has relied", at("raft_log", &["way_out::two_reserves::a_reserve_that_new_groups"])),

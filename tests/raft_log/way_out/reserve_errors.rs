@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use seawall::groups::{Field, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk;
@@ -110,6 +110,42 @@ fn a_recreated_reserve_whose_sync_has_failed_is_synced_with_the_next_attempt() {
     assert!(!append(&log, 0, 3000));
     assert!((1..whole).contains(&reserve_size(&disk)));
     assert_eq!(reserve_size(&disk), reserve_size(&disk.crash(CrashStyle::LoseAll)));
+}
+
+/// Fails this many of the next allocations of the reserve for lack of space.
+#[derive(Clone)]
+struct FailedAllocations(Arc<AtomicU32>);
+
+impl Interceptor for FailedAllocations {
+    fn around<T>(&self, op: Op<'_>, name: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let count = || self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        if op == Op::Allocate && name == "reserve" && count().is_ok() {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        call()
+    }
+}
+
+#[test]
+fn a_reserve_that_shrinks_and_regains_its_size_is_synced() {
+    for failures in 1..5 {
+        let disk = small_disk();
+        let left = Arc::new(AtomicU32::new(0));
+        let fault = FailedAllocations(Arc::clone(&left));
+        let log = with_some_segments(InterceptedDisk::wrap(Arc::new(disk.clone()), fault));
+        take_free_space(&disk);
+        while append(&log, 0, 3000) {}
+        drop_entries(&log, 0);
+        assert!(!append(&log, 0, 3000));
+        let before = reserve_size(&disk);
+
+        left.store(failures, Ordering::Relaxed);
+        assert!(!append(&log, 0, 3000));
+        assert_eq!(reserve_size(&disk), before);
+        for seed in 0..50 {
+            assert!(reserve_size(&disk.crash(CrashStyle::Chaos(seed))) >= before, "{failures}, seed {seed}");
+        }
+    }
 }
 
 #[test]
