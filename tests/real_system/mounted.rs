@@ -6,7 +6,7 @@ use std::process::Command;
 
 use libtest_mimic::{Failed, Trial};
 use raft::Config;
-use seawall::groups::{GroupLog, GroupOptions, Position};
+use seawall::groups::{GroupLog, GroupOptions, Position, State};
 use seawall::raft::{RaftOptions, ReadyLoop, Work};
 use seawall::{Options, Wal, verify};
 use seawall_test_support::full_disk::{
@@ -44,6 +44,8 @@ pub fn trials() -> Vec<Trial> {
         trial("btrfs_filled_externally", btrfs, || filled_by_others("btrfs", Copied::Not)),
         trial("xfs_filled_externally_after_reflink", xfs, || filled_by_others("xfs", Copied::ByCp)),
         trial("btrfs_filled_externally_after_copy", btrfs, || filled_by_others("btrfs", Copied::ByCp)),
+        trial("a_neighbour_keeps_filling_ext4", ext4, || neighbour_keeps_filling("ext4")),
+        trial("a_neighbour_keeps_filling_xfs", xfs, || neighbour_keeps_filling("xfs")),
         trial("btrfs_space_usage", btrfs, size_on_btrfs),
         trial("w14_mount_over_open_log", tmpfs, mounted_over),
         trial("backup_with_unreadable_lost_and_found", ext4, backup_onto_new),
@@ -415,6 +417,56 @@ fn filled_by_others(kind: &str, copied: Copied) -> Result<(), Failed> {
     wal.append(b"there is room again")?;
     wal.close()?;
     assert!(verify(&place)?.is_ok());
+    Ok(())
+}
+
+/// Each refused append tries to restore the reserve, and each open allocates it again. Neither may
+/// release any of its space, which the neighbour would take.
+fn neighbour_keeps_filling(kind: &str) -> Result<(), Failed> {
+    let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    let place = mounted.at.join("log");
+    let options = GroupOptions::new().wal(Options::new().segment_size(1 << 20).threads(false));
+    let mut log = options.clone().open(&place)?;
+    let mut batch = log.batch();
+    batch.create_group(0, None, State::new())?;
+    log.commit(batch)?;
+    let append = |log: &GroupLog| {
+        log.group(0).unwrap().append(&[vec![7; 3000]]).is_ok_and(|(_, ticket)| ticket.wait().is_ok())
+    };
+    let drop_up_to = |log: &GroupLog, index| {
+        let mut batch = log.batch();
+        batch.purge(0, Position { index, term: 0 })?;
+        log.commit(batch)
+    };
+    let mut ballast = std::fs::File::create(mounted.at.join("ballast"))?;
+    let mut take_free_space = || {
+        use std::io::Write as _;
+        while ballast.write_all(&[7; 4096]).is_ok() {}
+        drop(ballast.sync_all());
+    };
+    let reserve = || std::fs::metadata(place.join("reserve")).map(|file| file.len());
+
+    while append(&log) {}
+    take_free_space();
+    drop_up_to(&log, 1)?;
+    let spent = reserve()?;
+    for round in 0..20 {
+        take_free_space();
+        assert!(!append(&log));
+        assert!(reserve()? >= spent, "round {round}: {} of {spent} bytes", reserve()?);
+    }
+    for round in 0..5 {
+        log.close()?;
+        drop(log);
+        take_free_space();
+        log = options.clone().open(&place)?;
+        assert!(!append(&log));
+        assert!(reserve()? >= spent, "open {round}: {} of {spent} bytes", reserve()?);
+    }
+    take_free_space();
+    drop_up_to(&log, log.group(0).ok_or("no group")?.indexes()?.end - 1)?;
+    log.purge()?;
+    assert!(append(&log));
     Ok(())
 }
 

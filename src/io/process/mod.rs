@@ -9,6 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
+#[cfg(target_os = "linux")]
+pub(super) use unix::Extent;
 #[cfg(unix)]
 pub use unix::Process;
 #[cfg(unix)]

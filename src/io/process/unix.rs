@@ -1,5 +1,5 @@
 //! Fork detection on Unix, lock descriptors that forked children do not inherit, and the calls for
-//! range locks and resource limits that have no safe wrapper.
+//! range locks, resource limits and file extents that have no safe wrapper.
 //!
 //! A child made by `fork(2)` has its parent's memory and descriptors but none of its threads. An
 //! inherited handle must do nothing there: its blocks would overwrite those of the parent, its
@@ -263,6 +263,60 @@ pub(crate) fn open_file_limit() -> usize {
     match unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } {
         0 => usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX),
         _ => SMALLEST_DEFAULT,
+    }
+}
+
+/// A contiguous range of a file that has disk space: Linux's `struct fiemap_extent`.
+#[cfg(target_os = "linux")]
+#[derive(Default)]
+#[repr(C)]
+pub(crate) struct Extent {
+    start: u64,
+    _physical: u64,
+    len: u64,
+    _reserved: [u64; 2],
+    flags: u32,
+    _padding: [u32; 3],
+}
+
+#[cfg(target_os = "linux")]
+impl Extent {
+    /// The first extent that ends after `offset`. Returns `None` if there is none, or if the file
+    /// system does not tell.
+    pub(crate) fn first_after(file: &File, offset: u64) -> Option<Extent> {
+        const FS_IOC_FIEMAP: u32 = 0xc020_660b;
+        /// Linux's `struct fiemap`, with space for one extent.
+        #[derive(Default)]
+        #[repr(C)]
+        struct Request {
+            start: u64,
+            len: u64,
+            _flags: u32,
+            found: u32,
+            capacity: u32,
+            _reserved: u32,
+            extent: Extent,
+        }
+        let mut request = Request { start: offset, len: u64::MAX, capacity: 1, ..Request::default() };
+        #[allow(clippy::cast_lossless, clippy::cast_possible_wrap)] // glibc and musl differ in the type
+        let command = FS_IOC_FIEMAP as _;
+        // SAFETY: the call reads and writes one `struct fiemap`, and writes at most `capacity`
+        // extents after it. `request` has that layout, has only integer fields, and is ours.
+        let status = unsafe { libc::ioctl(file.as_raw_fd(), command, &raw mut request) };
+        (status == 0 && request.found == 1).then_some(request.extent)
+    }
+
+    pub(crate) fn range(&self) -> std::ops::Range<u64> {
+        self.start..self.start.saturating_add(self.len)
+    }
+
+    /// Whether its space is allocated and belongs to this file alone. That is not so if it is
+    /// shared with a reflink copy, compressed, or waits for its allocation.
+    pub(crate) fn is_exclusive(&self) -> bool {
+        const LAST: u32 = 0x1;
+        const UNWRITTEN: u32 = 0x800;
+        const MERGED: u32 = 0x1000;
+        self.flags & !(LAST | UNWRITTEN | MERGED) == 0
     }
 }
 

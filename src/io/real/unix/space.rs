@@ -18,6 +18,8 @@ use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, retry_on_intr};
 
 use crate::io::Allocated;
+#[cfg(target_os = "linux")]
+use crate::io::process::Extent;
 
 /// How a file system handles overwrites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,29 +118,52 @@ fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
 
 #[cfg(not(target_vendor = "apple"))]
 fn fallocate(file: &File, flags: FallocateFlags, len: u64) -> Result<(), Errno> {
-    let has = || Ok(u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or_default());
-    perhaps_in_pieces(len, has, |at, len| retry_on_intr(|| rustix::fs::fallocate(file, flags, at, len)))
+    let call = |at, len| retry_on_intr(|| rustix::fs::fallocate(file, flags, at, len));
+    match call(0, len) {
+        Err(Errno::NOSPC | Errno::DQUOT) => {}
+        done => return done,
+    }
+    let size = u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or_default().min(len);
+    allocate_rest(owned_prefix(file, size), size, len, call)
+}
+
+/// How many of the file's first `limit` bytes are known to have space that no other file shares.
+#[cfg(target_os = "linux")]
+fn owned_prefix(file: &File, limit: u64) -> u64 {
+    let mut end = 0;
+    while end < limit {
+        match Extent::first_after(file, end) {
+            Some(extent) if extent.is_exclusive() && extent.range().contains(&end) => {
+                end = extent.range().end
+            }
+            _ => break,
+        }
+    }
+    end.min(limit)
+}
+
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+fn owned_prefix(_: &File, _: u64) -> u64 {
+    0
 }
 
 #[cfg(not(target_vendor = "apple"))]
 const PIECE: u64 = 64 << 10;
 
-/// Allocates `len` bytes, retrying in small chunks if the disk or quota is full. XFS demands free
-/// space for the whole range of a call, even for extents that the file already has. `has` returns
-/// the file's current length.
+/// Allocates the bytes from `owned` to `len` of a file of `size` bytes, on a full disk or quota.
+///
+/// XFS and ZFS demand free space for the whole range of a call, even for extents that the file
+/// already has. So the `owned` bytes get no call, and the other existing ones get small calls.
 #[cfg(not(target_vendor = "apple"))]
-fn perhaps_in_pieces(
+fn allocate_rest(
+    owned: u64,
+    size: u64,
     len: u64,
-    has: impl FnOnce() -> Result<u64, Errno>,
     call: impl Fn(u64, u64) -> Result<(), Errno>,
 ) -> Result<(), Errno> {
-    match call(0, len) {
-        Err(Errno::NOSPC | Errno::DQUOT) => {}
-        done => return done,
-    }
-    let has = has()?.min(len);
-    (0..has.div_ceil(PIECE)).map(|n| n * PIECE).try_for_each(|at| call(at, PIECE.min(has - at)))?;
-    if has < len { call(has, len - has) } else { Ok(()) }
+    let mut starts = (0..(size - owned).div_ceil(PIECE)).map(|n| owned + n * PIECE);
+    starts.try_for_each(|at| call(at, PIECE.min(size - at)))?;
+    if size < len { call(size, len - size) } else { Ok(()) }
 }
 
 /// macOS reserves space only past the end of a file, and does not report holes before it. Space is
@@ -195,8 +220,11 @@ mod tests {
     fn existing_extents_can_be_reallocated_on_a_full_disk_or_quota() {
         for full in [Errno::NOSPC, Errno::DQUOT] {
             let xfs = |_, len| if len > PIECE { Err(full) } else { Ok(()) };
-            assert_eq!(perhaps_in_pieces(1 << 20, || Ok(1 << 20), xfs), Ok(()));
-            assert_eq!(perhaps_in_pieces(1 << 20, || Ok(0), xfs), Err(full));
+            assert_eq!(allocate_rest(0, 1 << 20, 1 << 20, xfs), Ok(()));
+            assert_eq!(allocate_rest(0, 0, 1 << 20, xfs), Err(full));
+            let without_a_free_byte = |_, _| Err(full);
+            assert_eq!(allocate_rest(1 << 20, 1 << 20, 1 << 20, without_a_free_byte), Ok(()));
+            assert_eq!(allocate_rest(1 << 19, 1 << 20, 1 << 20, without_a_free_byte), Err(full));
         }
     }
 }
