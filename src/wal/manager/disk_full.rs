@@ -41,12 +41,14 @@ impl SegmentManager {
     /// Calls `write` after it has deleted the released files or, failing that, cut the reserve to
     /// `kept` bytes. Returns `None` if neither frees any space.
     pub(crate) fn lend<T>(&self, kept: u64, write: impl FnOnce() -> T) -> Result<Option<T>> {
+        let tracker = &self.monitor.background;
+        // The disk is full, so no next segment may come to sync the reserve's growth.
+        mutant!(self.errors.record(&self.reserve.sync(tracker)), RefusedLoanUnsynced => ());
         let loan = self.reserve.begin_loan();
         if !self.recycler.delete_all() && !loan.free_above(kept)? {
             return Ok(None);
         }
         let written = write();
-        let tracker = &self.monitor.background;
         let ended = loan.end(tracker, || self.recycler.delete_one_pooled(tracker));
         self.errors.record(&unless_full(ended));
         Ok(Some(written))

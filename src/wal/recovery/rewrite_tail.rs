@@ -160,7 +160,9 @@ impl Rewrite<'_> {
         };
         // Best effort: the request for the first segment tries again, and reports a failure.
         let rest = had.saturating_sub(copied.segment.file_bytes());
-        drop(make_reserve(self.disk, rest, ReserveSync::Now, &CallTracker::default()));
+        // A power failure could otherwise keep the new, empty reserve, and lose the renamed one.
+        let renamed = mutant!(sync_names(&**self.disk), TailCopyUnnamed => Ok(()));
+        drop(renamed.and_then(|()| make_reserve(self.disk, rest, ReserveSync::Now, &CallTracker::default())));
         Ok(copied)
     }
 

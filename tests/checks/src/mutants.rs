@@ -161,6 +161,8 @@ pub const IN_THE_CODE: &[(&str, &str, Suite)] = &[
     ("ReserveNameUnsynced", "a power failure removes a recreated reserve", at("raft_log", &["way_out::reserve_errors::a_recreated_reserve"])),
     ("FailedResizeStaysSynced", "the failed sync of a recreated reserve is never repeated", at("raft_log", &["way_out::reserve_errors::a_recreated_reserve"])),
     ("RegainedSizeUnsynced", "a power failure halves a reserve after one failed allocation", at("raft_log", &["way_out::reserve_errors::a_reserve_that_shrinks"])),
+    ("TailCopyUnnamed", "a power failure during recovery frees the whole reserve", at("raft_log", &["way_out::relocation::a_power_failure_while"])),
+    ("RefusedLoanUnsynced", "a power failure undoes the reserve's growth after a refused snapshot", at("raft_log", &["way_out::growth::a_power_failure_keeps_the_reserve_after"])),
     ("VoidReserveCounts", "the log stays on a standby that cannot keep its reserve's space", at("raft_log", &["way_out::reserve_errors::the_log_leaves"])),
     ("ErrorEndsTopUps", "after one error, the inactive primary's reserve never grows again", at("raft_log", &["way_out::reserve_errors::the_inactive_primary"])),
     ("NewStandbyReserveUnsynced", "a power failure removes the standby's reserve, on which a loan has relied", at("raft_log", &["way_out::two_reserves::a_reserve_that_new_groups"])),

@@ -1,12 +1,13 @@
 //! The reserve grows with the groups' States, and they grow only as far as it can.
 
 use std::ops::Range;
-#[cfg(feature = "lz4")]
 use std::sync::Arc;
 
 use seawall::Options;
 use seawall::groups::{Field, GroupLog, Position, State, WriteBatch};
 use seawall::io::sim::{CrashStyle, Rng, SimDisk};
+use seawall::raft::RaftOptions;
+use seawall_test_support::raft::{conf, entry, hard};
 
 use super::small_log::{
     SPACE, append, assert_way_out, create_groups, open, options, set_field, small_disk, take_free_space,
@@ -114,6 +115,27 @@ fn a_power_failure_keeps_the_reserve_that_has_grown_for_new_groups() {
         let reserve = |disk: &SimDisk| disk.contents("reserve").unwrap().len();
         assert_eq!(reserve(&disk), reserve(&disk.crash(CrashStyle::LoseAll)));
     }
+}
+
+#[test]
+fn a_power_failure_keeps_the_reserve_after_a_refused_snapshot() {
+    let disk = SimDisk::new();
+    let log = RaftOptions::new().node_id(1).wal(options()).open_on(Arc::new(disk.clone())).unwrap();
+    let members = conf(&[1, 2, 3, 4, 5, 6, 7, 8, 9]);
+    let storage = log.create_group(0, members.clone()).unwrap();
+    let mut batch = log.batch();
+    batch.append(0, &[entry(1, 1)]).unwrap();
+    batch.set_hard_state(0, &hard(1, 0, 1)).unwrap();
+    log.commit(batch).unwrap();
+    let reserve = |disk: &SimDisk| disk.contents("reserve").unwrap().len();
+    let is_durable = || reserve(&disk) == reserve(&disk.crash(CrashStyle::LoseAll));
+    let grows_without_sync = |group: &u64| log.create_group(*group, members.clone()).is_ok() && !is_durable();
+    (1..1000).find(grows_without_sync).unwrap();
+
+    disk.set_space(Some(SPACE));
+    take_free_space(&disk);
+    assert!(storage.checkpoint(1, &members, vec![1; 2 << 20], 0).unwrap_err().is_full());
+    assert!(is_durable());
 }
 
 /// The log is still in its first segment, so it has never asked for another.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use seawall::groups::{GroupLog, GroupOptions};
 use seawall::io::Disk as _;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 
 use super::small_log::{
-    append, assert_way_out, drop_entries, encrypted, full_of_groups, open, options, small_disk,
-    spend_reserve, take_free_space,
+    SPACE, append, assert_way_out, create_groups, drop_entries, encrypted, full_of_groups, open, options,
+    small_disk, spend_reserve, take_free_space,
 };
 
 #[test]
@@ -203,6 +203,32 @@ fn the_reserve_pays_for_the_directory_entry_of_its_piece() {
     disk.set_space(Some(u64::MAX / 2));
     disk.set_space(Some(u64::MAX / 2 - disk.free_space().unwrap()));
     assert_way_out(&log);
+}
+
+#[test]
+fn a_power_failure_while_a_tail_is_copied_into_the_reserve_leaves_a_log_that_opens() {
+    let disk = small_disk();
+    let log = open(&disk, options());
+    create_groups(&log, 0..1, 1);
+    (0..300).for_each(|_| assert!(append(&log, 0, 3000)));
+    take_free_space(&disk);
+    while append(&log, 0, 3000) {}
+    let entries = log.group(0).unwrap().indexes().unwrap();
+    let disk = disk.kill();
+    disk.set_space(Some(SPACE));
+    take_free_space(&disk);
+    disk.plan(FaultPlan::none());
+    disk.keep_history();
+    assert!(open(&disk, options()).wal().recovery().rewritten > 0);
+    for call in disk.history() {
+        for seed in 0..8 {
+            let crashed = disk.before(call).unwrap().crash(CrashStyle::Chaos(seed));
+            crashed.set_space(Some(SPACE));
+            take_free_space(&crashed);
+            let log = open(&crashed, options());
+            assert_eq!(log.group(0).unwrap().indexes().unwrap(), entries, "call {call}, seed {seed}");
+        }
+    }
 }
 
 #[test]
