@@ -46,6 +46,7 @@ pub fn trials() -> Vec<Trial> {
         trial("btrfs_filled_externally_after_copy", btrfs, || filled_by_others("btrfs", Copied::ByCp)),
         trial("a_neighbour_keeps_filling_ext4", ext4, || neighbour_keeps_filling("ext4")),
         trial("a_neighbour_keeps_filling_xfs", xfs, || neighbour_keeps_filling("xfs")),
+        trial("truncation_frees_space_on_btrfs", btrfs, truncation_on_btrfs),
         trial("btrfs_space_usage", btrfs, size_on_btrfs),
         trial("w14_mount_over_open_log", tmpfs, mounted_over),
         trial("backup_with_unreadable_lost_and_found", ext4, backup_onto_new),
@@ -467,6 +468,20 @@ fn neighbour_keeps_filling(kind: &str) -> Result<(), Failed> {
     drop_up_to(&log, log.group(0).ok_or("no group")?.indexes()?.end - 1)?;
     log.purge()?;
     assert!(append(&log));
+    Ok(())
+}
+
+/// The reserve is spent by truncating it.
+fn truncation_on_btrfs() -> Result<(), Failed> {
+    let mounted = Mounted::new("btrfs").ok_or("mounting failed, although it worked earlier")?;
+    mounted.remove("taken")?;
+    let file = seawall::io::open_directory(&mounted.at)?.create("reserve")?;
+    file.write_in_place()?;
+    file.allocate(2 << 20)?;
+    let before = mounted.free().ok_or("free space")?;
+    file.set_len(20 << 10)?;
+    let freed = mounted.free().ok_or("free space")?.saturating_sub(before);
+    assert!(freed >= (2 << 20) - (128 << 10), "{freed} bytes");
     Ok(())
 }
 

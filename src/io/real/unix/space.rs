@@ -119,6 +119,10 @@ fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
 #[cfg(not(target_vendor = "apple"))]
 fn fallocate(file: &File, flags: FallocateFlags, len: u64) -> Result<(), Errno> {
     let call = |at, len| retry_on_intr(|| rustix::fs::fallocate(file, flags, at, len));
+    // btrfs frees an extent only as a whole, and the log spends its reserve by truncating it.
+    if Kind::of(file).is_ok_and(|kind| kind == Kind::Btrfs) {
+        return in_pieces(0..len, (len / BTRFS_EXTENTS).next_multiple_of(PIECE).max(PIECE), call);
+    }
     match call(0, len) {
         Err(Errno::NOSPC | Errno::DQUOT) => {}
         done => return done,
@@ -150,6 +154,21 @@ fn owned_prefix(_: &File, _: u64) -> u64 {
 #[cfg(not(target_vendor = "apple"))]
 const PIECE: u64 = 64 << 10;
 
+/// The number of extents into which a large file is divided on btrfs.
+#[cfg(not(target_vendor = "apple"))]
+const BTRFS_EXTENTS: u64 = 256;
+
+/// Passes the offset and the length of each piece of `range` to `call`.
+#[cfg(not(target_vendor = "apple"))]
+fn in_pieces(
+    range: std::ops::Range<u64>,
+    piece: u64,
+    call: impl Fn(u64, u64) -> Result<(), Errno>,
+) -> Result<(), Errno> {
+    let mut starts = (0..(range.end - range.start).div_ceil(piece)).map(|n| range.start + n * piece);
+    starts.try_for_each(|at| call(at, piece.min(range.end - at)))
+}
+
 /// Allocates the bytes from `owned` to `len` of a file of `size` bytes, on a full disk or quota.
 ///
 /// XFS and ZFS demand free space for the whole range of a call, even for extents that the file
@@ -161,8 +180,7 @@ fn allocate_rest(
     len: u64,
     call: impl Fn(u64, u64) -> Result<(), Errno>,
 ) -> Result<(), Errno> {
-    let mut starts = (0..(size - owned).div_ceil(PIECE)).map(|n| owned + n * PIECE);
-    starts.try_for_each(|at| call(at, PIECE.min(size - at)))?;
+    in_pieces(owned..size, PIECE, &call)?;
     if size < len { call(size, len - size) } else { Ok(()) }
 }
 
