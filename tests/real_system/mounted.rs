@@ -46,6 +46,7 @@ pub fn trials() -> Vec<Trial> {
         trial("btrfs_filled_externally_after_copy", btrfs, || filled_by_others("btrfs", Copied::ByCp)),
         trial("a_neighbour_keeps_filling_ext4", ext4, || neighbour_keeps_filling("ext4")),
         trial("a_neighbour_keeps_filling_xfs", xfs, || neighbour_keeps_filling("xfs")),
+        trial("shared_extents_are_not_reserved_on_xfs", xfs, shared_extents_on_xfs),
         trial("truncation_frees_space_on_btrfs", btrfs, truncation_on_btrfs),
         trial("btrfs_space_usage", btrfs, size_on_btrfs),
         trial("w14_mount_over_open_log", tmpfs, mounted_over),
@@ -468,6 +469,23 @@ fn neighbour_keeps_filling(kind: &str) -> Result<(), Failed> {
     drop_up_to(&log, log.group(0).ok_or("no group")?.indexes()?.end - 1)?;
     log.purge()?;
     assert!(append(&log));
+    Ok(())
+}
+
+/// A write to an extent that a reflink copy shares needs new space.
+fn shared_extents_on_xfs() -> Result<(), Failed> {
+    const SIZE: u64 = 1 << 20;
+    let mounted = Mounted::new("xfs").ok_or("mounting failed, although it worked earlier")?;
+    let path = |name: &str| mounted.at.join(name).to_str().unwrap().to_owned();
+    let disk = seawall::io::open_directory(&mounted.at)?;
+    let owned = disk.create("owned")?;
+    owned.allocate(SIZE)?;
+    let shared = disk.create("shared")?;
+    std::fs::write(path("shared"), vec![7; 1 << 20])?;
+    assert!(run("cp", &["--reflink=always", &path("shared"), &path("copy")]));
+    fill_up(&mounted.at.join("ballast"))?;
+    owned.allocate(SIZE)?;
+    assert_eq!(shared.allocate(SIZE).unwrap_err().kind(), std::io::ErrorKind::StorageFull);
     Ok(())
 }
 
