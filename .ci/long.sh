@@ -9,13 +9,11 @@ require_releases() {
     done
 }
 
-# Each mutant of the library must fail its tests at their full size. The searches run only their known
+# Each mutant must be detected by its tests at their full size. The searches run only their known
 # seeds. The property tests draw their cases from `PROPTEST_RNG_SEED` as in every step.
 long+=(mutations)
 mutations() {
-    use_shared_build
-    cargo build --package seawall-checks --bins --tests
-    SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} "$programs/mutations"
+    SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} cargo run --package seawall-checks --no-default-features --bin mutations
 }
 
 # The newest release's searches at their full size, including those that the step `release-tests` leaves out.

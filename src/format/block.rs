@@ -23,7 +23,7 @@
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Identity, Invalid, align_up, checksum, is_zero};
+use super::{Identity, Invalid, align_up, crc32, is_zero};
 use crate::lsn::Lsn;
 
 /// The size of a block header in bytes.
@@ -79,7 +79,7 @@ impl BlockHeader {
         LE::write_u32(&mut b[28..32], self.records);
         LE::write_u32(&mut b[32..36], self.previous);
         LE::write_u32(&mut b[36..40], self.time);
-        let crc = checksum("block", &b[4..]) ^ identity.mask(self.lsn);
+        let crc = crc32(&b[4..]) ^ identity.mask(self.lsn);
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -95,7 +95,7 @@ impl BlockHeader {
         if LE::read_u16(&b[4..6]) != MAGIC || LE::read_u64(&b[8..16]) != lsn.get() {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }
-        if LE::read_u32(&b[..4]) != checksum("block", &b[4..]) ^ identity.mask(lsn) {
+        if LE::read_u32(&b[..4]) != crc32(&b[4..]) ^ identity.mask(lsn) {
             return Err(Invalid::Checksum);
         }
         let header = BlockHeader {

@@ -29,7 +29,7 @@
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Identity, Invalid, align_up, checksum, is_zero};
+use super::{Identity, Invalid, align_up, crc32, is_zero};
 use crate::lsn::{Lsn, SegmentId};
 
 /// The size of a footer without the summary, in bytes.
@@ -79,7 +79,7 @@ impl Footer {
         LE::write_u64(&mut b[56..64], self.blocks);
         LE::write_u32(&mut b[64..68], self.times.0);
         LE::write_u32(&mut b[68..72], self.times.1);
-        let crc = checksum("footer", &b[4..]) ^ identity.mask(self.end);
+        let crc = crc32(&b[4..]) ^ identity.mask(self.end);
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -99,7 +99,7 @@ impl Footer {
         if LE::read_u32(&b[4..8]) != MAGIC {
             return Err(if is_zero(b) { Invalid::Unwritten } else { Invalid::Checksum });
         }
-        if LE::read_u32(&b[..4]) != checksum("footer", &b[4..]) ^ identity.mask(end) {
+        if LE::read_u32(&b[..4]) != crc32(&b[4..]) ^ identity.mask(end) {
             return Err(Invalid::Checksum);
         }
         let footer = Footer {

@@ -158,16 +158,6 @@ fn first_crc32(bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes)
 }
 
-/// The checksum of a header's fields. `codec` names the header, for mutants (bugs injected by
-/// mutation tests) that omit a field from the checksum.
-#[inline]
-#[cfg_attr(not(mutation), allow(unused_variables))]
-fn checksum(codec: &str, covered: &[u8]) -> u32 {
-    #[cfg(mutation)]
-    let covered = &crate::util::mutant::covered(codec, covered);
-    crc32(covered)
-}
-
 /// `n` rounded up to a multiple of `align`, a power of two.
 #[inline]
 #[must_use]
@@ -178,12 +168,12 @@ pub const fn align_up(n: u64, align: u64) -> u64 {
 /// Checks the prefix that a generation page and a superblock slot share: the checksum of the first
 /// `len` bytes, the magic number and the version. Returns the log's UUID and the version. This
 /// checksum is not masked, because the log's identity is not known yet.
-fn check_page(page: &[u8; PAGE], codec: &str, magic: u32, len: usize) -> Result<(LogUuid, u32), Invalid> {
+fn check_page(page: &[u8; PAGE], magic: u32, len: usize) -> Result<(LogUuid, u32), Invalid> {
     if is_zero(page) {
         return Err(Invalid::Unwritten);
     }
     let (_, covered) = page.split_at(len).0.split_at(4);
-    if LE::read_u32(&page[..4]) != checksum(codec, covered) || LE::read_u32(&page[4..8]) != magic {
+    if LE::read_u32(&page[..4]) != crc32(covered) || LE::read_u32(&page[4..8]) != magic {
         return Err(Invalid::Checksum);
     }
     let version = LE::read_u32(&page[8..12]);

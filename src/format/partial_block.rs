@@ -17,7 +17,7 @@
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
 use super::block::BLOCK_HEADER;
-use super::{Identity, checksum};
+use super::{Identity, crc32};
 use crate::lsn::Lsn;
 
 /// The size of a trailer in bytes.
@@ -43,7 +43,7 @@ impl Trailer {
         LE::write_u64(&mut b[8..16], block.get());
         LE::write_u32(&mut b[16..20], self.body_len);
         LE::write_u32(&mut b[20..24], self.records);
-        let crc = checksum("tally", &b[4..]) ^ identity.mask(self.lsn(block));
+        let crc = crc32(&b[4..]) ^ identity.mask(self.lsn(block));
         LE::write_u32(&mut b[..4], crc);
         b
     }
@@ -56,7 +56,7 @@ impl Trailer {
         let is_one = LE::read_u32(&b[4..8]) == MAGIC
             && LE::read_u64(&b[8..16]) == block.get()
             && BLOCK_HEADER + trailer.body_len as usize == at
-            && LE::read_u32(&b[..4]) == checksum("tally", &b[4..]) ^ identity.mask(trailer.lsn(block));
+            && LE::read_u32(&b[..4]) == crc32(&b[4..]) ^ identity.mask(trailer.lsn(block));
         is_one.then_some(trailer)
     }
 

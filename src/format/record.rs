@@ -31,7 +31,7 @@ use std::num::NonZeroU16;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Identity, Invalid, align_up, checksum, crc32, is_zero};
+use super::{Identity, Invalid, align_up, crc32, is_zero};
 use crate::lsn::{Label, Lsn};
 
 /// The header size in bytes of a record without a label.
@@ -88,7 +88,7 @@ impl RecordHeader {
             0 if is_zero(plain) => return Err(Invalid::Unwritten),
             _ => return Err(Invalid::Checksum),
         };
-        if LE::read_u32(&plain[..4]) != checksum("record", covered) ^ identity.mask(lsn) {
+        if LE::read_u32(&plain[..4]) != crc32(covered) ^ identity.mask(lsn) {
             return Err(Invalid::Checksum);
         }
         if label.is_none() && plain[13] != 0 {
@@ -241,7 +241,7 @@ fn encode(
     // The header's checksum comes last. Its wide loads would stall on the narrow stores of the
     // header's fields, if those had just been issued.
     let (crc, covered) = out.split_at_mut(start).1.split_at_mut(4);
-    LE::write_u32(crc, checksum("record", covered.split_at(header - 4).0));
+    LE::write_u32(crc, crc32(covered.split_at(header - 4).0));
 }
 
 /// Changes the checksum mask of each record in `body`, which begins at `lsn`, by XORing

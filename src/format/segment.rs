@@ -28,7 +28,7 @@
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{DATA_START, Identity, Invalid, PAGE, WITH_SHRINKING, check_page, checksum, is_zero};
+use super::{DATA_START, Identity, Invalid, PAGE, WITH_SHRINKING, check_page, crc32, is_zero};
 use crate::error::LogUuid;
 use crate::lsn::{Lsn, SegmentId};
 
@@ -104,12 +104,12 @@ impl Generation {
         LE::write_u64(&mut page[56..64], self.capacity);
         page[64] = u8::from(self.recycled);
         LE::write_u64(&mut page[72..80], self.before.map_or(0, SegmentId::get));
-        let crc = checksum("generation", &page[4..GENERATION_LEN]);
+        let crc = crc32(&page[4..GENERATION_LEN]);
         LE::write_u32(&mut page[..4], crc);
         if let Some(Shrunk { end, digest }) = self.shrunk {
             LE::write_u32(&mut page[84..88], digest);
             LE::write_u64(&mut page[88..96], end.get());
-            let crc = checksum("shrunk", &page[84..96]);
+            let crc = crc32(&page[84..96]);
             LE::write_u32(&mut page[80..84], crc);
         }
         page
@@ -120,9 +120,9 @@ impl Generation {
     /// # Errors
     /// The page is not a valid generation page.
     pub fn decode(page: &[u8; PAGE]) -> Result<Self, Invalid> {
-        let (uuid, version) = check_page(page, "generation", GENERATION_MAGIC, GENERATION_LEN)?;
+        let (uuid, version) = check_page(page, GENERATION_MAGIC, GENERATION_LEN)?;
         let is_shrunk = version >= WITH_SHRINKING && !is_zero(&page[80..96]);
-        if is_shrunk && LE::read_u32(&page[80..84]) != checksum("shrunk", &page[84..96]) {
+        if is_shrunk && LE::read_u32(&page[80..84]) != crc32(&page[84..96]) {
             return Err(Invalid::Checksum);
         }
         let shrunk =
@@ -223,7 +223,7 @@ impl SegmentHeader {
         }
         LE::write_u64(&mut page[56..64], self.durable.get());
         let mask = Identity::new(uuid, self.salt).mask(self.first_lsn);
-        let crc = checksum("header", &page[4..HEADER_LEN]) ^ mask;
+        let crc = crc32(&page[4..HEADER_LEN]) ^ mask;
         LE::write_u32(&mut page[..4], crc);
         page
     }
@@ -251,7 +251,7 @@ impl SegmentHeader {
             durable: Lsn::new(LE::read_u64(&page[56..64])),
         };
         let mask = Identity::new(uuid, header.salt).mask(header.first_lsn);
-        if LE::read_u32(&page[..4]) != checksum("header", &page[4..HEADER_LEN]) ^ mask
+        if LE::read_u32(&page[..4]) != crc32(&page[4..HEADER_LEN]) ^ mask
             || LE::read_u32(&page[4..8]) != HEADER_MAGIC
         {
             return Err(Invalid::Checksum);
@@ -371,7 +371,7 @@ mod tests {
     fn a_newer_version_is_not_reported_as_corrupt() {
         let mut page = generation().encode();
         LE::write_u32(&mut page[8..12], NEWEST_VERSION + 1);
-        let crc = checksum("generation", &page[4..GENERATION_LEN]);
+        let crc = crc32(&page[4..GENERATION_LEN]);
         LE::write_u32(&mut page[..4], crc);
         assert_eq!(Generation::decode(&page), Err(Invalid::Version(NEWEST_VERSION + 1)));
     }

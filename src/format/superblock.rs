@@ -44,7 +44,7 @@ use std::path::Path;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Invalid, PAGE, VERSION, check_page, checksum, is_zero};
+use super::{Invalid, PAGE, VERSION, check_page, crc32, is_zero};
 use crate::error::LogUuid;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_header;
@@ -144,7 +144,7 @@ impl OtherDirectory {
         LE::write_u32(&mut page[108..112], in_header(self.path.len));
         LE::write_u64(&mut page[112..120], self.sequence);
         page[120..LEN_WITH_STANDBY].copy_from_slice(&self.path.bytes);
-        let crc = checksum("standby", &page[100..LEN_WITH_STANDBY]);
+        let crc = crc32(&page[100..LEN_WITH_STANDBY]);
         LE::write_u32(&mut page[96..100], crc);
     }
 
@@ -152,7 +152,7 @@ impl OtherDirectory {
         if is_zero(&page[96..LEN_WITH_STANDBY]) {
             return Ok(None);
         }
-        if LE::read_u32(&page[96..100]) != checksum("standby", &page[100..LEN_WITH_STANDBY]) {
+        if LE::read_u32(&page[96..100]) != crc32(&page[100..LEN_WITH_STANDBY]) {
             return Err(Invalid::Checksum);
         }
         let which = LE::read_u32(&page[100..104]);
@@ -213,13 +213,13 @@ impl Superblock {
         LE::write_u64(&mut page[80..88], ready_first.get());
         if self.version > 1 {
             LE::write_u32(&mut page[92..96], self.codec.map_or(0, |id| id.get().into()));
-            let crc = checksum("superblock's end", &page[92..LEN_2]);
+            let crc = crc32(&page[92..LEN_2]);
             LE::write_u32(&mut page[88..92], crc);
             if let Some(other) = &self.other {
                 other.encode(&mut page);
             }
         }
-        let crc = checksum("superblock", &page[4..LEN]);
+        let crc = crc32(&page[4..LEN]);
         LE::write_u32(&mut page[..4], crc);
         page
     }
@@ -229,10 +229,10 @@ impl Superblock {
     /// # Errors
     /// The page is not a valid superblock slot.
     pub fn decode(page: &[u8; PAGE]) -> Result<Self, Invalid> {
-        let (uuid, version) = check_page(page, "superblock", MAGIC, LEN)?;
+        let (uuid, version) = check_page(page, MAGIC, LEN)?;
         let (codec, rest) = match version {
             1 => (0, LEN),
-            _ if LE::read_u32(&page[88..92]) != checksum("superblock's end", &page[92..LEN_2]) => {
+            _ if LE::read_u32(&page[88..92]) != crc32(&page[92..LEN_2]) => {
                 return Err(Invalid::Checksum);
             }
             _ => (LE::read_u32(&page[92..96]), LEN_2),

@@ -37,7 +37,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::{Error, SYNC_NAMES};
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
 #[doc(hidden)]
 pub use journal_probe::{Unprobed, disable_journal_probe};
@@ -333,7 +332,7 @@ pub(crate) fn names(disk: &dyn Disk) -> crate::error::Result<Vec<String>> {
 pub(crate) fn create_in_place(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn File>> {
     let file = disk.create(name)?;
     // The file is usable even if copy-on-write cannot be disabled.
-    mutant!(drop(file.write_in_place()), InPlace => ());
+    drop(file.write_in_place());
     Ok(file)
 }
 

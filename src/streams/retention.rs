@@ -19,7 +19,6 @@ use super::stream::Stream;
 use crate::groups::types::stream_owner::{METADATA, VALUE};
 use crate::groups::{Cutoff, GroupLog, Position, Result, Sizes};
 use crate::util::clock::{seconds, time_of};
-use crate::util::mutant::mutant;
 
 /// A stream gets at most this many clock marks (see `Mark`) per retention period, which bounds how
 /// late its records with future timestamps expire.
@@ -137,7 +136,7 @@ impl<'a> Planner<'a> {
         period: Duration,
         at_least: u64,
     ) -> Result<(u64, Option<Vec<u8>>)> {
-        let Some(time) = self.now.checked_sub(mutant!(period, TrimsEarly => period / 2)) else {
+        let Some(time) = self.now.checked_sub(period) else {
             return Ok((at_least, None));
         };
         let group = stream.group();
@@ -148,7 +147,7 @@ impl<'a> Planner<'a> {
         };
         let expired =
             stored.iter().filter(|mark| time_of(mark.time).is_some_and(|time| cutoff.is_after(time)));
-        let old_below = mutant!(expired.map(|mark| mark.end).max().unwrap_or(0), ClockMarks => 0);
+        let old_below = expired.map(|mark| mark.end).max().unwrap_or(0);
         // Entries that are not durable yet never count as expired.
         let end = group.durable_end()?;
         let first = cutoff.first_kept(group, end, old_below)?.max(at_least);

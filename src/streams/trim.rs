@@ -14,7 +14,6 @@ use super::stream::Stream;
 use super::streams_handle::Streams;
 use super::untagged;
 use crate::groups::{Error as GroupError, Group, GroupLog, Position, PurgeReport, ReserveUse, WriteBatch};
-use crate::util::mutant::mutant;
 
 /// The result of [`Streams::trim`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +45,7 @@ impl<T> Planned<T> {
     fn bind(&self, batch: &mut WriteBatch) -> Result<Option<usize>, GroupError> {
         let group = self.stream.group();
         let nth = group.add_to(batch)?;
-        if mutant!(group.read()?.cuts() != self.cuts, TrimsAfterRewind => false) {
+        if group.read()?.cuts() != self.cuts {
             return Ok(None);
         }
         batch.depend_on(nth)?;
@@ -162,7 +161,7 @@ fn apply_on_full_disk(
         let oldest = log.wal().first_lsn();
         if purged_from == Some(oldest) {
             // A purge does not help. Submit the batches that the rule admits one by one.
-            match apply(mutant!(ReserveUse::IfFreeing, TrimSpendsReserve => ReserveUse::Admitted)) {
+            match apply(ReserveUse::IfFreeing) {
                 Err(e) if e.is_full() => {
                     free_segments(log, &mut trimmed.purge)?;
                     if log.wal().first_lsn() == oldest {

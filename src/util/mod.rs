@@ -2,7 +2,6 @@
 
 pub(crate) mod clock;
 pub(crate) mod counter;
-pub(crate) mod mutant;
 pub(crate) mod prefetch;
 pub(crate) mod random;
 #[cfg(feature = "serde")]

@@ -39,7 +39,6 @@ use crate::io::{
     Disk, File, Lock, copy_changed, create_in_place, make_directory, names, read_exact_at, sync_names,
 };
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
@@ -519,7 +518,7 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
         let start = gap.start.max(from) - from;
         let end = gap.end.min(end) - from;
         let stale = bytes.split_at_mut(in_memory(end)).0.split_at_mut(in_memory(start)).1;
-        mutant!(stale.fill(0), Gap => ());
+        stale.fill(0);
     }
 }
 

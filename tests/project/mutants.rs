@@ -1,90 +1,78 @@
-//! The table of mutants matches the code: every mutant has a row, and every row a mutant.
+//! The table of mutants matches the code, and the product's source knows nothing of it.
 
 use std::collections::BTreeSet;
 
-use crate::sources::sources_in;
-use seawall_checks::mutants::{FIELDS, IN_THE_CODE, ON_THE_DISK, Suite};
+use seawall_checks::mutants::{self, Edit, Switch, switches};
 use seawall_test_support::common::skip_sync::SkippedSync;
 
-fn names(table: &[(&str, &str, Suite)]) -> BTreeSet<String> {
-    let names: BTreeSet<String> = table.iter().map(|(name, ..)| (*name).to_owned()).collect();
-    assert_eq!(names.len(), table.len(), "a name is listed twice");
-    names
-}
+use crate::root;
+use crate::sources::{published_sources, sources_in};
 
-/// The concatenated sources below `directory`, without the definition of `mutant!`.
-fn code_in(directory: &str) -> String {
-    sources_in(directory)
-        .into_iter()
-        .filter(|(path, _)| !path.ends_with("mutant.rs"))
-        .map(|(_, text)| text)
-        .collect()
-}
-
-/// The text up to the parenthesis that closes the one just before `text`.
-fn inside(text: &str) -> &str {
-    let mut depth = 1;
-    let end = text.find(|c| {
-        depth += i32::from(c == '(') - i32::from(c == ')');
-        depth == 0
-    });
-    &text[..end.unwrap()]
-}
-
-/// The names in `right, Name => wrong, Other => wrong`.
-fn names_in(call: &str) -> BTreeSet<String> {
-    let faults = call.split(" =>");
-    let mut names: Vec<&str> =
-        faults.filter_map(|before| before.rsplit(|c: char| !c.is_alphanumeric()).next()).collect();
-    names.pop();
-    assert!(!names.is_empty(), "{call}");
-    names.into_iter().map(str::to_owned).collect()
-}
-
-fn mutants_in(directory: &str) -> BTreeSet<String> {
-    let code = code_in(directory);
-    code.split("mutant!(").skip(1).flat_map(|rest| names_in(inside(rest))).collect()
+#[test]
+fn each_edit_matches_exactly_once() {
+    let mut mismatches = Vec::new();
+    for switch in mutants::all_switches() {
+        let source = std::fs::read_to_string(root().join(switch.edit.file)).unwrap_or_default();
+        if let Err(mismatch) = switches::locate(&source, switch) {
+            mismatches.push(mismatch.to_string());
+        }
+    }
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
-fn each_code_mutant_has_a_row() {
-    assert_eq!(mutants_in("src"), names(IN_THE_CODE));
+fn switches_nest_and_keep_the_line_numbers() {
+    let switch = |name, text, wrong| Switch { name, edit: Edit { file: "a.rs", text, wrong } };
+    let all = [switch("A", "«x» + y", "0"), switch("B", "x + y", "1"), switch("C", "«»x+y", "return 2")];
+    let switched = switches::apply("a.rs", "{ x\n + y }", &all).unwrap();
+    assert_eq!(
+        switched.replace("crate::mutant::is_selected", ""),
+        "{ if (\"C\") { return 2 } (if (\"B\") { 1 } else { (if (\"A\") { 0 } else { x })\n + y }) }"
+    );
+    assert!(switches::apply("a.rs", "x + y, x + y", &all).is_err());
+    assert!(switches::apply("a.rs", "x - y", &all).is_err());
 }
 
-/// The archive's controls are compiled only with `--cfg mutation`, so an ordinary build would not
-/// notice a missing one.
 #[test]
-fn each_mutant_of_the_archive_has_a_negative_control() {
-    let model = code_in("crates/archive/tests/model");
-    let mutants = mutants_in("crates/archive/src");
-    assert!(!mutants.is_empty());
-    for name in mutants {
-        assert!(model.contains(&format!("{name}, ")), "{name} is missing in crates/archive/tests/model");
+fn names_are_unique() {
+    let mut names = BTreeSet::new();
+    for mutant in mutants::named() {
+        assert!(names.insert(mutant.name), "{} is listed twice", mutant.name);
     }
 }
 
 #[test]
-fn each_mutant_of_the_replica_has_a_negative_control() {
-    let searches = code_in("tests/simulator/tests");
-    let mutants = mutants_in("crates/replica/src");
-    assert!(!mutants.is_empty());
-    for name in mutants {
-        assert!(searches.contains(&format!("\"{name}\"")), "{name} is missing in tests/simulator/tests");
+fn the_mutants_without_edits_are_those_of_the_disk() {
+    let of_disk: BTreeSet<String> = SkippedSync::ALL.iter().map(|skipped| format!("{skipped:?}")).collect();
+    let without_edits = mutants::named().into_iter().filter(|mutant| mutant.edits.is_empty());
+    assert_eq!(of_disk, without_edits.map(|mutant| mutant.name.to_owned()).collect());
+}
+
+/// The searches of the archive and the simulator need to know which harm to look for.
+#[test]
+fn each_search_knows_its_mutants() {
+    for (program, directory) in
+        [("model", "crates/archive/tests/model"), ("searches", "tests/simulator/tests")]
+    {
+        let code: String = sources_in(directory).into_iter().map(|(_, text)| text).collect();
+        let mut own = mutants::named();
+        own.retain(|mutant| mutant.suites.iter().any(|suite| suite.program == program));
+        assert!(!own.is_empty());
+        for mutant in own {
+            assert!(code.contains(&format!("\"{}\"", mutant.name)), "{directory} lacks {}", mutant.name);
+        }
     }
 }
 
 #[test]
-fn each_disk_mutant_has_a_row() {
-    let found: BTreeSet<String> = SkippedSync::ALL.iter().map(|forgotten| format!("{forgotten:?}")).collect();
-    assert_eq!(found, names(ON_THE_DISK));
-    assert!(found.is_disjoint(&names(IN_THE_CODE)));
-}
-
-/// A checksum mutant takes effect only if the codec passes this name to the hook.
-#[test]
-fn each_checksum_mutant_has_a_hook() {
-    let code = code_in("src/format");
-    for (codec, ..) in FIELDS {
-        assert!(code.contains(&format!("\"{codec}\"")), "{codec}");
+fn the_product_has_no_hooks() {
+    for (path, text) in published_sources() {
+        for hook in ["mutant!", "(mutation)", "SEAWALL_MUTATION"] {
+            assert!(
+                !text.contains(hook),
+                "{} has `{hook}`; add a row to tests/checks/src/mutants",
+                path.display()
+            );
+        }
     }
 }

@@ -14,7 +14,6 @@ use crate::layout::manifest::{Lineage, Manifest};
 use crate::layout::restore_point::{POINTS, Point};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
-use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -64,7 +63,7 @@ fn list_checked(client: Client<'_>, prefix: &str, sentinel: &str) -> Result<List
     for _ in 0..ATTEMPTS {
         let names = client.list(prefix)?;
         let has_sentinel = names.iter().any(|name| name == sentinel);
-        if mutant!(has_sentinel, TrustListing => true) || client.get(sentinel)?.is_none() {
+        if has_sentinel || client.get(sentinel)?.is_none() {
             return Ok(Listing { names, has_sentinel });
         }
     }

@@ -23,7 +23,6 @@ use crate::layout::envelope;
 use crate::layout::identity_and_claims::{MAX_SESSION, Promotion};
 use crate::layout::manifest::Lineage;
 use crate::layout::restore_point::Point;
-use crate::mutant::mutant;
 use crate::store::{Client, Store};
 use crate::time::Seconds;
 
@@ -55,7 +54,7 @@ impl Succession {
                 }
                 continue;
             }
-            let Some(&current) = mutant!(succession.mainline.last(), NewestTimelineWins => None) else {
+            let Some(&current) = succession.mainline.last() else {
                 succession.mainline.push(timeline);
                 continue;
             };

@@ -88,7 +88,6 @@ mod group_scan;
 mod keys;
 mod layout;
 mod local_archiver_state;
-mod mutant;
 mod restorable_times;
 mod restore;
 mod restore_target;
@@ -103,9 +102,6 @@ pub use current_timeline::promote;
 pub use error::{Error, Result};
 pub use gap::Gap;
 pub use keys::{KeyReport, NeededBy, keys};
-#[cfg(mutation)]
-#[doc(hidden)]
-pub use mutant::Mutant;
 pub use restore::{Plan, Restored, moments, restore};
 pub use restore_target::Moment;
 pub use status_and_verify::{Progress, Report, Role, Status, Timeline, status, verify};

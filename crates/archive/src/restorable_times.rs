@@ -18,7 +18,6 @@
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
 use crate::layout::restore_point::{Link, Point};
-use crate::mutant::mutant;
 use crate::time::Seconds;
 
 /// The longest interval between two runs of the archiver that counts as elapsed time.
@@ -93,7 +92,7 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
     times.sort_unstable();
     let is_jump = |from: Seconds, to: Seconds| {
         let next = times.get(times.partition_point(|time| *time <= from));
-        mutant!(to.saturating_sub(from) > usual && next.is_some_and(|next| *next < to), TrustClock => false)
+        to.saturating_sub(from) > usual && next.is_some_and(|next| *next < to)
     };
     // `stretch` holds the spans since the clock last stepped back.
     let mut all = Vec::new();
@@ -103,9 +102,8 @@ fn spans<'a>(points: &[&'a Point], promoted: Option<u32>) -> Vec<Span<'a>> {
         let same_timeline = previous.filter(|previous| previous.id.timeline == point.id.timeline);
         let first_write = point.first_write.filter(|_| point.link != Link::Gap);
         let takes_over = same_timeline.is_none() && promoted == Some(point.id.timeline);
-        let is_too_long = same_timeline.is_some_and(|previous| {
-            mutant!(point.time.saturating_sub(previous.until()) > LONGEST_INTERVAL, TrustClock => false)
-        });
+        let is_too_long = same_timeline
+            .is_some_and(|previous| point.time.saturating_sub(previous.until()) > LONGEST_INTERVAL);
         let first_write = first_write.filter(|_| !is_too_long).filter(|first| {
             // An estimated start of the archive is not a reading of the clock.
             let is_placeholder = previous.is_none() && !point.is_exact();
@@ -157,10 +155,6 @@ fn without_overlaps(mut spans: Vec<Span<'_>>) -> Vec<Span<'_>> {
     let mut free = Seconds::ZERO;
     let mut result = Vec::<Span<'_>>::new();
     for span in spans {
-        mutant!(TrustClock => {
-            push(&mut result, span.from, span.to.next(), span.point, span.extent);
-            continue;
-        });
         if let Some(last) = result.last().copied().filter(|last| last.to >= span.from) {
             truncate(&mut result, span.from);
             push(&mut result, last.from.max(span.to.next()), last.to.next(), last.point, last.extent);

@@ -23,7 +23,6 @@ use crate::layout::manifest::{Contents, Lineage, Manifest, Parent};
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::{Point, PointId};
 use crate::local_archiver_state;
-use crate::mutant::mutant;
 use crate::restore_target::{self, Cut, Moment, Target};
 use crate::segment_walk::Scanned;
 use crate::status_and_verify::Progress;
@@ -271,7 +270,7 @@ impl<'a> Plan<'a> {
         };
         // Mark the log as restored, which keeps its Raft members from voting until they have caught
         // up. Every kind of log is marked, so safety does not depend on knowing the kind.
-        if mutant!(self.node.is_none(), SkipRestoredMark => false) {
+        if self.node.is_none() {
             copy.mark_restored()?;
         }
         local_archiver_state::write_origin(

@@ -11,7 +11,6 @@ use crate::current_timeline::Succession;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::{Link, Point};
-use crate::mutant::mutant;
 use crate::restorable_times::{self, Extent, Span};
 use crate::time::{Millis, Seconds};
 
@@ -142,7 +141,7 @@ fn at<'a>(
         // A restore "as of now" right after a run of the archiver must not depend on when the clock
         // ticks over.
         (Some(_), None) if Millis::from(time).is_within_a_second_of(latest.until_ms) => Ok((latest, None)),
-        (Some(_), None) => mutant!(Err(beyond_end(latest)), RoundDownPastEnd => Ok((latest, None))),
+        (Some(_), None) => Err(beyond_end(latest)),
         (None, _) => Err(Error::NoMoment),
         (Some(before), Some(after)) => Err(match end_of_gap(catalog, after.point, second) {
             Some(point) => gap_before(catalog, point),

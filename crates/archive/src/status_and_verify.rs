@@ -19,7 +19,6 @@ use crate::gap::Gap;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts, incomplete};
 use crate::layout::restore_point::{Link, Point};
-use crate::mutant::mutant;
 use crate::restorable_times::{self, Extent, Span};
 use crate::store::{Client, Store};
 use crate::time::Seconds;
@@ -352,7 +351,7 @@ impl<'a> Survey<'a> {
             let mut shortfall = |file: &FileRef| {
                 let lacking = file.stored_len().saturating_sub(covered.get(&file.key).copied().unwrap_or(0));
                 let prefix = format!("{}/", file.key);
-                if mutant!(lacking == 0, StatusIgnoresParts => true) {
+                if lacking == 0 {
                     return 0;
                 }
                 if !problems.range(prefix.clone()..).next().is_some_and(|(name, _)| name.starts_with(&prefix))

@@ -12,7 +12,6 @@ use seawall::{Lsn, SplitBlock};
 use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::predecessor_in;
-use crate::mutant::mutant;
 use crate::restore_target::Cut;
 use crate::time::Seconds;
 
@@ -45,7 +44,7 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
         };
         segments.push(FileRef { len: segment.offset(block.lsn), ..file.clone() });
         if let Some(Cut::Lsn(lsn)) = cut
-            && mutant!(lsn > block.lsn.plus(BLOCK_HEADER as u64), RoundToBlock => false)
+            && lsn > block.lsn.plus(BLOCK_HEADER as u64)
         {
             let kept = segment.split(&block, lsn)?;
             inside_block = Some(kept.records_end).filter(|end| *end < block.records_end());

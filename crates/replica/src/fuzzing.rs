@@ -1,4 +1,4 @@
-//! The bodies of the fuzz targets, which the unit tests also run on mutations of the golden files.
+//! The bodies of the fuzz targets, which the unit tests also run on altered golden files.
 //! Each decodes arbitrary bytes, and checks that whatever it accepts survives a round trip.
 
 use crate::application::data::Data as _;

@@ -34,7 +34,7 @@ use super::block::BLOCK_HEADER;
 use super::record::{
     LABELLED_HEADER, PLAIN_HEADER, RECORD_ALIGN, SplitRecord, is_labelled, record_len, split_record,
 };
-use super::{Identity, align_up, checksum, crc32};
+use super::{Identity, align_up, crc32};
 use crate::lsn::Lsn;
 use crate::util::size_conversions::in_memory;
 
@@ -227,7 +227,7 @@ pub fn add_checksum(record: &mut [u8]) {
     let len = if is_labelled(plain[12]) { LABELLED_HEADER } else { PLAIN_HEADER };
     let Some((mask, after)) = record.split_first_chunk_mut::<4>() else { return };
     if let Some(covered) = after.get(..len - mask.len()) {
-        *mask = (u32::from_le_bytes(*mask) ^ checksum("record", covered)).to_le_bytes();
+        *mask = (u32::from_le_bytes(*mask) ^ crc32(covered)).to_le_bytes();
     }
 }
 

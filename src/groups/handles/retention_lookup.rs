@@ -12,7 +12,6 @@ use crate::groups::purge::space::Sizes;
 use crate::groups::store::read::is_unreadable;
 use crate::groups::types::error::{Error, Result};
 use crate::util::clock::seconds;
-use crate::util::mutant::mutant;
 use crate::{Error as LogError, Lsn, Wal};
 
 /// A timestamp is in the future if it is more than this far ahead of the clock. Entries that are
@@ -189,7 +188,7 @@ impl Cutoff {
     fn age_at_present_lsn(&self, group: &Group, index: u64) -> Result<Age> {
         // An entry that was purged during the search lies before the result.
         let Some((lsn, date)) = group.locate(index)? else { return Ok(Age::Old) };
-        let is_future = |time: SystemTime| mutant!(time > self.now + SLACK, FutureTime => false);
+        let is_future = |time: SystemTime| time > self.now + SLACK;
         Ok(match date {
             Ok(Some(date)) if !is_future(date) && self.is_after(date) => Age::Old,
             // A tombstone's date is only an upper bound, which may exceed those of later entries.

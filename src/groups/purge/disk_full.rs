@@ -15,7 +15,6 @@ use crate::groups::reserve::packing::block_of;
 use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, SMALL_SNAPSHOT, Segment};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
-use crate::util::mutant::mutant;
 
 /// Whether some prefix of these segments, given with their live bytes, is at least half dead. On a
 /// full disk that is worth relocating, whatever the size of the log.
@@ -56,7 +55,7 @@ pub(super) fn free_with_reserve(
     let budget = limit.saturating_sub(relocation.bytes());
     let reserve = store.admission().state();
     let planned = plan(reserve, wanted_level(store, reserve), budget, &segments);
-    if planned == 0 && mutant!(reserve.level < reserve.target, UnusedEndLost => false) {
+    if planned == 0 && reserve.level < reserve.target {
         regain_unused_ends(store, relocation)?;
         if store.admission().state().level > reserve.level {
             return free_with_reserve(store, end, limit, relocation, release);
@@ -141,7 +140,7 @@ fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
 fn plan(reserve: Reserve, wanted: u64, budget: u64, segments: &[Segment]) -> usize {
     let mut best = Prefix { level: reserve.level, ..Prefix::default() };
     for prefix in reserve.prefixes(segments) {
-        let refills = mutant!(best.level < wanted && best.level < prefix.level, RefillUnprotected => false);
+        let refills = best.level < wanted && best.level < prefix.level;
         let gained = prefix.file_bytes - best.file_bytes;
         let is_cheap = is_half_dead(prefix.live - best.live, gained) && prefix.cost < best.cost + gained;
         // One segment may exceed the budget, or it could never be freed.

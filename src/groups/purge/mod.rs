@@ -65,7 +65,6 @@ use super::index::Accuracy;
 use super::store::Store;
 use super::table::shared_group::SharedGroup;
 use super::types::error::Result;
-use crate::util::mutant::mutant;
 use crate::util::trace::{event, span};
 use crate::util::yielding::yielding;
 use crate::{Batch, Lsn, SegmentInfo, StreamRange};
@@ -298,8 +297,7 @@ fn release(store: &Store) -> Result<Lsn> {
     let unneeded = salvage::unneeded_quarantines(store);
     // The state in memory may not be durable yet. An empty batch's ticket resolves when all earlier
     // batches are durable.
-    let everything = store.wal.submit(Batch::new())?;
-    mutant!(everything.wait()?, RelocationOrder => everything.lsn());
+    store.wal.submit(Batch::new())?.wait()?;
     store.wal.release(to)?;
     unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
     store.wal.refill_reserve_if_full();

@@ -39,7 +39,6 @@ use crate::groups::types::error::{Error, Result};
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
-use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::BlockTimes;
 use crate::{
@@ -223,7 +222,7 @@ impl<'a> Relocation<'a> {
                     Read::Unreadable(error, kind, new) => {
                         // If a tombstone is unreadable itself, its body is still in memory.
                         let old = group.contents.read().tombstone(index);
-                        let may_replace = old.is_none() && mutant!(is_urgent, CorruptionPins => false);
+                        let may_replace = old.is_none() && is_urgent;
                         let body = if may_replace { entries.prepare_tombstone(&error, new)? } else { old };
                         // A relocated entry's own timestamp can be later than its block's, if the
                         // clock was behind during relocation.
@@ -245,7 +244,7 @@ impl<'a> Relocation<'a> {
                     // The entry's append time is unknown. Assume the present, because retention
                     // drops entries by age.
                     0 => present,
-                    date => mutant!(date, CopyUndated => present),
+                    date => date,
                 });
                 let mut bytes = content.likely_bytes();
                 if !self.packing.keeps_times() {
@@ -307,11 +306,11 @@ impl<'a> Relocation<'a> {
         lsns: &Range<Lsn>,
         limit: u64,
     ) -> Result<bool> {
-        for mut key in yielding(mutant!(LiveKey::within(scope, holder, lsns), KeyPins => Vec::new())) {
+        for mut key in yielding(LiveKey::within(scope, holder, lsns)) {
             if !self.reserve(key.bytes(), limit)? {
                 return Ok(false);
             }
-            if mutant!(self.planned.is_some(), KeysDecompressed => false) {
+            if self.planned.is_some() {
                 key.copy_if(segment, |record| self.would_grow(record));
             }
             self.keys.push(key);

@@ -26,7 +26,6 @@ use crate::groups::table::shared_group::SharedGroup;
 use crate::groups::types::error::Error;
 use crate::groups::types::key_types::KeyScope;
 use crate::groups::types::position::Position;
-use crate::util::mutant::mutant;
 use crate::{Batch, Label, Lsn, Placement, Record, SegmentReader, StoredRecord};
 
 /// A key whose record is to be rewritten.
@@ -114,8 +113,7 @@ pub(super) struct FramedKey<'a> {
 impl FramedKey<'_> {
     pub(super) fn is_current(&self) -> bool {
         let LiveKey { holder, key, from, .. } = self.live;
-        let is_unchanged = holder.contents.read().keys.get(key).is_some_and(|stored| stored.record == *from);
-        mutant!(is_unchanged, StaleKeyRelocated => true)
+        holder.contents.read().keys.get(key).is_some_and(|stored| stored.record == *from)
     }
 
     /// Updates the key's location after the batch has been assigned its LSN.

@@ -35,7 +35,6 @@ use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::EntryKind;
 use crate::util::clock::seconds;
-use crate::util::mutant::mutant;
 use crate::util::trace::event;
 use crate::wal::segment::Remains;
 use crate::{Batch, Codec, Error as LogError, Lsn, SegmentId, SegmentReader, StoredRecord, Wal};
@@ -210,8 +209,7 @@ pub(in crate::groups) fn rewrite(
             (Original::Intact(kind, record), _) => (kind, record),
             (_, None) => return Ok(Rewrite::NeedsCopy),
             (original, Some((kind, payload))) => {
-                let checked =
-                    mutant!(original.check((&segment, lsn), kind, payload), AnyReplacement => Ok(()));
+                let checked = original.check((&segment, lsn), kind, payload);
                 checked.map_err(|why| Error::WrongReplacement { group: group.id, index, why })?;
                 // This record has no LSN, so relocation cannot fall back on reading it.
                 let bytes = Bytes::copy_from_slice(payload);
@@ -283,9 +281,7 @@ fn look_up(group: u64, contents: &GroupContents, at: Position) -> Result<(Positi
         _ if contents.gone => Err(Error::NoSuchGroup { group }),
         None if index < first => Err(Error::BelowFirst { group, index, first }),
         None => Err(Error::Gap { group, index, expected: contents.end_index() }),
-        Some((expected, _)) if mutant!(term != expected, AnyReplacement => false) => {
-            Err(Error::TermMismatch { group, index, term, expected })
-        }
+        Some((expected, _)) if term != expected => Err(Error::TermMismatch { group, index, term, expected }),
         Some((term, lsn)) => Ok((Position { index, term }, lsn)),
     }
 }

@@ -40,7 +40,6 @@ use crate::groups::summary::{Effect, SegmentSummary, Suffix, builder};
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
-use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::segment::{BlockTimes, ShrunkFile, TOMBSTONE};
 use crate::{Batch, Label, Lsn, SegmentInfo, SegmentReader, Summary};
@@ -96,7 +95,7 @@ pub(super) fn shrink_segment(
     }
     records.extend(live.suffixes);
     // An empty batch's ticket resolves when the records that have ended the others are durable.
-    mutant!(wal.submit(Batch::new())?.wait()?, ShrinkOrder => Lsn::ZERO);
+    wal.submit(Batch::new())?.wait()?;
     let write = |file: &mut ShrunkFile| {
         let earlier = earlier_times(wal, &wal.segments()).get(&segment.id).copied().unwrap_or(0);
         let times = BlockTimes::after(earlier);
@@ -174,7 +173,7 @@ impl Live {
         self.indexes.insert(id, entries.into_iter().map(|(index, _)| index).collect());
         let Some(cut) = cut else { return };
         let truncation = Kept::New(label(Kind::Truncated, id, Position { index: cut, term: 0 }));
-        self.suffixes.extend(mutant!(Some(truncation), ShrinkForgetsTruncation => None));
+        self.suffixes.push(truncation);
         let Suffix::Replaced(range) = &effect.suffix else { return };
         if end <= cut {
             return;

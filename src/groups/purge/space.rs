@@ -26,7 +26,6 @@ use crate::groups::store::read::is_unreadable;
 use crate::groups::table::GroupTable;
 use crate::groups::table::shared_group::{GroupContents, SharedGroup};
 use crate::groups::types::error::Result;
-use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::wal::SegmentLayout;
 use crate::wal::manager::ShrinkEpoch;
@@ -169,7 +168,7 @@ impl<'a> Sizes<'a> {
                 Ok(mut pieces) => {
                     pieces.extend(contents.record.map(|record| (record.lsn, u64::from(record.bytes))));
                     contents.keys.split_totals(&self.bounds);
-                    mutant!(pieces.extend(contents.keys.totals()), KeyUncounted => ());
+                    pieces.extend(contents.keys.totals());
                     return Ok(Some(pieces));
                 }
                 Err(uncounted) => uncounted,

@@ -16,7 +16,6 @@ use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
-use crate::util::mutant::mutant;
 use crate::wal::segment::ReserveDemand;
 use crate::{Error as LogError, Lsn, Wal};
 
@@ -35,7 +34,7 @@ fn contents_of(groups: &GroupTable, log_len: u64) -> Contents {
     Contents {
         groups: groups.count(),
         state_bytes: groups.state_bytes(),
-        key_bytes: mutant!(groups.key_bytes(), KeyHeadroom => 0),
+        key_bytes: groups.key_bytes(),
         raft_groups: if groups.has_raft_groups() { groups.with_entries() } else { 0 },
         live: log_len,
         log_len,
@@ -88,7 +87,7 @@ impl<'a> Admission<'a> {
         }
         let Some(purpose) = request.purpose(staged) else { return Decision::Ordinary };
         // The library's own bookkeeping sets only the fields for which the share provides.
-        let is_checked = mutant!(request == ReserveUse::IfFreeing, DropsCarryData => false);
+        let is_checked = request == ReserveUse::IfFreeing;
         if is_checked && self.wal.is_disk_full() && self.outgrows_reserve(staged) {
             return Decision::Ordinary;
         }
@@ -99,11 +98,7 @@ impl<'a> Admission<'a> {
     /// Refuses an ordinary batch if the reserve would leave its data no way out, and cannot grow.
     #[inline]
     pub(in crate::groups) fn check_new_data(self, staged: &Staged, may_block: bool) -> Result<(), LogError> {
-        if mutant!(self.wal.is_disk_full(), NewDataUncovered => false) {
-            self.check_covered(staged, may_block)
-        } else {
-            Ok(())
-        }
+        if self.wal.is_disk_full() { self.check_covered(staged, may_block) } else { Ok(()) }
     }
 
     #[cold]
@@ -155,7 +150,7 @@ impl<'a> Admission<'a> {
                     Change::State(StateKind::Created, record, _) => growth += u64::from(record.bytes),
                     Change::Set(field, _, value) => {
                         let group = in_batch.draft.group.contents.read();
-                        growth += mutant!(self.groups.growth_by(&group, field, value), FieldsUncovered => 0);
+                        growth += self.groups.growth_by(&group, field, value);
                     }
                     _ => {}
                 }
@@ -190,7 +185,7 @@ impl<'a> Admission<'a> {
     /// Decides on a write that applies `staged`, or that drops nothing.
     pub(in crate::groups) fn decide(self, write: Write, staged: Option<&Staged>) -> Decision<'a> {
         // A whole reserve pays for the first write that finds the disk full.
-        if mutant!(!self.wal.may_be_full(), ReserveHeadroom => true) {
+        if !self.wal.may_be_full() {
             self.wal.size_next_piece(0);
             return Decision::Admitted(None);
         }
@@ -225,7 +220,7 @@ impl<'a> Admission<'a> {
     ) -> Option<u64> {
         let wal = self.wal;
         let (mut before, mut after) = self.with_bound(|bound| {
-            let after = mutant!(bound.after(wal, self.groups, staged), BatchUncounted => bound.before(wal));
+            let after = bound.after(wal, self.groups, staged);
             (bound.before(wal), after)
         });
         self.keep_relocatable(&mut before);
@@ -332,8 +327,7 @@ impl<'a> Admission<'a> {
     ) -> Result<Option<T>, LogError> {
         self.wal.refill_reserve();
         let space = self.wal.reserve_space();
-        let reserve =
-            Reserve { level: mutant!(space.of_primary, ActiveJudgesLoan => space.file), ..self.state() };
+        let reserve = Reserve { level: space.of_primary, ..self.state() };
         let Terms { contents, purpose } = self.terms_for(reserve, purpose, group);
         let Some(lowest) = reserve.lends(contents, purpose, file_bytes, space.of_standby) else {
             return self.wal.lend(u64::MAX, write);
@@ -356,8 +350,7 @@ impl<'a> Admission<'a> {
             written => return written,
         };
         let is_small = data_len <= SMALL_SNAPSHOT;
-        let purpose =
-            if is_small { mutant!(purpose(), LoansSpendShare => Purpose::Final) } else { Purpose::Repeats };
+        let purpose = if is_small { purpose() } else { Purpose::Repeats };
         let file_bytes = snapshot_file_bytes(data_len as u64);
         // Another program may take what the file leaves of a loan, so the first one is exact.
         for max_loan in [file_bytes, u64::MAX] {

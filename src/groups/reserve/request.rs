@@ -5,7 +5,6 @@ use crate::groups::codec::StateKind;
 use crate::groups::codec::key_record::{KeyAction, KeyKind};
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
-use crate::util::mutant::mutant;
 
 /// The largest field value or key record, in bytes, that a batch may write and still use the
 /// reserve (the disk space that the log sets aside so that it can free segments on a full disk).
@@ -34,9 +33,7 @@ impl ReserveUse {
             ReserveUse::IfFreeing | ReserveUse::Bookkeeping(_) if frees_space(staged) => {
                 Some(purpose_of_drop(staged))
             }
-            ReserveUse::Bookkeeping(purpose) if is_bookkeeping(staged) => {
-                Some(mutant!(purpose, PositionsSpendReserve => Purpose::Final))
-            }
+            ReserveUse::Bookkeeping(purpose) if is_bookkeeping(staged) => Some(purpose),
             _ => None,
         }
     }

@@ -55,7 +55,6 @@
 use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
 use crate::format::DATA_START;
-use crate::util::mutant::mutant;
 
 /// The size up to which a snapshot can count on a loan from the reserve, in bytes.
 pub(crate) const SMALL_SNAPSHOT: usize = 64 << 10;
@@ -111,7 +110,7 @@ impl Contents {
     /// before each commit. A short log pays for a part only, or no small volume could hold one.
     fn worst_checkpoints(&self, groups: u64) -> u64 {
         let worst = groups * (CHECKPOINTS + SMALL_SNAPSHOT as u64) + interruptions(groups * FINAL_COMMITS);
-        let for_snapshots = mutant!(self.log_len / 4, ShortLogPaysNoSnapshot => self.log_len >> 19 << 17);
+        let for_snapshots = self.log_len / 4;
         worst.min(plain_checkpoints(groups) + for_snapshots)
     }
 
@@ -321,11 +320,11 @@ impl Reserve {
             }
             Purpose::FinalSnapshot { .. } if is_paid => {
                 let others = contents.raft_groups.saturating_sub(1);
-                mutant!(least_checkpoints(others), OtherGroupKeepsShare => plain_checkpoints(others))
+                least_checkpoints(others)
             }
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
             Purpose::Final if is_paid => 0,
-            Purpose::Final => mutant!(share.relocation, FinalsSpendShare => 0),
+            Purpose::Final => share.relocation,
             Purpose::Shrinks => 0,
         }
     }
@@ -360,7 +359,7 @@ impl Reserve {
             return Terms { contents, purpose };
         }
         let freeable = self.prefixes(segments).len();
-        if mutant!(freeable < segments.len(), LateGroupsSpendShare => false) {
+        if freeable < segments.len() {
             let holders = holders_of(freeable + 1);
             contents.raft_groups = contents.raft_groups.min(holders.count);
             if !holders.include_writer && holders.count > 0 {
@@ -398,7 +397,7 @@ impl Reserve {
         // Of a restart's cost, only the header is lost: the footer cuts off the copied block.
         let lowest_for = |purpose| (DATA_START + self.floor(contents, purpose)).next_multiple_of(PAGE);
         let is_spare = purpose.is_final() && standby >= lowest_for(Purpose::Final);
-        let lowest = if mutant!(is_spare, PrimaryKeepsFloor => false) { 0 } else { lowest_for(purpose) };
+        let lowest = if is_spare { 0 } else { lowest_for(purpose) };
         let rest = self.level.checked_sub(file_bytes)?;
         if rest < lowest {
             return None;

@@ -12,7 +12,6 @@ use crate::groups::types::error::{Error, Result, StreamProblem};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::Start;
 use crate::groups::types::stream_tag::end_offset;
-use crate::util::mutant::mutant;
 
 /// The two ends of a group's log.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +99,7 @@ impl Draft {
     /// must not decrease, and a `term` of 0 asks for an entry that takes a single offset.
     #[inline]
     pub(in crate::groups) fn term_to_store(&self, index: u64, term: u64) -> Result<u64> {
-        if !mutant!(self.group.is_stream(), StreamOffsets => false) {
+        if !self.group.is_stream() {
             return Ok(term);
         }
         let group = self.id();

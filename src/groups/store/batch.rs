@@ -26,7 +26,6 @@ use crate::groups::types::position::Position;
 use crate::groups::types::state::{EntryKind, Root, Start, State};
 use crate::groups::types::stream_owner::{Owner, VALUE, new_state, random_id};
 use crate::groups::types::stream_tag::{self, Role, Tag, end_offset};
-use crate::util::mutant::mutant;
 use crate::{SubmitOptions, Ticket, Wait};
 
 /// Operations on groups that become durable atomically.
@@ -193,7 +192,7 @@ impl WriteBatch {
             Some(earlier) if earlier <= from => return Ok(()),
             Some(_) => {}
             None => {
-                mutant!(self.change_stream_id(owner)?, RewindKeepsId => ());
+                self.change_stream_id(owner)?;
                 // Clock marks refer to indexes, which new entries will take.
                 for marks in self.store.groups.names.get(&owner.clock_marks_key()) {
                     unless_removed(self.remove_group(marks.id))?;

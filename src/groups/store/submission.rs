@@ -9,7 +9,6 @@ use crate::groups::staged::{NewName, Replaces, Staged, key_limit};
 use crate::groups::table::shared_group::{ConflictSet, SharedGroup};
 use crate::groups::types::error::{Error, Result, StreamProblem};
 use crate::groups::types::state::State;
-use crate::util::mutant::mutant;
 use crate::{Placement, SubmitOptions, Ticket, Wait};
 
 pub(super) struct Submission<'a> {
@@ -71,7 +70,7 @@ impl<'b> Submission<'b> {
     fn admit(&self) -> Result<()> {
         self.admit_groups()?;
         self.staged.rewinds.iter().try_for_each(|rewind| rewind.admit(&self.store.groups))?;
-        if mutant!(!self.staged.names.is_empty(), StreamName => false) {
+        if !self.staged.names.is_empty() {
             self.admit_names()?;
         }
         if self.staged.put_bytes() > 0 {
@@ -178,7 +177,7 @@ impl<'b> Submission<'b> {
             self.place_log_keys(at);
         }
         // The disk may be full before the reserve grows with the next segment.
-        if mutant!(has_new_group, ShareGrowsLate => false) {
+        if has_new_group {
             self.store.wal.request_refill(at.end());
         }
         self.store.reserve.note_applied(&self.staged.changes);

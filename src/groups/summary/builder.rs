@@ -24,7 +24,6 @@ use crate::groups::types::error::{ContentProblem, Error, Result};
 use crate::groups::types::id_map::ById;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::{at_most, in_header};
 use crate::util::yielding::yielding;
 use crate::wal::segment::TOMBSTONE;
@@ -390,7 +389,7 @@ impl EffectBuilder {
         match self.cut {
             Some(first) if first <= index => {
                 let kept = at_most(self.appended.len(), index - first);
-                mutant!(self.appended.truncate(kept), Suffix => ());
+                self.appended.truncate(kept);
                 self.terms.cut_from(index);
             }
             _ => {

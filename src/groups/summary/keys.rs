@@ -17,7 +17,6 @@ use crate::groups::index::location::RecordLocation;
 use crate::groups::types::error::ContentProblem;
 use crate::groups::types::key_types::{MAX_KEY_LEN, MAX_VALUE_LEN};
 use crate::groups::types::primitives::{Cursor, Put};
-use crate::util::mutant::mutant;
 
 /// A change to one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,9 +114,6 @@ impl KeyEffectBuilder {
             return;
         }
         // A delete is kept even if the segment has no put of its key, because an older one may.
-        if mutant!(false, DeleteUnsummarized => matches!(change, KeyChange::Delete { .. })) {
-            return;
-        }
         let mut encoded = Vec::new();
         put_after_key(&mut encoded, change);
         self.last.insert(change.key().into(), encoded);

@@ -25,7 +25,6 @@ use crate::groups::types::field::{Field, FieldSet};
 use crate::groups::types::id_map::ById;
 use crate::groups::types::raft_signature::{is_of_openraft, is_of_raft};
 use crate::groups::types::stream_tag::{self, Role};
-use crate::util::mutant::mutant;
 use crate::util::yielding::yielding;
 use crate::{Label, Lsn, Options, StreamRange, Wal};
 use keys::KeyTable;
@@ -292,13 +291,12 @@ impl GroupTable {
         if self.is_measured(plain) {
             let unmeasured = unmeasured_bytes(group);
             let has_large_fields = unmeasured > plain / UNMEASURED_FRACTION;
-            must_be_measured =
-                group.measured_state == 0 || mutant!(has_large_fields, StateMeasuredOnce => false);
+            must_be_measured = group.measured_state == 0 || has_large_fields;
             // Counting large fields until the measurement would grow the reserve for nothing.
             let added = if has_large_fields { 0 } else { unmeasured };
             stored = MEASURED_ABOVE.max(u64::from(group.measured_state) + added).min(plain);
         }
-        let restated = mutant!(stored, FieldsUncounted => 0).max(group.state_bytes());
+        let restated = stored.max(group.state_bytes());
         StateBytes { plain, restated, must_be_measured }
     }
 
@@ -356,7 +354,7 @@ impl GroupTable {
     pub(in crate::groups) fn live_bytes_at(&self, end: Lsn) -> u64 {
         let measured = self.measured_live.lock();
         let appended = measured.end.and_then(|then| end.distance_from(then)).unwrap_or(0);
-        measured.bytes + mutant!(appended, ShortLogLosesShare => 0)
+        measured.bytes + appended
     }
 
     /// Whether a group of either Raft library was seen since the log was opened.

@@ -25,7 +25,6 @@ use crate::groups::types::field::{Field, FieldSet};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
 use crate::groups::types::stream_tag::end_offset;
-use crate::util::mutant::mutant;
 use crate::util::prefetch::{LINE, prefetch};
 use crate::{Lsn, RecordHead};
 
@@ -133,7 +132,7 @@ impl SharedGroup {
     pub(in crate::groups) fn lowest_lsn(&self) -> Option<Lsn> {
         let contents = self.contents.read();
         let state = contents.record.map(|record| record.lsn);
-        let keys = mutant!(contents.keys.totals().map(|(lsn, _)| lsn).min(), KeyReleased => None);
+        let keys = contents.keys.totals().map(|(lsn, _)| lsn).min();
         state.into_iter().chain(contents.positions.lowest()).chain(keys).min()
     }
 }

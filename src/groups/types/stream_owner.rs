@@ -15,7 +15,6 @@ use super::field::Field;
 use super::position::Position;
 use super::state::State;
 use super::stream_tag::{self, Tag};
-use crate::util::mutant::mutant;
 use crate::util::random::random_u64;
 
 /// The field that holds an auxiliary group's value.
@@ -37,7 +36,7 @@ pub(crate) struct Owner {
 
 impl Owner {
     pub(crate) fn key(self, kind: u8, name: &str) -> Vec<u8> {
-        let owner = mutant!([self.group, self.id], StreamIncarnation => [0u64; 2]);
+        let owner = [self.group, self.id];
         [&[kind][..], owner.map(u64::to_le_bytes).as_flattened(), name.as_bytes()].concat()
     }
 

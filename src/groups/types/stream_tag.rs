@@ -17,7 +17,6 @@
 
 use super::field::Field;
 use super::position::Position;
-use crate::util::mutant::mutant;
 
 /// The field that holds the tag, which marks a group as part of a stream.
 pub(crate) const FIELD: Field = Field::ALL[11];
@@ -89,7 +88,7 @@ fn is_name(bytes: &[u8]) -> bool {
 #[inline]
 pub(in crate::groups) fn escape(field: Field, at: Position, bytes: &[u8]) -> Position {
     let is_ambiguous = field == FIELD && at == ORIGIN && is_name(bytes);
-    if mutant!(is_ambiguous, StreamTag => false) { Position { index: 0, term: ESCAPED } } else { at }
+    if is_ambiguous { Position { index: 0, term: ESCAPED } } else { at }
 }
 
 /// Reverses [`escape`]: the position that the application had set.

@@ -36,8 +36,6 @@ use std::time::Duration;
 
 use memmap2::{MmapMut, MmapRaw};
 
-use crate::util::mutant::mutant;
-
 /// Identifies a process.
 #[derive(Clone, Copy, Debug)]
 #[doc(hidden)]
@@ -66,7 +64,7 @@ impl Process {
             Some(place) => place.load(Ordering::Acquire),
             None => u64::from(std::process::id()),
         };
-        mutant!(now == self.token, ForkedChild => true)
+        now == self.token
     }
 }
 

@@ -17,7 +17,6 @@ use super::state::{Fixed, ForcedConf, Forgotten, Hard, SnapshotRef, Snapshots};
 use super::validate_batch::{Extent, View};
 use crate::groups::{self, KeyScope, Position, Purpose, ReserveUse};
 use crate::raft::error::{Error, Result};
-use crate::util::mutant::mutant;
 use crate::{Lsn, SubmitOptions, Ticket, Wait};
 
 /// Operations on groups that become durable atomically.
@@ -568,7 +567,7 @@ impl WriteBatch {
     }
 
     fn stage_hard(&mut self, group: u64, hard: Hard) -> Result<()> {
-        let value = state_fields::hard(&mutant!(hard, VoteUnsaved => Hard { vote: 0, ..hard }));
+        let value = state_fields::hard(&hard);
         Ok(self.groups.set(group, state_fields::HARD, value.at, &value.bytes)?)
     }
 

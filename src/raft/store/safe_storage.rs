@@ -27,7 +27,6 @@ use super::storage::{GroupStorage, last, term_in};
 use super::written_entries::WrittenEntries;
 use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{Error, Result};
-use crate::util::mutant::mutant;
 
 /// A `Storage` for one group whose errors do not make raft panic. For applications that drive
 /// `RawNode` themselves.
@@ -216,7 +215,7 @@ impl SafeStorage {
             // Raft then sends a snapshot instead.
             Err(Error::BelowFirst { .. }) if for_member => Err(StorageError::Compacted.into()),
             Err(e) if for_member => self.record_error(e, later()),
-            Err(e) => mutant!(self.record_error(e, Ok(purpose.stand_in())), ErrorToRaft => Err(e.into())),
+            Err(e) => self.record_error(e, Ok(purpose.stand_in())),
         }
     }
 

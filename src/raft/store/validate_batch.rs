@@ -12,7 +12,6 @@ use super::state::{Durable, Fixed, Forgotten, Hard, SnapshotRef, Snapshots};
 use crate::groups::Position;
 use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{ContentProblem, Error, Missing, Result};
-use crate::util::mutant::mutant;
 
 /// Looks up the term of an entry, as it is before the operation being checked.
 pub(crate) type TermAt<'a> = &'a dyn Fn(u64) -> Option<u64>;
@@ -151,7 +150,7 @@ impl View {
             return Err(Error::CommitFalls { group, index: hard.commit, current: now.commit });
         }
         let has_voted = hard.term == now.term && now.vote != 0;
-        if has_voted && mutant!(hard.vote != now.vote, VoteCheck => false) {
+        if has_voted && hard.vote != now.vote {
             return Err(Error::VoteChanges { group, term: hard.term, vote: hard.vote, current: now.vote });
         }
         if hard.commit > self.log.last.index {
@@ -276,7 +275,7 @@ impl View {
                 }
             }
             Snapshots::OnDemand(Durable { applied, .. }) => {
-                if mutant!(index > applied.index, CompactBeforeDurable => false) {
+                if index > applied.index {
                     return Err(Error::CompactBeyondDurable { group, index, durable: applied.index });
                 }
             }

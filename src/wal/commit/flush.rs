@@ -12,7 +12,6 @@ use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
 use crate::io::{File, Urgent, Watched, extend_timeouts};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 use crate::wal::observe::observer::{Event, Flushed};
@@ -49,7 +48,7 @@ impl InFlightBlock {
         let block = state.begin_flush()?;
         block.stamp(now);
         let prefix = WrittenPrefix::of(block, durable, before.digest).map(Box::new);
-        let digest = block.close(mutant!(durable, DurableInBlock => Lsn::ZERO), before.digest);
+        let digest = block.close(durable, before.digest);
         let after = Tip { segment: Some(block.segment().id()), end: block.padded_end(), digest };
         Some(InFlightBlock { prefix, ..InFlightBlock::of(block, flusher, before, after) })
     }
@@ -226,7 +225,7 @@ impl Pipeline {
         let needs_thread = state.staging().has_work() && !self.committer_should_lead(&state);
         let next_leader = if needs_thread { state.staging_mut().choose_leader() } else { None };
         if next_leader.is_none() {
-            mutant!(self.release_leadership(&mut state), HandOver => ());
+            self.release_leadership(&mut state);
         }
         drop(state);
         if let Some(next_leader) = next_leader {
@@ -425,15 +424,8 @@ impl Pipeline {
         *write_guard = None;
         let written = Instant::now();
         call.then("fdatasync", written);
-        // The durable LSN is published only after this sync, in `complete_flush`. The code after
-        // the arrow is the opposite bug, compiled only for mutation testing.
-        mutant!(
-            self.sync(block, file),
-            PublishEarly => {
-                self.progress.publish(block.after.end);
-                self.sync(block, file)
-            }
-        )?;
+        // The durable LSN is published only after this sync, in `complete_flush`.
+        self.sync(block, file)?;
         let durable_at = Instant::now();
         if let Some(session) = session {
             session.finish(durable_at);
@@ -473,7 +465,7 @@ impl Pipeline {
         let mut no_preallocation = None;
         while error.is_full() {
             no_preallocation.get_or_insert_with(|| self.segments.pause_preallocation());
-            if !mutant!(self.free_disk_space(), MakeRoom => false) {
+            if !self.free_disk_space() {
                 break;
             }
             match block.write_to_file(file, encoded) {

@@ -33,7 +33,6 @@ use crate::format::partial_block::{TRAILER, Trailer};
 use crate::format::segment::SegmentHeader;
 use crate::io::{File, Urgent, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::sync::{Mutex, MutexGuard, thread};
 use crate::wal::reentrancy::ThreadRole;
 use crate::wal::segment::{Progress, Segment, Tip};
@@ -223,7 +222,7 @@ impl PartialWrite {
         // A segment with a lower id than its predecessor was prepared before a failover. Do not
         // write to it: the flush will move the block to a new segment.
         let is_possible = before.segment <= id
-            && (!starts_segment || mutant!(is_all_durable, GrowEarly => true))
+            && (!starts_segment || is_all_durable)
             && is_previous_written
             && in_flight_len + block.padded_len() <= limit
             && is_within_a_page(at, BLOCK_HEADER);
@@ -245,7 +244,7 @@ impl PartialWrite {
                     out.extend_from_slice(&content.encode(&block.segment().identity, block.lsn()));
                 }
                 let is_atomic = has_trailer && is_within_a_page(at + offset as u64, out.len());
-                let header_before = (!mutant!(is_atomic, Uncovered => true)).then(|| header(old));
+                let header_before = (!is_atomic).then(|| header(old));
                 (offset, header_before, (!has_trailer).then(|| header(content)))
             }
             _ => {
@@ -310,7 +309,7 @@ pub(super) fn write_block(
         Some(prefix) if !is_within_a_page(segment.offset(lsn), block.len()) => {
             let header = block.split_at(BLOCK_HEADER).0;
             let rest = block.split_at(prefix.len).1;
-            write_at(segment, file, lsn, mutant!(&prefix.header, HeaderFirst => header))?;
+            write_at(segment, file, lsn, &prefix.header)?;
             write_at(segment, file, lsn.plus(prefix.len as u64), rest)?;
             write_at(segment, file, lsn, header)
         }

@@ -21,7 +21,6 @@ use super::superblock::update_in_either_dir;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::wal::segment::{ReserveSync, SuperblockFile};
 
 impl SegmentManager {
@@ -43,7 +42,7 @@ impl SegmentManager {
     pub(crate) fn lend<T>(&self, kept: u64, write: impl FnOnce() -> T) -> Result<Option<T>> {
         let tracker = &self.monitor.background;
         // The disk is full, so no next segment may come to sync the reserve's growth.
-        mutant!(self.errors.record(&self.reserve.sync(tracker)), RefusedLoanUnsynced => ());
+        self.errors.record(&self.reserve.sync(tracker));
         let loan = self.reserve.begin_loan();
         if !self.recycler.delete_all() && !loan.free_above(kept)? {
             return Ok(None);
@@ -135,7 +134,7 @@ impl SegmentManager {
     /// that has failed since.
     fn active_superblock(&self) -> impl DerefMut<Target = SuperblockFile> {
         let mut superblock = self.superblock.lock();
-        mutant!(superblock.switch_to(self.dirs.active()), LastSuperblockUnshared => ());
+        superblock.switch_to(self.dirs.active());
         superblock
     }
 }

@@ -15,7 +15,6 @@ use crate::format::superblock::Superblock;
 use crate::format::{DATA_START, align_up};
 use crate::io::{Disk, reset_timeouts};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::random::random_u64;
 use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
@@ -108,11 +107,10 @@ impl SegmentManager {
                 }
             }
         };
-        let mut update = || match segment.generation.before {
-            None => self.record_in_superblock(&mut superblock, record),
-            Some(_) => self.update_superblock(&mut superblock, record),
-        };
-        mutant!(update()?, ReadyName => ());
+        match segment.generation.before {
+            None => self.record_in_superblock(&mut superblock, record)?,
+            Some(_) => self.update_superblock(&mut superblock, record)?,
+        }
         self.preallocator.mark_recorded(segment);
         Ok(())
     }
@@ -160,7 +158,7 @@ impl SegmentManager {
             self.replenish_reserve(first_lsn, capacity, ReserveSync::Now)?;
         }
         // The reserve may have grown without a sync, for new groups or with the first segment.
-        if mutant!(!is_urgent, GrowthUnsynced => false) && self.table.oldest().is_some() {
+        if !is_urgent && self.table.oldest().is_some() {
             self.errors.record(&self.reserve.sync(&self.monitor.background));
         }
         let mut plan = Plan { id, first_lsn, fill: !is_urgent, ..self.plan(capacity, SpacePool::Ordinary) };
@@ -243,7 +241,7 @@ impl SegmentManager {
             first_lsn: Lsn::ZERO,
             capacity,
             block_align: self.options.block_align,
-            salt: mutant!(random_u64(), Salt => 1),
+            salt: random_u64(),
             read_mode: self.options.read_mode(),
             pool,
             fill: true,

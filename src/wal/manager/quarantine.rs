@@ -16,7 +16,6 @@ use crate::format::PAGE;
 use crate::format::segment::{Generation, quarantine_marker};
 use crate::io::{Access, read_full_at};
 use crate::lsn::SegmentId;
-use crate::util::mutant::mutant;
 use crate::util::sync::Mutex;
 use crate::wal::segment::{Segment, size_of};
 
@@ -73,7 +72,7 @@ impl SegmentManager {
         if self.table.get(id).is_some() {
             return Ok(());
         }
-        mutant!(self.prove_relocations()?, QuarantineUnproven => ());
+        self.prove_relocations()?;
         let Some(name) = self.quarantine.0.lock().remove(&id) else { return Ok(()) };
         // A crash may undo either deletion. A segment file without its marker is recycled; a marker
         // without its file keeps the segment listed as quarantined, so this call is repeated.

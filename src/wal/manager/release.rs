@@ -9,7 +9,6 @@ use super::SegmentManager;
 use crate::error::Result;
 use crate::format::superblock::Superblock;
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 
@@ -69,21 +68,20 @@ impl SegmentManager {
             // records.
             sb.newest = sb.newest.max(newest);
             // On a full disk, recovery may overwrite relocated records that are not proven durable.
-            if mutant!(self.summarizer.is_some(), ReleaseUnproven => false) {
+            if self.summarizer.is_some() {
                 self.prove_durable(sb, self.progress.durable());
             }
         };
-        mutant!(self.update_superblock(&mut superblock, record_remaining)?, ReleaseOrder => ());
+        self.update_superblock(&mut superblock, record_remaining)?;
         let mut released = self.table.remove_oldest(count);
         drop(superblock);
         event!(debug, segments = count, oldest = oldest.get(), "segments released");
         self.counters.segments_released.add(count as u64);
         let ids = released.iter().map(|segment| segment.id()).collect();
-        released.retain(|segment| mutant!(!self.quarantine.has(segment.id()), NoQuarantine => true));
+        released.retain(|segment| !self.quarantine.has(segment.id()));
         self.recycler.add_released(released);
         let deleted = self.recycler.delete_obsolete(&self.monitor.release);
         self.jobs.note_pool_grown();
-        mutant!(ReleaseOrder => self.superblock.lock().update(record_remaining)?);
         drop(one_at_a_time);
         Ok((ids, deleted))
     }

@@ -16,7 +16,6 @@ use crate::error::{Error, Result};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Dirs, Disk, Side};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::util::sync::{Mutex, MutexGuard};
 use crate::wal::segment::{RESERVE_FILE, ReserveSync, empty_reserve, make_reserve, size_of, sync_reserve};
@@ -72,7 +71,7 @@ impl ReserveFile {
         tracker: &CallTracker,
     ) -> Result<u64> {
         let made = make_reserve(disk, wanted, sync, tracker);
-        let has_failed = mutant!(made.is_err(), FailedResizeStaysSynced => false);
+        let has_failed = made.is_err();
         // `Now` syncs only its own changes, so it leaves the reserve as durable as it was.
         if has_failed || sync != ReserveSync::Now {
             self.is_synced.store(!has_failed && sync == ReserveSync::Always, Ordering::Relaxed);
@@ -176,7 +175,7 @@ impl Reserve {
     pub(super) fn usable_size_at(&self, side: Side) -> u64 {
         let (disk, bytes) = self.at(side);
         let is_void = self.lacks_space_at(side) && bytes.load(Ordering::Relaxed) == 0;
-        if mutant!(is_void, VoidReserveCounts => false) { 0 } else { size_of(&disk, RESERVE_FILE) }
+        if is_void { 0 } else { size_of(&disk, RESERVE_FILE) }
     }
 
     pub(super) fn size_next_piece(&self, capacity: u64) {
@@ -225,7 +224,7 @@ impl Reserve {
         let Some(_no_loan) = self.file(side).loan.try_lock() else { return Ok(()) };
         let allocated = self.allocate(side, self.target(), tracker, || false);
         // Another error says nothing about the space, and the reserve must not stop waiting for it.
-        if mutant!(allocated.as_ref().err().is_none_or(Error::is_full), ErrorEndsTopUps => true) {
+        if allocated.as_ref().err().is_none_or(Error::is_full) {
             let is_full = allocated.as_ref().is_err_and(Error::is_full);
             self.file(side).lacks_space.store(is_full, Ordering::Relaxed);
         }
@@ -269,14 +268,8 @@ impl Reserve {
             Side::Primary if syncs_later() => ReserveSync::ByCaller,
             Side::Primary => ReserveSync::Now,
             // A loan from the primary's reserve relies on this one, even after a power failure.
-            Side::Standby if mutant!(false, NewStandbyReserveUnsynced => syncs_later()) => {
-                ReserveSync::ByCaller
-            }
-            Side::Standby => mutant!(ReserveSync::Always, StandbyReserveUnsynced => ReserveSync::Now),
+            Side::Standby => ReserveSync::Always,
         };
-        mutant!(InheritedUnsynced => if !self.is_allocated.load(Ordering::Relaxed) {
-            self.file(side).is_synced.store(true, Ordering::Relaxed);
-        });
         let disk = self.dirs.at(side);
         let made = self.file(side).resize(&disk, wanted, sync, tracker);
         if made.as_ref().err().is_none_or(Error::is_full) {
@@ -286,8 +279,7 @@ impl Reserve {
             // No further segment, which would sync it, may ever be prepared in this directory.
             // The lack of space is the error to report, because it stops new data. A failed sync is
             // repeated with the next attempt.
-            let synced = mutant!(self.sync_file(side, tracker), FullReserveUnsynced => Ok(()));
-            mutant!(drop(synced), SyncErrorHidesFullDisk => synced?);
+            drop(self.sync_file(side, tracker));
             return Err(Error::io("fill", disk.path().join(RESERVE_FILE), ErrorKind::StorageFull.into()));
         }
         Ok(())
@@ -312,7 +304,7 @@ impl Reserve {
             let path = disk.path().join(RESERVE_FILE);
             return Err(Error::io("use the reserve, which is used up:", path, ErrorKind::StorageFull.into()));
         }
-        let piece = mutant!(self.piece_of(had, block, ordinary), WholeReserve => had);
+        let piece = self.piece_of(had, block, ordinary);
         let converted = convert(&disk, piece);
         if converted.is_ok() && piece < had {
             // After a failure, the request for the next segment tries again, and reports the error.
@@ -406,8 +398,7 @@ pub(super) struct Loan<'a> {
 impl Loan<'_> {
     /// Frees as much space as the reserve has above `kept` bytes. Returns whether there was any.
     pub(super) fn free_above(&self, kept: u64) -> Result<bool> {
-        let side = mutant!(Side::Primary, StandbyLends => self.reserve.dirs.active());
-        self.reserve.cut(side, |bytes| Some(kept).filter(|kept| *kept < bytes))
+        self.reserve.cut(Side::Primary, |bytes| Some(kept).filter(|kept| *kept < bytes))
     }
 
     /// Takes back the space that is still free, as [`Reserve::replenish`] does.

@@ -12,7 +12,6 @@ use crate::format::PAGE;
 use crate::format::superblock::Superblock;
 use crate::io::{Dirs, Side};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 use crate::wal::segment::{
@@ -293,7 +292,7 @@ impl SegmentManager {
             None => Summary::default(),
         };
         if self.needs_unused_end(&segment, end) && summary.head.len() + summary.body.len() > PAGE {
-            mutant!(summary = Summary::default(), FooterTakesReserve => ());
+            summary = Summary::default();
         }
         let input = SealInput { end, digest, records, blocks };
         seal(

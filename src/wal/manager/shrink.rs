@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::SegmentManager;
 use crate::error::{Error, Result};
 use crate::format::WITH_SHRINKING;
-use crate::util::mutant::mutant;
 use crate::util::trace::event;
 use crate::wal::segment::{SegmentReader, ShrunkFile, Summary};
 
@@ -28,7 +27,7 @@ impl SegmentManager {
             self.update_superblock(&mut superblock, |sb| sb.version = WITH_SHRINKING)?;
         }
         drop(superblock);
-        mutant!(self.prove_relocations()?, ShrinkUnproven => ());
+        self.prove_relocations()?;
         let shrunk = file.publish(self.options.read_mode())?;
         let end = shrunk.end().unwrap_or(shrunk.first_lsn());
         let summary =

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::sync::RwLock;
 use crate::wal::options::ReadMode;
 use crate::wal::segment::Segment;
@@ -142,7 +141,7 @@ impl SegmentTable {
         {
             // Seal the previous segment at `end` rather than at the end of its capacity: a write
             // that timed out may still land beyond `end`.
-            last.set_end(mutant!(end, CountedTwice => last.limit()));
+            last.set_end(end);
         }
         self.without_mapping
             .fetch_add(count_unmapped(std::slice::from_ref(&segment), self.read_mode), Ordering::Relaxed);

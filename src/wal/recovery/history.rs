@@ -20,7 +20,6 @@ use std::io::ErrorKind;
 
 use crate::error::{Error, Result};
 use crate::io::{Disk, names, sync_names};
-use crate::util::mutant::mutant;
 
 /// The name of the file that makes the next open begin a new history.
 pub(crate) const REWOUND: &str = "rewound";
@@ -63,7 +62,7 @@ impl History {
     /// Durably records that the log in `primary` is about to lose acknowledged records, or is a
     /// copy that may lack some.
     pub(crate) fn mark_rewound(primary: &dyn Disk) -> Result<()> {
-        mutant!(create_empty(primary, REWOUND), RewoundMark => sync_names(primary))
+        create_empty(primary, REWOUND)
     }
 
     /// Like [`History::mark_rewound`], if the directory has a history file.

@@ -65,7 +65,6 @@ use crate::format::{VERSION, encrypted};
 use crate::io::file_cache::FileCache;
 use crate::io::{Access, Dirs, Disk, File as _, Side, StandbyDir, sync_names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::trace::span;
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::options::{Checked, ReadMode};
@@ -221,7 +220,7 @@ impl Opened {
 
     /// Takes the newest segments, which hold no valid data, out of the log.
     fn drop_newest(&mut self, dropped: Vec<String>) {
-        if mutant!(!dropped.is_empty(), ExcludedLast => false) {
+        if !dropped.is_empty() {
             self.excluded = std::mem::take(&mut self.leftovers.replaced);
         }
         for name in dropped {
@@ -238,8 +237,7 @@ impl Opened {
         let Some(segment) = self.segments.iter().rfind(|segment| segment.footer().is_some()) else {
             return Ok(());
         };
-        mutant!(segment.file.sync_data(), FooterAtOpen => Ok::<(), std::io::Error>(()))
-            .map_err(Error::at("fdatasync", &segment.path))
+        segment.file.sync_data().map_err(Error::at("fdatasync", &segment.path))
     }
 
     /// Makes the superblock safe to update and removes temporary files. Must be called before the
@@ -442,7 +440,7 @@ fn find_superblock(dirs: &Dirs, options: &Checked, random: Random<'_>) -> Result
 
 /// Refuses to open a log without its codec, which would append plain text to an encrypted log.
 fn check_codec(disk: &Arc<dyn Disk>, options: &Checked, sb: &Superblock) -> Result<()> {
-    match mutant!(sb.codec.filter(|id| !options.decoder.knows(*id)), CodecUnchecked => None) {
+    match sb.codec.filter(|id| !options.decoder.knows(*id)) {
         Some(encrypted::CODEC) => {
             Err(Error::MissingKey { file: disk.path().to_owned(), key: None, given: Vec::new() })
         }
@@ -493,9 +491,8 @@ impl Tail {
         random: Random<'_>,
         opened: &mut Opened,
     ) -> Result<()> {
-        let unproven = mutant!(self.unproven, TailRewrite => None, AppendBehindCut => None);
-        let Some(BlockBoundary { lsn: start, digest: previous }) = unproven else {
-            mutant!(self.segment.set_end(self.end), AppendBehindCut => opened.current = Some(self.segment));
+        let Some(BlockBoundary { lsn: start, digest: previous }) = self.unproven else {
+            self.segment.set_end(self.end);
             return Ok(());
         };
         let predecessor = match &self.replaces {

@@ -26,7 +26,6 @@ use crate::io::{
     Access, Disk, File, create_in_place, read_exact_at, reuse_in_place, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::wal::options::ReadMode;
 use crate::wal::segment::{
@@ -141,7 +140,7 @@ impl Rewrite<'_> {
 
     /// Copies the tail into this directory's reserve, or into that of the `standby`.
     pub(crate) fn run_from_either_reserve(self, standby: Option<&Arc<dyn Disk>>) -> Result<Copied> {
-        let Some(disk) = mutant!(standby, CopyOnPrimary => None) else { return self.run_from_reserve() };
+        let Some(disk) = standby else { return self.run_from_reserve() };
         let on_standby = Rewrite { disk, ..self };
         // A failed attempt loses its reserve, so the likelier one comes first. Free space is only a
         // hint, because of quotas.
@@ -161,7 +160,7 @@ impl Rewrite<'_> {
         // Best effort: the request for the first segment tries again, and reports a failure.
         let rest = had.saturating_sub(copied.segment.file_bytes());
         // A power failure could otherwise keep the new, empty reserve, and lose the renamed one.
-        let renamed = mutant!(sync_names(&**self.disk), TailCopyUnnamed => Ok(()));
+        let renamed = sync_names(&**self.disk);
         drop(renamed.and_then(|()| make_reserve(self.disk, rest, ReserveSync::Now, &CallTracker::default())));
         Ok(copied)
     }

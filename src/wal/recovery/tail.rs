@@ -15,7 +15,6 @@ use crate::format::segment::{Predecessor, SegmentHeader};
 use crate::format::superblock::{self, Superblock};
 use crate::io::File as _;
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
 use crate::wal::observe::recovery_report::{Cut, Recovery};
 use crate::wal::options::{ReadMode, TailPolicy};
@@ -256,7 +255,7 @@ fn has_block_at(segment: &Segment, end: Lsn) -> Result<bool> {
         return Ok(false);
     }
     match segment.read_block_header(end, segment.limit()) {
-        Ok(_) => Ok(mutant!(true, LateBlock => false)),
+        Ok(_) => Ok(true),
         Err(Error::Corruption(_)) => Ok(false),
         Err(e) => Err(e),
     }
@@ -292,8 +291,7 @@ fn best_witness(
 ) -> Witness {
     let own = Witness { source: WitnessSource::Successor, durable: newest.header.durable };
     let others = [Some(of_superblock(sb)), scan.witness, first_block(newest, before, sb)];
-    let best = others.into_iter().fold(own, Witness::better);
-    mutant!(best, Witness => Witness { durable: Lsn::ZERO, ..best })
+    others.into_iter().fold(own, Witness::better)
 }
 
 /// The error for a newest segment that has a footer. A footer is written only after the successor

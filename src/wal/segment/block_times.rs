@@ -13,7 +13,6 @@ use crate::error::Result;
 use crate::format::WITH_TIMES;
 use crate::format::block::{BLOCK_HEADER, BlockHeader};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 
 /// Below this many bytes, the search scans blocks sequentially.
 const NEAR: u64 = 64 << 10;
@@ -94,7 +93,7 @@ impl Segment {
         if self.generation.version < WITH_TIMES {
             return 0;
         }
-        mutant!(self.newest_time.fetch_max(now, Ordering::Relaxed).max(now), TimeFalls => now)
+        self.newest_time.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
     /// The time of the newest block that was written since the segment was opened, or copied into

@@ -24,7 +24,6 @@ use crate::format::compressed::{Piece, TABLE, TableHead, add_checksum};
 use crate::format::record::{LABELLED_HEADER, RecordHeader};
 use crate::format::{WITH_COMPRESSION, align_up};
 use crate::lsn::{Lsn, StreamRange};
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::in_memory;
 use crate::util::sync::thread_local;
 
@@ -134,8 +133,8 @@ impl Segment {
         let piece = next.checked_sub(1).and_then(|n| pieces.get(n)).filter(|piece| lsn < piece.end());
         let piece = piece.ok_or_else(not_found)?;
         let stored = self.fetch(block.plus(piece.at as u64), piece.stored)?;
-        let is_intact = mutant!(piece.verifies(&stored), Piece => true);
-        let Some(records) = is_intact.then(|| piece.decompress(&stored, &self.identity)).flatten() else {
+        let records = if piece.verifies(&stored) { piece.decompress(&stored, &self.identity) } else { None };
+        let Some(records) = records else {
             let mut damage = self.damage(piece.lsn, piece.end(), CorruptionReason::Payload);
             damage.offset = self.offset(block) + piece.at as u64;
             return Err(damage.into());

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use crate::format::crc32;
 use crate::format::record::{DATE, RecordHeader};
 use crate::lsn::{Label, Lsn};
-use crate::util::mutant::mutant;
 
 /// One record of the log, verified.
 #[derive(Clone, Debug)]
@@ -116,7 +115,7 @@ impl StoredRecord {
 
 #[inline(always)]
 pub(super) fn is_intact(payload: &[u8], header: &RecordHeader) -> bool {
-    mutant!(crc32(payload) == header.payload_crc, Payload => true)
+    crc32(payload) == header.payload_crc
 }
 
 /// Removes the trailing timestamp from a relocated record's payload and returns it.

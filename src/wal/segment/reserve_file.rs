@@ -25,7 +25,6 @@ use crate::error::{Result, SYNC_NAMES};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::at_most;
 use crate::wal::stall_detector::CallTracker;
 
@@ -95,9 +94,7 @@ pub(crate) fn make_reserve(
     let had = caller.call("stat", &path, || file.len())?;
     // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
-    while let Err(e) =
-        caller.call("allocate", &path, || mutant!(allocate(&*file, want), ReserveHole => file.set_len(want)))
-    {
+    while let Err(e) = caller.call("allocate", &path, || allocate(&*file, want)) {
         let keeps_its_size = (LEAST..want).contains(&had);
         if !e.is_full() || (want / 2 < LEAST && !keeps_its_size) {
             // A smaller reserve would be useless, but after any other error it keeps its space. The
@@ -110,7 +107,7 @@ pub(crate) fn make_reserve(
         want = if (want / 2..want).contains(&had) { had } else { want / 2 / PAGE as u64 * PAGE as u64 };
     }
     // A power failure could keep the smaller size, even if the file regains its old one below.
-    let has_shrunk = mutant!(want < had, RegainedSizeUnsynced => false);
+    let has_shrunk = want < had;
     if want < bytes {
         want = caller.call("allocate", &path, || grow(&*file, want, bytes, PAGE as u64))?;
         // Footers end within a page. If the file system's blocks are smaller than that, another
@@ -129,7 +126,7 @@ pub(crate) fn make_reserve(
 /// is made from the reserve takes the old one.
 pub(crate) fn sync_reserve(disk: &dyn Disk, file: &dyn File, caller: &CallTracker) -> Result<()> {
     caller.call("fsync", &disk.path().join(RESERVE_FILE), || file.sync_all())?;
-    mutant!(caller.call(SYNC_NAMES, disk.path(), || disk.sync()), ReserveNameUnsynced => Ok(()))
+    caller.call(SYNC_NAMES, disk.path(), || disk.sync())
 }
 
 /// Grows an allocated file of `bytes` in multiples of `unit`, to less than `limit`, and returns its
@@ -163,7 +160,7 @@ pub(crate) fn rename_with_reserve(disk: &dyn Disk, from: &str, to: &str) -> std:
     // The new entry needs a block of the directory, and the reserve has taken the last free one.
     let Ok(file) = disk.open(RESERVE_FILE, Access::ReadWrite) else { return Err(full) };
     let had = file.len()?;
-    if mutant!(had <= DATA_START, DirectoryBlockUnpaid => true) {
+    if had <= DATA_START {
         return Err(full);
     }
     file.set_len(had.saturating_sub(FOR_DIRECTORY).max(DATA_START))?;

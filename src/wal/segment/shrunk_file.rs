@@ -14,7 +14,6 @@ use crate::format::segment::{Generation, SegmentHeader, Shrunk, shrink_count, sh
 use crate::format::{PAGE, TEMPORARY, WITH_SHRINKING};
 use crate::io::{Access, Disk, File, create_in_place, read_exact_at, sync_names, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::util::size_conversions::{in_header, in_memory};
 use crate::wal::codec::Decoder;
 use crate::wal::options::ReadMode;
@@ -154,7 +153,7 @@ impl ShrunkFile {
         let temporary = format!("{}{TEMPORARY}", self.name);
         self.disk.rename(&temporary, &self.name).map_err(Error::at("rename", self.path()))?;
         self.present_name = Some(self.name.clone());
-        mutant!(sync_names(&*self.disk)?, ShrunkNameUnsynced => ());
+        sync_names(&*self.disk)?;
         let file = self.disk.open(&self.name, Access::ReadWrite).map_err(Error::at("open", self.path()))?;
         let segment = self.segment_in(file)?;
         let end = self.contents.end;

@@ -181,9 +181,9 @@ fn an_action_makes_each_public_call() {
 /// Negative controls: without each guard, a random search reports the harm that the guard prevents.
 /// It starts at a seed that is known to, but a change to the code can move that to a later one.
 #[test]
-#[cfg_attr(not(mutation), ignore = "needs --cfg mutation")]
-fn the_search_notices_each_missing_guard() {
-    for (mutant, known_seed, faults, harms) in [
+#[ignore = "needs the build of `.ci/run mutations`"]
+fn the_selected_mutant_is_detected() {
+    let controls = [
         ("AnyCluster", 7, "cross-address", &["EqualStates", "ExplainedFailure"][..]),
         ("AnyReplica", 27, "replace-disk,missing-volume,swap-outage,kill --mix dense", &["OneLeaderPerTerm"]),
         ("AnyRemoval", 18, "drill-lost-quorum --mix dense", &["LeftBehindIsKept"]),
@@ -205,15 +205,12 @@ fn the_search_notices_each_missing_guard() {
         ("NoPreemption", 71, "drill-stalled-receiver --mix dense", &["CatchesUp"]),
         ("NoAdmission", 66, "slow-link", &["BoundedMemory"]),
         ("NoFailureDetection", 6, "power-failure,isolate", &["ElectsLeader", "Serves"]),
-    ] {
-        let harms = harms.join(",");
-        let output = run(
-            command().env("SEAWALL_MUTATION", mutant),
-            &format!(
-                "search --jobs 1 --founding create --first-seed {known_seed} --seeds 2000 --only {faults} --until {harms}"
-            ),
-        );
-        let found = line(&output, "found: ");
-        println!("{mutant}: {found}");
-    }
+    ];
+    let mutant = std::env::var("SEAWALL_MUTATION").expect("no mutant is selected");
+    let (_, known_seed, faults, harms) = controls.iter().find(|(name, ..)| *name == mutant).unwrap();
+    let harms = harms.join(",");
+    let output = simulator(&format!(
+        "search --jobs 1 --founding create --first-seed {known_seed} --seeds 2000 --only {faults} --until {harms}"
+    ));
+    println!("{mutant}: {}", line(&output, "found: "));
 }

@@ -35,7 +35,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
     /// Inject a bug that the check must detect: `stale-reads`, `early-answers`, or a library mutant
-    /// in a build with `--cfg mutation`
+    /// in a build of the copy that `mutations --copy` makes
     #[arg(long)]
     pub(crate) fault: Option<String>,
     /// Give each log a standby. Disk faults then hit only the primary directory, and the node must

@@ -68,7 +68,7 @@ impl Kind {
     }
 
     /// Injects a bug into a node: either one of the example's own, or a library mutant, which needs
-    /// a build with `--cfg mutation`.
+    /// a build of the copy that `mutations --copy` makes.
     pub(crate) fn inject_bug(self, command: &mut Command, fault: &str) {
         if fault.starts_with(char::is_uppercase) {
             command.env("SEAWALL_MUTATION", fault);

@@ -16,7 +16,8 @@
 //! `--fault` injects a bug into the nodes, which the check must detect.
 //!
 //! These negative controls fail within two rounds of `--nodes kv_cluster --round 30 --fault NAME`.
-//! The last three need nodes built with `RUSTFLAGS="--cfg mutation"` and passed with `--programs`.
+//! For the last three, build the nodes in the directory that `mutations --copy` prints, and pass
+//! them with `--programs`.
 //!
 //! | `--fault` | bug | symptom |
 //! |---|---|---|

@@ -9,7 +9,6 @@ use std::thread;
 use super::Store;
 use crate::error::{Error, MISSING, Result, UNREADABLE, panic_message};
 use crate::layout::SENTINELS;
-use crate::mutant::mutant;
 
 /// Attempts to read an object before it counts as corrupt: bytes may be garbled in transit.
 const ATTEMPTS: usize = 3;
@@ -59,11 +58,7 @@ impl<'a> Client<'a> {
     }
 
     pub(crate) fn put(self, name: &str, bytes: &[u8]) -> Result<()> {
-        let done = guarded(|| self.store.put(name, bytes));
-        mutant!(SwallowPanic => if done.as_ref().is_err_and(|e| e.to_string().contains("panicked")) {
-            return Ok(());
-        });
-        done.map_err(Error::store("write", name))
+        guarded(|| self.store.put(name, bytes)).map_err(Error::store("write", name))
     }
 
     /// Runs `call`, which concerns only optional objects. Returns `None` if the store refuses it
@@ -131,7 +126,7 @@ impl<'a> Client<'a> {
     /// Whether the store works: it finds that an object is absent, and reads a sentinel unless the
     /// archive has none.
     fn reads_other_than(self, name: &str) -> bool {
-        if mutant!(!self.get(ABSENT).is_ok_and(|found| found.is_none()), UnreadableIsOutage => true) {
+        if !self.get(ABSENT).is_ok_and(|found| found.is_none()) {
             return false;
         }
         let others: Vec<_> =

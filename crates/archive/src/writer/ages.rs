@@ -16,7 +16,6 @@ use crate::catalog::Catalog;
 use crate::layout::identity_and_claims::MAX_SESSION;
 use crate::layout::restore_point::Point;
 use crate::local_archiver_state::Outage;
-use crate::mutant::mutant;
 use crate::restorable_times::{LONGEST_INTERVAL, points_of, usual_interval};
 use crate::time::Seconds;
 
@@ -168,7 +167,7 @@ impl Stopwatch {
         let pairs = points.iter().zip(points.iter().skip(1));
         let mut steps: Vec<Seconds> = pairs.map(|(a, b)| credulous.step(a.until(), b.time)).collect();
         steps.sort_unstable();
-        let routine = mutant!(steps.iter().nth_back(ROUTINE - 1), DistrustRoutineSteps => None);
+        let routine = steps.iter().nth_back(ROUTINE - 1);
         let routine = routine.map_or(Seconds::ZERO, |step| *step * 2).min(LONGEST_INTERVAL);
         Stopwatch { usual, longest: usual.max(routine).max(trusted), setback: Seconds::ZERO }
     }
@@ -176,7 +175,7 @@ impl Stopwatch {
     fn step(&mut self, from: Seconds, to: Seconds) -> Seconds {
         self.setback += from.saturating_sub(to);
         let step = to.saturating_sub(from);
-        if mutant!(step <= self.usual, AgeByClock => true) {
+        if step <= self.usual {
             return step;
         }
         // A forward step of at least half of the setback is taken for the clock's correction. It is

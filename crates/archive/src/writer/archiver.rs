@@ -24,7 +24,6 @@ use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::Link;
-use crate::mutant::mutant;
 use crate::store::{Cancellable, Client, Deadline, Store};
 use crate::time::{Millis, Seconds};
 
@@ -288,9 +287,7 @@ impl Archiver {
             (Some(age), Ok(_)) if self.expiry.is_due(self.log.wal().now().into(), age.into()) => {
                 self.expire(age, Trigger::Schedule)
             }
-            (Some(age), Err(Error::Store { op: "write", .. })) => {
-                mutant!(self.expire(age, Trigger::FailedWrite), ExpireOnlyAfterSuccess => Ok(0))
-            }
+            (Some(age), Err(Error::Store { op: "write", .. })) => self.expire(age, Trigger::FailedWrite),
             _ => Ok(0),
         };
         let saved = result?;

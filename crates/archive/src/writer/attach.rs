@@ -15,7 +15,6 @@ use crate::layout::identity_and_claims::{Claim, IDENTITY, Identity};
 use crate::layout::manifest::{Lineage, Manifest, Parent};
 use crate::layout::restore_point::PointId;
 use crate::local_archiver_state::{Outage, Record, hash_location};
-use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -108,7 +107,7 @@ fn claim(client: Client<'_>, records: &LogRecords, mut record: Record, newest: u
     // After a restart, an epoch that the log has not recorded would look like that of another copy.
     // So while the log's disk fails, a second claim says whose it is.
     let is_recorded = records.persist(&record);
-    if mutant!(!is_recorded, HideUnrecordedClaim => false) {
+    if !is_recorded {
         claim.is_unrecorded = true;
         record.epoch += 1;
         create(claim, record.epoch)?;
@@ -138,7 +137,7 @@ fn establish_identity(
     let identity = match (found.filter(|found| found.archive != 0), known) {
         (Some(found), _) => found,
         (None, Some(archive)) if !is_empty => Identity { archive, log },
-        (None, Some(archive)) if mutant!(!expected.may_start_anew, SkipIdentity => false) => {
+        (None, Some(archive)) if !expected.may_start_anew => {
             return Err(Error::ArchiveMissing { record: records.path_of(archive) });
         }
         (None, _) => Identity::new(log),
@@ -197,10 +196,6 @@ impl Candidates {
         let is_unrecorded =
             !is_copy && claim.is_some_and(|claim| claim.is_ok_and(|claim| claim.is_unrecorded));
         let has_intruder = later_epoch.is_some() && !is_unrecorded;
-        mutant!(SkipFence => {
-            let own = Some(timeline);
-            return Ok(Candidates { own, last: None, origin, is_split: false, is_unrecorded: false });
-        });
         let last = match catalog.timeline(timeline).iter().rfind(|point| point.id.epoch <= epoch) {
             Some(point) if has_intruder => tolerate_damage(catalog.manifest(point))?.ok(),
             _ => catalog.head(timeline).filter(|_| !has_intruder).cloned(),

@@ -8,7 +8,6 @@ use crate::error::Result;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::manifest::{Contents, Manifest, Tail, predecessor_in};
 use crate::layout::restore_point::Link;
-use crate::mutant::mutant;
 use crate::restorable_times::LONGEST_INTERVAL;
 use crate::time::{Millis, Seconds};
 
@@ -133,10 +132,10 @@ pub(super) fn link(
     let has_all_snapshots =
         has_same_snapshots || before.is_some_and(|b| Some(b.point.end) == snapshots_since);
     let is_linked = contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))?;
-    let mut link = match mutant!(is_linked, IgnoreGaps => true) {
-        false => Link::Gap,
-        _ if has_all_snapshots => Link::Complete,
-        _ => Link::Unproven,
+    let mut link = match (is_linked, has_all_snapshots) {
+        (false, _) => Link::Gap,
+        (true, true) => Link::Complete,
+        (true, false) => Link::Unproven,
     };
     let earliest = before.map_or(Seconds::ZERO, |before| before.point.until());
     let mut times =
@@ -209,8 +208,7 @@ impl Timestamps {
     }
 
     fn step_to(&mut self, time: Seconds) {
-        let is_jump = self.first.is_some()
-            && mutant!(time.saturating_sub(self.last) > LONGEST_INTERVAL, TrustClock => false);
+        let is_jump = self.first.is_some() && time.saturating_sub(self.last) > LONGEST_INTERVAL;
         self.are_plausible &= time >= self.last && !is_jump;
         self.last = time;
     }

@@ -12,7 +12,6 @@ use seawall::format::segment::parse_file_name;
 use seawall::{Capture, CapturedSegment, FilesBeside, Hold, Lsn, Source, Wal};
 
 use crate::error::{Error, Result};
-use crate::mutant::mutant;
 
 /// How often the watchdog thread checks that the data retained for the archiver is within its size
 /// limit.
@@ -89,8 +88,8 @@ impl Holds {
         // How much of the log is archived is not known before the first run. Whatever lies further
         // back than the limit is archived already, or is beyond the limit.
         let wal = log.wal();
-        let first = mutant!(limit_behind(wal, limit), RetainWholeLog => Lsn::ZERO);
-        let backlog = Some(Backlog { hold: wal.hold(first.max(wal.first_lsn()))?, from: wal.next_lsn() });
+        let first = limit_behind(wal, limit).max(wal.first_lsn());
+        let backlog = Some(Backlog { hold: wal.hold(first)?, from: wal.next_lsn() });
         let shared = Arc::new(Shared { log, limit, held: Mutex::new(Held { backlog, ..Held::default() }) });
         let watchdog = Some(Watchdog::start(Arc::clone(&shared)));
         Ok(Holds { shared, watchdog })
@@ -182,7 +181,7 @@ impl Shared {
             held.backlog = None;
             held.snapshots = None;
         }
-        if let Some(Backlog { hold, .. }) = mutant!(held.backlog.as_ref(), RetainWholeLog => None) {
+        if let Some(Backlog { hold, .. }) = held.backlog.as_ref() {
             hold.advance(limit_behind(wal, self.limit));
         }
         // Bytes that the log has released, and that only the current run keeps on disk.

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::error::{Result, tolerate_damage};
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::parts::{Part, Parts};
-use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::Seconds;
 
@@ -126,7 +125,7 @@ impl Inventory {
         self.is_new_session = false;
         let has_loss = self.scrub(client, survey)? || has_loss;
         // Whatever removed one object, such as a lifecycle rule, has probably removed others.
-        if mutant!(has_loss, SkipPresenceCheck => false) {
+        if has_loss {
             let listed: BTreeSet<&str> = due.into_iter().collect();
             self.list(client, &keys.difference(&listed).copied().collect::<Vec<_>>())?;
         }
@@ -141,7 +140,6 @@ impl Inventory {
             Depth::Sample if self.quiet_runs > QUIET_RUNS => 0,
             Depth::Sample => LISTED_PER_RUN,
         };
-        mutant!(SkipPresenceCheck => return Vec::new());
         let start = self.listing_cursor.unwrap_or(0) % files.len().max(1);
         self.listing_cursor = Some(start + count);
         // A bucket's lifecycle rule removes the oldest objects first.
@@ -180,9 +178,6 @@ impl Inventory {
         let mut has_loss = false;
         for ((key, part), result) in due.iter().zip(results) {
             let Err(e) = result else { continue };
-            mutant!(SkipPresenceCheck => if e.is_missing() {
-                continue;
-            });
             self.parts.remove(key, *part);
             has_loss |= e.is_missing();
             // An unreadable part may be readable later, and older restore points may need it then.
@@ -195,7 +190,7 @@ impl Inventory {
 
     fn due_for_scrubbing(&mut self, survey: Survey<'_>) -> Vec<(String, Part)> {
         let parts = self.parts.iter().flat_map(|(key, parts)| parts.iter().map(move |part| (key, *part)));
-        let parts: Vec<(&str, Part)> = mutant!(parts.collect(), SkipScrub => Vec::new());
+        let parts: Vec<(&str, Part)> = parts.collect();
         let stored: u64 =
             parts.iter().map(|(_, part)| part.stored).chain(self.unlisted.values().copied()).sum();
         let budget = SCRUB_BYTES

@@ -14,7 +14,6 @@ use crate::layout::manifest::{Contents, Lineage, Manifest};
 use crate::layout::restore_point::{Link, Point, PointId};
 use crate::layout::retention::Retention;
 use crate::layout::sighting::Sighting;
-use crate::mutant::mutant;
 use crate::store::Client;
 use crate::time::{Millis, Seconds};
 
@@ -138,8 +137,10 @@ impl Session {
         let found = tolerate_damage(Identity::read(client))?;
         // An unreadable identity shows that the volume is mounted. `attach` has tried to replace
         // it.
-        let is_there = found.map_or_else(|e| e.is_unreadable(), |identity| identity.archive == self.archive);
-        Ok(mutant!(is_there, SkipIdentity => true))
+        match found {
+            Ok(identity) => Ok(identity.archive == self.archive),
+            Err(e) => Ok(e.is_unreadable()),
+        }
     }
 
     /// Whether the session can be used for another run.
@@ -161,7 +162,7 @@ impl Session {
     fn holds_claim(&mut self, client: Client<'_>, now: Seconds) -> Result<bool> {
         loop {
             match tolerate_damage(Claim::read(client, self.last_claim + 1))? {
-                Ok(claim) if mutant!(claim.timeline != self.id.timeline, SkipFence => true) => {
+                Ok(claim) if claim.timeline != self.id.timeline => {
                     let is_alive =
                         self.own_head().is_none_or(|head| now <= head.point.until() + head.point.lease);
                     self.observe(claim.newest, is_alive);

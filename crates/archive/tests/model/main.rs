@@ -4,8 +4,7 @@
 //! other second is refused, and the data of a successful `save` can be restored.
 //! `operations` is a second search, over days, for retention, liveness and space.
 //!
-//! `SEAWALL_TRACE` prints the actions. The negative controls need `--cfg mutation`, which the build
-//! of `.ci/run` has.
+//! `SEAWALL_TRACE` prints the actions.
 
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
@@ -15,6 +14,7 @@ macro_rules! ensure {
     };
 }
 
+mod mutants;
 mod node;
 mod operations;
 mod store;
@@ -22,8 +22,6 @@ mod truth;
 mod world;
 
 use operations::{Action, Operations};
-#[cfg(mutation)]
-use seawall_archive::Mutant;
 use seawall_test_support::search::seeds;
 use world::{Outcome, Tally, World};
 
@@ -87,66 +85,6 @@ fn histories_that_once_failed_pass() {
     let failures: Vec<String> =
         seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-/// Each safeguard is needed: without it, the oracle fails for some history.
-#[test]
-#[cfg(mutation)]
-fn every_negative_control_is_detected() {
-    use Mutant::*;
-    use world::Trouble;
-    let controls = [
-        (TrustListing, Trouble::StoreFault, "the latest restore point has"),
-        (SkipIdentity, Trouble::Unmount, "empty mount point"),
-        (SkipPresenceCheck, Trouble::Lifecycle, "a successful run cannot be restored"),
-        (SkipScrub, Trouble::Corruption, "a successful run cannot be restored"),
-        (SkipFence, Trouble::ClonedDisk, "the latest restore point has"),
-        (NewestTimelineWins, Trouble::TrialRestore, "the trial took over"),
-        (SkipRestoredMark, Trouble::RestoreInPlace, "not marked"),
-        (SwallowPanic, Trouble::StoreFault, "a successful run cannot be restored"),
-        (RoundDownPastEnd, Trouble::Restart, "is restored, outside of"),
-        (IgnoreGaps, Trouble::Restart, " has ["),
-        (RoundToBlock, Trouble::Restart, "below "),
-        (StatusIgnoresParts, Trouble::Lifecycle, "is refused"),
-        (TrustClock, Trouble::WrongClock, " has ["),
-        (AgeByClock, Trouble::WrongClock, "expired after"),
-        (ExpireOnlyAfterSuccess, Trouble::FullStore, "a full store still has"),
-    ];
-    let mut undetected = Vec::new();
-    for (mutant, trouble, symptom) in controls {
-        Mutant::select(Some(mutant));
-        let fails = |seed: &u64| {
-            World::run(*seed, Some(trouble), &mut Tally::new()).is_err_and(|why| why.contains(symptom))
-        };
-        let Some(seed) = (0..300).find(fails) else {
-            undetected.push(mutant);
-            continue;
-        };
-        Mutant::select(None);
-        World::run(seed, Some(trouble), &mut Tally::new()).unwrap();
-        println!("{mutant:?} is detected by seed {seed}");
-    }
-    assert_eq!(undetected, []);
-}
-
-/// The same for the safeguards that only the second search exercises.
-#[test]
-#[cfg(mutation)]
-fn every_negative_control_of_the_operations_is_detected() {
-    use Action::*;
-    let controls: [(Mutant, &[Action], &str); 4] = [
-        (Mutant::DistrustRoutineSteps, &[], "still there after nine days"),
-        (Mutant::UnreadableIsOutage, &[ReadError], "although the store works"),
-        (Mutant::RetainWholeLog, &[StoreAway, Restart], "the archiver retains"),
-        (Mutant::HideUnrecordedClaim, &[FailOver, Hours, Restart], "moved from timeline"),
-    ];
-    for (mutant, actions, symptom) in controls {
-        let run = |seed: u64| Operations::run(seed, Some(actions), &mut Tally::new());
-        Mutant::select(Some(mutant));
-        let seed = (0..100).find(|seed| run(*seed).is_err_and(|why| why.contains(symptom)));
-        Mutant::select(None);
-        run(seed.unwrap_or_else(|| panic!("{mutant:?} is not detected"))).unwrap();
-    }
 }
 
 /// Seeds from the long form. They reproduce these cases only while `Operations` draws the same

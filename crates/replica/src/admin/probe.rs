@@ -15,7 +15,6 @@ use crate::api::running_host::RunningHost;
 use crate::api::status::Status;
 use crate::error::Error;
 use crate::network::congested_hosts;
-use crate::util::mutant::mutant;
 use crate::wire::protocol::Protocol;
 
 /// One election timeout, but long enough to outlast a hiccup of the scheduler.
@@ -59,7 +58,6 @@ impl Laggards {
         statuses: &BTreeMap<u64, Result<Status, Error>>,
         timeout: Duration,
     ) -> Laggards {
-        mutant!(AnyLag => return Laggards::default());
         let settings = &host.context().settings;
         let deadline = Instant::now() + settings.ticks(PROBE_TICKS).max(MIN_PROBE_TIME).min(timeout);
         let mut laggards = Laggards::at_start(host, statuses);

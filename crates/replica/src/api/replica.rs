@@ -25,7 +25,6 @@ use crate::reason::FailureReason;
 use crate::stream::feed::StreamFeed;
 use crate::util::deadline::after;
 use crate::util::hooks::{self, AdmissionRefusal, Moment};
-use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Request};
 use crate::wire::introduction::MAX_TEXT;
 use crate::wire::stamp::Addressee;
@@ -238,7 +237,6 @@ impl<M: StateMachine> Replica<M> {
     fn check_version(&self, required: u32) -> Result<(), Error> {
         let group = self.shared.mailbox.group();
         let settings = &self.shared.runtime.context().settings;
-        mutant!(AnyVersion => return Ok(()));
         if required == 0 || self.shared.mailbox.has_ended() {
             return Ok(());
         }

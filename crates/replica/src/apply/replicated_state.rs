@@ -28,7 +28,6 @@ use crate::stream::feed::StreamBounds;
 use crate::stream::sequencer::Sequencer;
 use crate::stream::state::{StreamState, encode_reached, read_reached};
 use crate::util::fork::fork_of;
-use crate::util::mutant::mutant;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::dedup::{Classification, CommandHeader};
 use crate::wire::envelope::{Payload, SystemState};
@@ -156,7 +155,7 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     /// The sequencer for a leader whose log has no command above `index`, once that is applied.
     pub(crate) fn sequencer(&self, index: u64) -> Option<Sequencer> {
-        let is_current = mutant!(self.applied.index >= index, EarlySequencer => true);
+        let is_current = self.applied.index >= index;
         let stream = self.stream().filter(|_| is_current && self.is_consistent && self.ahead.is_none())?;
         Some(Sequencer::new(stream.clone(), self.system.dedup.clone()))
     }
@@ -210,7 +209,6 @@ impl<M: StateMachine> ReplicatedState<M> {
 
     fn check_version(&self, what: Versioned, required: u32) -> Result<(), ApplyError> {
         let own = self.context.settings.application_version;
-        mutant!(AnyVersion => return Ok(()));
         if required > own {
             return Err(ApplyError::OldApplication { what, required, own });
         }

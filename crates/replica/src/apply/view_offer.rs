@@ -25,7 +25,6 @@ use super::pipe::{Pipe, PipeReader};
 use super::view_contention::ViewContention;
 use crate::application::snapshot_view::SnapshotView;
 use crate::mailbox::Mailbox;
-use crate::util::mutant::mutant;
 
 /// The ticks for which a view waits until Raft asks for it again.
 const OFFER_TICKS: u64 = 30;
@@ -149,7 +148,7 @@ impl Capture {
             let is_preempted = self.offer.contention.lock().tick(pipe.blocked_at());
             if let Err(why) = check() {
                 pipe.fail(why);
-            } else if mutant!(is_preempted, NoPreemption => false) {
+            } else if is_preempted {
                 pipe.fail(ApplyError::Preempted);
             } else if ticks == OFFER_TICKS {
                 *self.offer.stage.lock() = OfferStage::Sending;

@@ -7,14 +7,13 @@ use seawall::raft::RaftLog;
 
 use super::Context;
 use crate::reason::TroubleReason;
-use crate::util::mutant::mutant;
 
 impl Context {
     /// Must precede the start of every replica.
     pub(crate) fn check_truncated_tail(&self, log: &RaftLog) {
         let cuts = &log.wal().recovery().cut;
         let Some(first) = cuts.first() else { return };
-        if !mutant!(cuts.iter().any(|cut| cut.has_flipped_bit), AnyTail => false) {
+        if !cuts.iter().any(|cut| cut.has_flipped_bit) {
             let problem = format!("the last write before a crash was incomplete, and was dropped: {first}");
             return self.troubles.record(TroubleReason::TruncatedTail, problem);
         }

@@ -23,7 +23,6 @@ use crate::leader::controller::Controller;
 use crate::leader::led_group::LedGroup;
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
-use crate::util::mutant::mutant;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
 use crate::wire::metadata::{Control, StoredAddress};
 use crate::wire::protocol::Protocol;
@@ -269,7 +268,6 @@ impl QueuedRequest {
         // same tick may have been sent before the request.
         let is_live = |id: u64| id == group.node.id() || group.liveness.was_heard_since(id, self.arrived + 1);
         let silent: Vec<_> = voters.iter().copied().filter(|id| !is_live(*id)).collect();
-        mutant!(AnyMajority => return None);
         if self.request.is_forced {
             return None;
         }

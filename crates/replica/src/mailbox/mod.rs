@@ -43,7 +43,6 @@ use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
 use crate::reason::FailureReason;
 use crate::util::hooks::{self, AdmissionRefusal, Moment};
-use crate::util::mutant::mutant;
 use crate::util::timestamp::Timestamp;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::envelope::SystemState;
@@ -287,8 +286,8 @@ impl Mailbox {
             self.context.metrics.count_proposal(ProposalOutcome::Overloaded);
             Error::Unavailable { group: self.group, why: why.to_string() }
         };
-        let max_bytes = mutant!(settings.max_pending_bytes, NoAdmission => u64::MAX);
-        let max_backlog = mutant!(settings.backlog_limit(timeout), NoAdmission => Duration::MAX);
+        let max_bytes = settings.max_pending_bytes;
+        let max_backlog = settings.backlog_limit(timeout);
         let mut inner = self.inner.lock();
         inner.check_open(self.group)?;
         let backlog = Backlog {

@@ -6,7 +6,6 @@ use super::election_queue::ElectionQueue;
 use super::heartbeat_backoff::RepeatBudget;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
-use crate::util::mutant::mutant;
 
 pub(crate) struct DriverClock {
     network: Arc<Network>,
@@ -46,12 +45,7 @@ impl DriverClock {
         self.repeats = RepeatBudget::new(context.settings.limits.repeated_heartbeats);
         let generations =
             [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
-        let received = mutant!(self.network.received_heartbeats(), NoFailureDetection => {
-            let mut received = self.network.received_heartbeats();
-            received.iter_mut().for_each(|(_, received)| received.host_heartbeats = self.now);
-            received
-        });
-        let have_hosts_changed = self.hosts.tick(received);
+        let have_hosts_changed = self.hosts.tick(self.network.received_heartbeats());
         std::mem::replace(&mut self.generations, generations) != generations || have_hosts_changed
     }
 

@@ -7,7 +7,6 @@ use seawall::raft::Apply;
 
 use super::Member;
 use crate::identity::FrameKind;
-use crate::util::mutant::mutant;
 use crate::wire::stamp::{Addressee, FrameSender, ReplicaId};
 
 impl Member {
@@ -22,8 +21,6 @@ impl Member {
     /// A registered replica counts only registered peers, and obeys only requests that are meant
     /// for it.
     pub(super) fn assert_may_deliver(&self, FrameSender { member, stamp }: FrameSender, kind: FrameKind) {
-        mutant!(AnyReplica => return);
-        mutant!(AnyCluster => return);
         let is_from_registered = || self.own_registry_names(member, stamp.sender);
         match (kind, stamp.to) {
             (FrameKind::Response | FrameKind::GrantedPreVote, _) => debug_assert!(

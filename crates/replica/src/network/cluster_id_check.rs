@@ -11,7 +11,6 @@ use super::handshake::Caller;
 use super::network::Network;
 use super::peer::Source;
 use crate::mailbox::route::Route;
-use crate::util::mutant::mutant;
 use crate::wire::stamp::{Addressee, Stamp};
 
 /// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
@@ -29,7 +28,6 @@ pub(super) fn screen(
     let ours = own_stamp.cluster_id;
     let theirs = stamp.cluster_id;
     let required = own_stamp.protocol();
-    mutant!(AnyCluster => return Ok(Some(route)));
     if !caller.versions.protocol.includes(required) {
         let spoken = caller.versions.protocol;
         return Err(Refusal::OldProtocol { group, required, peer: from, spoken });

@@ -28,7 +28,6 @@ use super::runs::RunConnection;
 use crate::context::telemetry::event;
 use crate::network::transport::Connection;
 use crate::reason::TroubleReason;
-use crate::util::mutant::mutant;
 use crate::wire::frame::{MAX_FRAME, read_frame, write_frame};
 use crate::wire::introduction::{HandshakeVerdict, Hello, Introduction, MAX_TEXT, Purpose};
 use crate::wire::protocol::Protocol;
@@ -118,7 +117,7 @@ fn negotiate(
         });
     }
     let is_same_cluster = ours.shares_history(theirs) || ours.party(id).is_same_cluster(theirs.party(peer));
-    if !mutant!(is_same_cluster, AnyCluster => true) {
+    if !is_same_cluster {
         return Err(Refusal::OtherDirectories { own: id, peer });
     }
     context.directories.compare_own(&theirs.roster);
@@ -208,7 +207,6 @@ fn check_starts(network: &Network, peer: u64, theirs: &Introduction) -> Result<(
         network.check_rollback(peer, remembered);
     }
     let both = theirs.starts.as_ref().zip(context.incarnations.remembered(peer));
-    mutant!(AnyReplica => return Ok(()));
     if both.is_some_and(|(starts, start)| starts.has_forgotten(start)) {
         return Err(Refusal::RolledBack { own: context.id, peer });
     }
@@ -238,7 +236,7 @@ async fn call(
     let mut ours = introduce(network, peer);
     let negotiated = negotiate(network, &ours, peer, &theirs);
     let is_replaced = negotiated.is_ok() && theirs.party(peer).is_replaced_for(ours.party(context.id));
-    if mutant!(is_replaced, AnyReplica => false, AnyCluster => false) {
+    if is_replaced {
         ours.lost_groups = network.unprotected_groups_with(peer);
     }
     check_stored_id(network).await?;
@@ -403,7 +401,7 @@ async fn admit(
     // The peer is up, so there is no reason to wait for a backoff before calling it.
     peer.retry_now();
     let is_recorded = context.directories.record(from, &theirs.roster, false);
-    if !mutant!(is_recorded, AnyCluster => true) {
+    if !is_recorded {
         return Err(Refusal::UnverifiedDirectory { own: context.id, peer: from });
     }
     let run = match theirs.starts.as_ref().map(Starts::latest) {
@@ -420,7 +418,6 @@ async fn admit(
 fn check_process(network: &Network, peer: &Peer, start: Start) -> Result<(), Refusal> {
     let context = network.context();
     let is_other_incarnation = |known: Start| known.incarnation != start.incarnation;
-    mutant!(AnyCluster => return Ok(()));
     if context.incarnations.remembered(peer.id()).is_some_and(is_other_incarnation) {
         Err(Refusal::UnverifiedDirectory { own: context.id, peer: peer.id() })
     } else if peer.connected_start().is_some_and(|connected| connected != start) {

@@ -25,7 +25,6 @@ use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::reason::TroubleReason;
 use crate::util::hooks::{self, RareBranch};
-use crate::util::mutant::mutant;
 use crate::util::random::random_id;
 use crate::wire::admin_request::{Reply, Request};
 use crate::wire::cluster_id::ClusterId;
@@ -209,7 +208,7 @@ impl Network {
         }
         let log = self.log.lock().clone();
         let may_exist = |group| log.as_ref().is_none_or(|log| log.group(group).is_some());
-        if mutant!(context.incarnations.check_rollback(remembered, may_exist), AnyReplica => false) {
+        if context.incarnations.check_rollback(remembered, may_exist) {
             event!(error, "this directory was rolled back", member = context.id, peer = peer);
             context.troubles.record(TroubleReason::LostData, format_args!(
                 "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"

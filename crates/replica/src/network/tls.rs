@@ -19,7 +19,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::error::Error;
 use crate::network::transport::Connection;
-use crate::util::mutant::mutant;
 
 /// Certificates for mutual TLS 1.3 between members; see
 /// [`HostOptions::tls`](crate::HostOptions::tls).
@@ -242,8 +241,7 @@ impl Tls {
     /// Takes the certificates of `new`, unless peers would refuse them from this member.
     pub(crate) fn replace(&self, member: u64, new: &Tls) -> Result<(), Error> {
         let new = new.config();
-        mutant!(new.check_usable(member)?, AnyCertificate => ());
-        mutant!(OldCertificates => return Ok(()));
+        new.check_usable(member)?;
         *self.0.write() = new;
         Ok(())
     }

@@ -3,7 +3,6 @@
 use super::command::{BatchStamp, StreamAction, StreamCommand};
 use super::state::StreamState;
 use crate::application::state_machine::StateMachine as _;
-use crate::util::mutant::mutant;
 use crate::wire::dedup::{Classification, CommandHeader, Dedup};
 use crate::wire::envelope::Payload;
 
@@ -33,7 +32,7 @@ impl Sequencer {
         let mut command = StreamCommand::parse(bytes).ok()?;
         command.messages(bytes)?;
         let mut stamp = self.state.end();
-        let is_new = mutant!(self.dedup.is_new(&header), UnstrippedCopy => true);
+        let is_new = self.dedup.is_new(&header);
         match command.action {
             StreamAction::Append { count: 0, .. } => return None,
             StreamAction::Append { .. } if is_new && self.state.refusal(command.action).is_none() => {

@@ -6,6 +6,5 @@ pub(crate) mod fork;
 pub(crate) mod group_locks;
 #[allow(unreachable_pub)] // Exported only with the feature `test-hooks`.
 pub mod hooks;
-pub(crate) mod mutant;
 pub(crate) mod random;
 pub(crate) mod timestamp;

@@ -22,7 +22,6 @@ use std::io;
 
 use crate::io::Lock;
 use crate::io::process::{NotInherited, lacks_range_locks};
-use crate::util::mutant::mutant;
 
 /// A lock on a directory: an `flock` on the lock file, and a lock on one byte of the directory.
 #[derive(Debug)]
@@ -45,7 +44,7 @@ impl DirectoryLock {
         // The offset must be positive, even on platforms where it has 32 bits.
         let byte = (crc32fast::hash(name.as_bytes()) >> 1).cast_signed();
         let lock = DirectoryLock { file, directory, byte };
-        if lock.lock_file()? && mutant!(lock.lock_directory()?, LockedFile => true) {
+        if lock.lock_file()? && lock.lock_directory()? {
             Ok(Box::new(lock))
         } else {
             Err(io::ErrorKind::WouldBlock.into())

@@ -24,7 +24,6 @@ use ::raft::eraftpb::{Entry, Message, MessageType};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::raft::store::raft_shared::RaftShared;
-use crate::util::mutant::mutant;
 use crate::{Error, Result, Submitter, Ticket, Wal};
 
 /// Maximum overhead of an entry's record beyond its data and context: header, context length and
@@ -290,8 +289,7 @@ impl<T> Persists<T> {
             }
         }
         if !ready.persisted_messages().is_empty() {
-            let held = ready.take_persisted_messages();
-            mutant!(move_all(held, &mut item.messages), MessagesEarly => move_all(held, &mut early));
+            move_all(ready.take_persisted_messages(), &mut item.messages);
         }
         early
     }

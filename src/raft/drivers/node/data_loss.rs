@@ -46,7 +46,6 @@ use super::error::{NodeError, NodeResult};
 use super::{Node, trace};
 use crate::raft::drivers::driving::data_loss::{Lost, Proof, find_proof};
 use crate::raft::{Error, Forgotten, GroupStorage, WriteBatch};
-use crate::util::mutant::mutant;
 
 /// The data-loss state of this member: the current value, and the value last written to the log.
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl DataLoss {
 
     /// Whether the node may vote and campaign.
     pub(super) fn may_vote(&self) -> bool {
-        mutant!(self.known.is_none(), ForgottenVote => true)
+        self.known.is_none()
     }
 
     /// Whether the data-loss state has changed since it was last written to the log.

@@ -22,7 +22,6 @@ use crate::raft::drivers::driving::group_write::GroupWrite;
 use crate::raft::drivers::driving::pending_writes::{InFlight, SharedTicket, move_all};
 use crate::raft::drivers::driving::readys::{self, Advanced};
 use crate::raft::{Error, GroupStorage, SnapshotPolicy, WriteBatch};
-use crate::util::mutant::mutant;
 
 /// An action of a node that waits until a write is durable.
 #[derive(Debug)]
@@ -433,8 +432,7 @@ impl Node {
             self.configurations
                 .restart(self.incoming.members_index(&snapshot), meta.get_conf_state().clone());
             let content = self.incoming.take_content(&snapshot);
-            let is_kept =
-                mutant!(self.storage.snapshot_policy() == SnapshotPolicy::Kept, SnapshotOrder => true);
+            let is_kept = self.storage.snapshot_policy() == SnapshotPolicy::Kept;
             item.follow_up = Some(FollowUp::Installed {
                 index: meta.index,
                 for_state_machine: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),

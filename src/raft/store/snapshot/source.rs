@@ -17,7 +17,6 @@ use crate::io::{Access, Disk, File, Opener, read_exact_at};
 use crate::raft::error::Error as RaftError;
 use crate::raft::store::codec::conf_state::encode_conf;
 use crate::raft::store::state::SnapshotRef;
-use crate::util::mutant::mutant;
 use crate::wal::codec::cipher::Keys;
 
 impl SnapshotDir {
@@ -335,7 +334,7 @@ impl SnapshotSource {
         self.read_at(&mut sum, progress.at)?;
         self.read_at(chunk, progress.at + SUM as u64)?;
         let sum_of_chunk = self.identity.sum(progress.chunks, chunk).to_le_bytes();
-        if mutant!(sum_of_chunk != sum, SnapshotChunk => false) {
+        if sum_of_chunk != sum {
             return Err(self.damaged(progress.at));
         }
         progress.sums.update(&sum);

@@ -33,7 +33,6 @@ use crate::error::{Error, Result};
 use crate::format::align_up;
 use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::wal::segment::{Segment, SegmentSource, SpacePool, Tip};
 
 pub(super) use backpressure_queue::Position;
@@ -140,7 +139,7 @@ impl State {
     /// Stages a marker block (an empty block that proves the previous one durable; see
     /// [`IdleMarker`]) if one is needed and fits. Returns whether it did.
     pub(crate) fn stage_marker(&mut self) -> bool {
-        if mutant!(!self.idle_marker.is_needed() || self.staging.has_work(), Marker => true) {
+        if !self.idle_marker.is_needed() || self.staging.has_work() {
             return false;
         }
         self.idle_marker.clear();
@@ -288,13 +287,7 @@ impl State {
     /// remain readable.
     pub(crate) fn poison(&mut self, poison: Error) -> PoisonedWaiters {
         self.status.set_poisoned(poison.clone());
-        let waiters = mutant!(
-            self.take_all_waiters(),
-            PoisonWakesFew => {
-                let in_flight = self.staging.complete_flush(self.staging.tip());
-                in_flight.into_iter().map(|block| block.into_parts().1).collect()
-            }
-        );
+        let waiters = self.take_all_waiters();
         PoisonedWaiters::new(poison, waiters, self.wait_queue.take_all())
     }
 

@@ -1,7 +1,6 @@
 //! Whether the log still accepts writes.
 
 use crate::error::{Error, Result};
-use crate::util::mutant::mutant;
 
 /// Poisoning and closing are independent of each other, and both are permanent.
 #[derive(Debug, Default)]
@@ -47,7 +46,7 @@ impl Status {
     }
 
     pub(super) fn set_poisoned(&mut self, poison: Error) {
-        self.poison = mutant!(Some(poison), Poison => None);
+        self.poison = Some(poison);
     }
 
     pub(super) fn close(&mut self) {

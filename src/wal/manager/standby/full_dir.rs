@@ -9,7 +9,6 @@ use std::io::ErrorKind;
 use crate::error::{Error, Result};
 use crate::format::DATA_START;
 use crate::io::Side;
-use crate::util::mutant::mutant;
 use crate::wal::manager::SegmentManager;
 use crate::wal::manager::disk_full::unless_full;
 use crate::wal::segment::{RESERVE_FILE, size_of};
@@ -25,12 +24,10 @@ impl SegmentManager {
         let refilled = refill();
         // Snapshot files need the primary's reserve even while the standby has space.
         if refilled.as_ref().is_err_and(Error::is_full) || self.is_inactive_primary_full() {
-            mutant!(self.top_up_reserve(side.other()), InactiveReserveUnfilled => ());
+            self.top_up_reserve(side.other());
         }
         match refilled {
-            Err(e) if mutant!(e.is_full(), StandbyUnused => false) => {
-                self.leave_full_dir(side, refill).ok_or(e)
-            }
+            Err(e) if e.is_full() => self.leave_full_dir(side, refill).ok_or(e),
             refilled => refilled,
         }
     }
@@ -46,7 +43,7 @@ impl SegmentManager {
         let was_used = || inactive == Side::Primary || size_of(&self.dirs.at(inactive), RESERVE_FILE) > 0;
         if is_usable && was_used() {
             self.errors.record(&unless_full(self.reserve.top_up(inactive, &self.monitor.background)));
-        } else if mutant!(inactive == Side::Standby, FailedStandbyCounts => false) {
+        } else if inactive == Side::Standby {
             // The primary's reserve must not rely on it.
             self.reserve.forget_standby();
         }
@@ -65,11 +62,10 @@ impl SegmentManager {
         let second = attempt();
         // The attempt can fail despite free space, because of a quota or a broken disk.
         let is_worse = |e: &Error| {
-            mutant!(!e.is_full(), BrokenStandbyStaysActive => false)
-                || self.reserve.usable_size_at(side) >= self.reserve.usable_size_at(other)
+            !e.is_full() || self.reserve.usable_size_at(side) >= self.reserve.usable_size_at(other)
         };
         let should_return = !pair.is_stalled(side) && second.as_ref().is_err_and(is_worse);
-        if mutant!(should_return, FullStandbyStaysActive => false) {
+        if should_return {
             pair.fail_over_from(other);
         } else {
             // Only a switch that lasts is announced. That repeats the deferred footers, each of
@@ -89,10 +85,10 @@ impl SegmentManager {
         let space = free.saturating_add(self.reserve.usable_size_at(other));
         let level = self.reserve.usable_size_at(other.other());
         let target = self.reserve.target();
-        if mutant!(level < target, SmallerReserveStays => false) {
+        if level < target {
             return space > level;
         }
         let segment = self.options.first_size.min(DATA_START + self.options.capacity);
-        mutant!(space >= target + segment, FailsOverToFullDisk => true)
+        space >= target + segment
     }
 }

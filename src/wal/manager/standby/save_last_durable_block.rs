@@ -15,7 +15,6 @@ use crate::format::failover_block;
 use crate::format::segment::parse_file_name;
 use crate::io::{Side, write_all_at};
 use crate::lsn::Lsn;
-use crate::util::mutant::mutant;
 use crate::wal::manager::SegmentManager;
 use crate::wal::segment::{Segment, Tip, Window};
 
@@ -31,8 +30,8 @@ impl SegmentManager {
             return Ok(());
         }
         let copy = read_last_block(&segment, tip.end).map_err(Error::at("read", &segment.path))?;
+        let Some(copy) = copy else { return Ok(()) };
         let name = failover_block::file_name(&segment.name);
-        let Some(copy) = mutant!(copy, LastBlockCopy => None::<Vec<u8>>) else { return Ok(()) };
         if !self.standby.add_block_copy(&name, copy.len() as u64) {
             return Ok(());
         }

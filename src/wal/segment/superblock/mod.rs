@@ -42,7 +42,6 @@ use crate::io::{
     Access, Dirs, Disk, File, Pair, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::mutant::mutant;
 use crate::wal::stall_detector::CallTracker;
 
 /// The open superblock and its current content.
@@ -267,7 +266,7 @@ impl SuperblockFile {
         // Only the lower sequence number is certainly durable: the newer slot may have been written
         // by a process that was killed before it synced.
         let durable = slots.iter().flatten().map(|s| s.sequence).min().unwrap_or(0);
-        let pending = mutant!(possibly_unsynced(&slots), SuperblockSlot => &[]);
+        let pending = possibly_unsynced(&slots);
         let newer = slots.iter().find_map(|s| match s {
             Err(Invalid::Version(found)) => Some(*found),
             _ => None,
@@ -375,7 +374,7 @@ impl SuperblockFile {
             (false, _) => {
                 Err(Error::Standby { dir: peer, standby: active, problem: StandbyProblem::OpenedAlone })
             }
-            (true, false) if mutant!(!self.standby_detached, StandbyMissing => false) => {
+            (true, false) if !self.standby_detached => {
                 Err(Error::Standby { dir: active, standby: peer, problem: StandbyProblem::Missing })
             }
             (true, _) => Ok(()),
@@ -393,8 +392,9 @@ impl SuperblockFile {
     pub(crate) fn create_log(dirs: &Dirs, content: Superblock) -> Result<Self> {
         let disk = &dirs.at(Side::Primary);
         let (file, is_new_file) = Self::write_first(FILE_NAME, disk, content)?;
-        let shortcut = || disk.sync_path_of_new_file().map_err(Error::at(SYNC_PATH, disk.path()));
-        if !(is_new_file && mutant!(shortcut()?, DirectoryPath => false)) {
+        let is_path_synced =
+            is_new_file && disk.sync_path_of_new_file().map_err(Error::at(SYNC_PATH, disk.path()))?;
+        if !is_path_synced {
             sync_whole_path(disk)?;
         }
         Ok(SuperblockFile { is_new: true, ..file })
@@ -595,7 +595,7 @@ impl SuperblockFile {
         self.attempted += 1;
         content.sequence = self.attempted;
         let file = &mut self.active;
-        let slot = mutant!(*file.pending.first().unwrap_or(&Slot::Second), OneSyncSlot => Slot::Second);
+        let slot = *file.pending.first().unwrap_or(&Slot::Second);
         file.pending = if slot == Slot::Second { ORDER } else { &[Slot::First] };
         file.write_slot(slot, &content, &self.caller)?;
         self.caller.call("fdatasync", &file.path, || file.file.sync_data())?;
@@ -724,7 +724,7 @@ impl SlotFile {
 /// Syncs a directory and its ancestors, whose creator may not have synced their entries.
 fn sync_whole_path(disk: &Arc<dyn Disk>) -> Result<()> {
     sync_names(&**disk)?;
-    mutant!(disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path())), DirectoryPath => Ok(()))
+    disk.sync_path().map_err(Error::at(SYNC_PATH, disk.path()))
 }
 
 fn too_long(path: &Path) -> String {

@@ -5,7 +5,6 @@ use super::stamps::HeardReplica;
 use super::{Action, FrameKind, Identity, SenderLog, StepContext};
 use crate::identity::credentials::{Electorate, Judgement, MessageClass};
 use crate::identity::record::Standing;
-use crate::util::mutant::mutant;
 use crate::wire::registration::Registration;
 use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 
@@ -68,8 +67,6 @@ impl Identity {
 
     fn judge(&self, sender: FrameSender, class: MessageClass, step: &StepContext<'_>) -> Judgement {
         let FrameSender { member, stamp } = sender;
-        mutant!(AnyCluster => return Judgement::Accept);
-        mutant!(AnyReplica => if class != MessageClass::Other { return Judgement::Accept; });
         if self.record.standing == Standing::New {
             // The sender lags behind the first registry of a group that was deleted here.
             let is_of_predecessor = stamp.cluster_id.is_some_and(|id| Some(id) == self.record.cluster_id);
@@ -110,7 +107,7 @@ impl Identity {
         // entry too.
         let has_group_begun = candidate.cluster_id.is_some() || self.record.is_removed;
         let lacks_entries = has_group_begun && step.is_log_empty();
-        mutant!(is_founder && !lacks_entries, AnyReplica => is_founder)
+        is_founder && !lacks_entries
     }
 
     /// Every leader of a group with a registry has its cluster id.

@@ -35,7 +35,6 @@ use self::stamps::LastHeard;
 use self::timer::RunningTimers;
 use super::credentials::{Credentials, Electorate};
 use super::record::{ReplicaRecord, Standing, mix};
-use crate::util::mutant::mutant;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registry::Registry;
 use crate::wire::stamp::Stamp;
@@ -209,7 +208,6 @@ impl Identity {
             standing != Standing::Waiting || self.credentials.registry.is_none(),
             "a waiting replica has applied a registry"
         );
-        mutant!(AnyReplica => return);
         debug_assert!(self.only_voter != OnlyVoter::OnProbation || !self.may_lead());
     }
 
@@ -366,7 +364,7 @@ impl Identity {
         let is_eligible = self.credentials.electorate() != Electorate::None
             && self.only_voter != OnlyVoter::OnProbation
             && !self.credentials.needs_recovery();
-        !self.members.is_empty() && !self.record.is_removed && mutant!(is_eligible, AnyReplica => true)
+        !self.members.is_empty() && !self.record.is_removed && is_eligible
     }
 
     pub(crate) fn is_displaced(&self) -> bool {

@@ -9,7 +9,6 @@ use super::{Action, Boot, Identity, IdentityTimer, StepContext};
 use crate::identity::containment::{Containment, DisownedReplica};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
-use crate::util::mutant::mutant;
 use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::stamp::{Addressee, FrameSender};
 
@@ -110,7 +109,7 @@ impl Identity {
             progress: step.raft.progress(),
             has_cluster_id: self.stamp().cluster_id.is_some(),
         };
-        let containment = mutant!(replica.containment(evidence), AnyRemoval => Containment::Proven);
+        let containment = replica.containment(evidence);
         let needs_proof = self.removal.is_partition && containment != Containment::Proven;
         if self.may_be_stray() {
             // A stray must stop in any case. One that may have led fails, and is therefore kept.

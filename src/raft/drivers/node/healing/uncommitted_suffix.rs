@@ -37,7 +37,6 @@ use ::raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 use super::read_with_corruption::{configured_through, unapplied};
 use crate::groups::Position;
 use crate::raft::drivers::node::Node;
-use crate::util::mutant::mutant;
 
 /// The election timeouts for which a node may lead despite its corrupt suffix.
 const CATCH_UP_TIMEOUTS: u64 = 4;
@@ -105,10 +104,7 @@ impl Node {
         if kept.is_some_and(|kept| !self.healing.candidates.requests.values().any(|known| has(known, kept))) {
             self.allow_catch_up();
         }
-        let is_waived = mutant!(
-            kept.is_some_and(|kept| has(&request, kept)),
-            DropWithoutQuorum => self.lacks_uncommitted_entry()
-        );
+        let is_waived = kept.is_some_and(|kept| has(&request, kept));
         let log = &self.raft.raft_log;
         if is_waived { Message { index: log.last_index(), log_term: log.last_term(), ..m } } else { m }
     }

@@ -14,7 +14,6 @@ use crate::raft::drivers::node::apply::Apply;
 use crate::raft::drivers::node::error::NodeResult;
 use crate::raft::drivers::node::raw_node::Raw;
 use crate::raft::{Error, SnapshotPolicy};
-use crate::util::mutant::mutant;
 
 /// The next thing to write for a node.
 #[allow(clippy::large_enum_variant)] // Short-lived: one value per drive.
@@ -40,7 +39,7 @@ impl Node {
     pub(in crate::raft::drivers::node) fn take_ready(&mut self) -> NodeResult<Taken> {
         self.finish_adoption()?;
         if let Some(snapshot) = self.raft.raft_log.unstable_snapshot()
-            && mutant!(self.storage.snapshot_policy() == SnapshotPolicy::OnDemand, SnapshotOrder => false)
+            && self.storage.snapshot_policy() == SnapshotPolicy::OnDemand
         {
             match self.install.next_step(snapshot) {
                 Step::Announce => return Ok(Taken::Announcement(snapshot.get_metadata().clone())),

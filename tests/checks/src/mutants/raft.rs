@@ -1,0 +1,49 @@
+//! The mutants of the Raft storage and its drivers.
+
+use super::suites::{SIMULATOR, UNIT_TESTS, at};
+use super::{Mutant, edit, mutant};
+
+#[rustfmt::skip]
+pub(super) const MUTANTS: &[Mutant] = &[
+    mutant("DropWithoutQuorum", "a member votes as if it lacked its corrupt entry",
+        &[at("node", &["healing::"])], &[
+        edit("src/raft/drivers/node/healing/uncommitted_suffix.rs",
+            "kept.is_some_and(|kept| has(&request, kept))", "self.lacks_uncommitted_entry()"),
+    ]),
+    mutant("SnapshotChunk", "a chunk's checksum is not compared", &[at(UNIT_TESTS, &["raft::store::snapshot"])], &[
+        edit("src/raft/store/snapshot/source.rs", "if «sum_of_chunk != sum»", "false"),
+    ]),
+    mutant("VoteUnsaved", "votes are not stored",
+        &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
+        edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
+    ]),
+    mutant("VoteCheck", "a vote may change within a term", &[at("raft_log", &["validation::"])], &[
+        edit("src/raft/store/validate_batch.rs", "hard.vote != now.vote", "false"),
+    ]),
+    mutant("CompactBeforeDurable", "entries are compacted before they are durably applied",
+        &[at("raft_log", &["snapshots_on_demand::compaction_is_limited_to_durably_applied"])], &[
+        edit("src/raft/store/validate_batch.rs",
+            "Snapshots::OnDemand(Durable { applied, .. }) => { if «index > applied.index» {", "false"),
+    ]),
+    mutant("SnapshotOrder", "the log installs a snapshot before a durable state machine does",
+        &[at("node", &["snapshots::state_machine_installs_before_log"])], &[
+        edit("src/raft/drivers/node/drive.rs",
+            "self.storage.snapshot_policy() == SnapshotPolicy::Kept", "true"),
+        edit("src/raft/drivers/node/snapshot/install.rs",
+            "self.storage.snapshot_policy() == SnapshotPolicy::OnDemand", "false"),
+    ]),
+    mutant("ErrorToRaft", "raft-rs is given an error that makes it panic",
+        &[at("node", &["fault_isolation::w17_corrupt_entry_fails_applying_node"])], &[
+        edit("src/raft/store/safe_storage.rs",
+            "self.record_error(e, Ok(purpose.stand_in()))", "Err(e.into())"),
+    ]),
+    mutant("ForgottenVote", "a node votes after losing acknowledged data",
+        &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])], &[
+        edit("src/raft/drivers/node/data_loss.rs", "self.known.is_none()", "true"),
+    ]),
+    mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
+        &[at("node", &["durability::"]), SIMULATOR], &[
+        edit("src/raft/drivers/driving/pending_writes.rs",
+            "move_all(ready.take_persisted_messages(), «&mut item.messages»)", "&mut early"),
+    ]),
+];
