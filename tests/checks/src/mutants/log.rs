@@ -49,8 +49,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ReadyName", "a segment is used before the superblock records it",
         &[at("wal", &["newest_segment::w4_lost_zeroed_or_short_file_is_detected"])], &[
         edit("src/wal/manager/next_segment.rs",
-            "match segment.generation.before { None => self.record_in_superblock(&mut superblock, record)?, Some(_) => self.update_superblock(&mut superblock, record)?, }",
-            "()"),
+            "«»match segment.generation.before { None => self.record_in_superblock(",
+            "self.preallocator.mark_recorded(segment); return Ok(());"),
     ]),
     mutant("LockedFile", "only the lock file is locked, although it can be deleted",
         &[at("process", &["one_writer::w8_lock_"])], &[
