@@ -10,7 +10,7 @@
 //!   kernel       threads, time and random numbers
 //! ```
 //!
-//! `docs/internals/simulator.md` says how to use it, and what it leaves out.
+//! `tests/simulator/README.md` says how to use it, and what it leaves out.
 //!
 //! A run sees only the environment variables whose names begin with `SEAWALL_`. To add an action,
 //! add a variant to `Action` in `tests/simulator/src/operator/actions/mod.rs`; that changes the run
