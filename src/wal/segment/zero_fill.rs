@@ -29,7 +29,8 @@ use crate::util::yielding::yielding;
 use crate::wal::stall_detector::CallTracker;
 
 /// The bytes written and synced at a time. A whole segment would occupy the device for tens of
-/// milliseconds, and a commit would have to wait for all of it.
+/// milliseconds, and a commit would have to wait for all of it. That triples one writer's p99.9,
+/// and raises its rate by only 2 to 12 %.
 const LARGE_PIECE: usize = 256 << 10;
 
 /// The chunk size when zero-filling is far enough ahead of the log's writes (see [`is_ahead`]):
@@ -40,7 +41,8 @@ const SMALL_PIECE: usize = 128 << 10;
 /// chunks of [`SMALL_PIECE`] would take a tenth of a single writer's throughput.
 const FAST_PIECE: usize = 512 << 10;
 
-/// The estimated time that each commit's sync saves in a zero-filled file.
+/// The estimated time that each commit's sync saves in a zero-filled file. Without zero-filling,
+/// one writer on ext4 loses a quarter of its rate or more, and half of it with a journal.
 const SAVED: Duration = Duration::from_micros(200);
 
 /// The size of one write. Linux caches the pages of one write as a unit, and a later write into
