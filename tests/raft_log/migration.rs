@@ -1,6 +1,7 @@
 //! A migration from another `raft::Storage` happens once, and a stale old store is never copied
 //! again.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use raft::eraftpb::{ConfState, Entry, HardState};
@@ -12,6 +13,7 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall::raft::migration::{MigrationError, OldGroup, Record};
 use seawall::raft::{Error, RaftLog, RaftOptions, ReadyLoop, Work};
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
+use seawall_test_support::search::sized;
 
 /// A whole group, a compacted one, and one that waits for its first snapshot.
 struct Old {
@@ -241,6 +243,8 @@ struct WithSnapshot {
     entries: MemStorage,
     snapshot: Option<raft::eraftpb::Snapshot>,
     is_implemented: bool,
+    /// How many of the next calls of `snapshot` fail.
+    failures: Cell<u32>,
 }
 
 impl WithSnapshot {
@@ -250,7 +254,41 @@ impl WithSnapshot {
         entries.wl().apply_snapshot(snapshot(80, 2, &[1])).unwrap();
         entries.wl().append(&(81..=100).map(|index| entry(index, 2)).collect::<Vec<_>>()).unwrap();
         entries.wl().set_hardstate(hard(2, 1, 85));
-        WithSnapshot { entries, snapshot: Some(snapshot(index, 2, &[1])), is_implemented: true }
+        let snapshot = Some(snapshot(index, 2, &[1]));
+        WithSnapshot { entries, snapshot, is_implemented: true, failures: Cell::new(0) }
+    }
+
+    /// Entries 91 to `last` of term 3, and a snapshot at 90, whose term only the snapshot has.
+    fn forgetful(last: u64, failures: u32) -> WithSnapshot {
+        let old = WithSnapshot::at(90);
+        old.entries.wl().append(&(91..=last).map(|index| entry(index, 3)).collect::<Vec<_>>()).unwrap();
+        old.entries.wl().set_hardstate(hard(3, 1, 95));
+        old.entries.wl().compact(91).unwrap();
+        old.failures.set(failures);
+        old
+    }
+
+    /// Checks that a state machine in memory can be rebuilt from the log.
+    #[track_caller]
+    fn assert_restores_from(&self, log: &RaftLog) {
+        let new = log.group(7).unwrap();
+        assert_eq!(new.snapshot_data().unwrap(), self.snapshot);
+        let end = self.last_index().unwrap() + 1;
+        let blocking = || GetEntriesContext::empty(false);
+        assert!(new.entries(91, end, None, blocking()) == self.entries(91, end, None, blocking()));
+        assert_eq!((new.hard_state(), new.applied().0), (hard(3, 1, 95), 95));
+
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let (mut raw, mut ready_loop) = ReadyLoop::start(&raft::Config::new(1), new, &logger).unwrap();
+        assert!(matches!(ready_loop.next(&mut raw).unwrap(), Some(Work::Restore(_))));
+    }
+
+    fn migrate_forgetful(&self, new: &SimDisk, old_dir: &SimDisk) -> Result<RaftLog, MigrationError> {
+        options().migrate_on(
+            Arc::new(new.clone()),
+            old_dir,
+            &[OldGroup { id: 7, storage: self, applied: 95 }],
+        )
     }
 
     fn migrate(&self, new: &SimDisk, applied: u64) -> Result<RaftLog, MigrationError> {
@@ -291,6 +329,10 @@ impl Storage for WithSnapshot {
 
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<raft::eraftpb::Snapshot> {
         assert!(self.is_implemented, "not implemented");
+        if self.failures.get() > 0 {
+            self.failures.set(self.failures.get() - 1);
+            return Err(raft::StorageError::SnapshotTemporarilyUnavailable.into());
+        }
         self.snapshot.clone().ok_or_else(|| std::io::Error::other("unreadable").into())
     }
 }
@@ -376,6 +418,85 @@ fn a_later_call_copies_no_snapshot_once_the_node_has_applied_more() {
     drop((group, log));
     let readable = WithSnapshot::at(80);
     assert_eq!(migrate(&readable, 90).group(7).unwrap().recovered().snapshot, None);
+}
+
+/// Without the snapshot's term, the first call has to leave out entry 91.
+#[test]
+fn passing_snapshot_errors_of_a_store_that_forgets_terms_lose_nothing() {
+    for failures in 0..8 {
+        let old = WithSnapshot::forgetful(100, failures);
+        let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+        let log = old.migrate_forgetful(&new, &old_dir).unwrap();
+        let mut batch = log.batch();
+        batch.put(7, b"key", b"value").unwrap();
+        log.commit(batch).unwrap();
+        drop(log);
+        for _ in 0..failures {
+            drop(old.migrate_forgetful(&new, &old_dir).unwrap());
+        }
+        let left: Arc<dyn seawall::io::Disk> = Arc::new(new.crash(CrashStyle::LoseAll));
+        assert!(seawall::raft::verify_on(&left, &options(), |_| {}).unwrap().problems.is_empty());
+        let log = options().open_on(left).unwrap();
+        assert_eq!(log.get(7, b"key").unwrap().unwrap(), b"value");
+        old.assert_restores_from(&log);
+    }
+}
+
+#[test]
+fn one_snapshot_error_does_not_matter_to_a_log_of_many_segments() {
+    let old = WithSnapshot::forgetful(5000, 1);
+    let log = old.migrate_forgetful(&SimDisk::new(), &SimDisk::new()).unwrap();
+    assert!(log.wal().stats().segments > 1);
+    old.assert_restores_from(&log);
+}
+
+/// A node whose state machine is durable needs neither the snapshot nor the first entry.
+#[test]
+fn a_log_that_is_too_large_to_rewrite_still_opens() {
+    let old = WithSnapshot::forgetful(5000, u32::MAX);
+    let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+    let before = old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered();
+    assert_eq!((before.first_index, before.last_index), (92, 5000));
+    old.failures.set(0);
+    assert_eq!(old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered(), before);
+}
+
+#[test]
+fn a_crash_while_the_first_entry_is_restored_loses_nothing() {
+    let old = WithSnapshot::forgetful(100, u32::MAX);
+    let (migrated, old_dir) = (SimDisk::new(), SimDisk::new());
+    drop(old.migrate_forgetful(&migrated, &old_dir).unwrap());
+    old.failures.set(0);
+    let whole = migrated.crash(CrashStyle::KeepAll);
+    let _log = old.migrate_forgetful(&whole, &old_dir).unwrap();
+    for call in (0..whole.calls()).step_by(sized(5, 1)) {
+        let new = migrated.crash(CrashStyle::KeepAll);
+        new.plan(FaultPlan::power_off_at(call));
+        let _interrupted = old.migrate_forgetful(&new, &old_dir);
+        for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
+            old.assert_restores_from(&old.migrate_forgetful(&new.crash(style), &old_dir).unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_new_node_is_told_to_open_its_log() {
+    let top = tempfile::tempdir().unwrap();
+    let (empty, missing) = (top.path(), &*top.path().join("missing"));
+    for (dir, old_dir) in [(missing, missing), (missing, empty), (empty, missing), (empty, empty)] {
+        let refused = options().migrate::<MemStorage>(dir, old_dir, &[]).unwrap_err();
+        assert!(refused.to_string().contains("new node, call `RaftOptions::open`"), "{refused}");
+        let MigrationError::Storage(Error::Log(e)) = refused else { panic!("{refused}") };
+        assert_eq!(e.io_kind(), Some(std::io::ErrorKind::NotFound));
+    }
+    // A node that has groups, or a migration record, is not new.
+    let old = Old::new();
+    let with_groups = options().migrate(empty, missing, &old.groups()).unwrap_err();
+    drop(options().migrate(empty, empty, &old.groups()).unwrap());
+    let with_record = options().migrate::<MemStorage>(missing, empty, &[]).unwrap_err();
+    for refused in [with_groups, with_record] {
+        assert!(!refused.to_string().contains("new node"), "{refused}");
+    }
 }
 
 #[test]

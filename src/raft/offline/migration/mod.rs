@@ -48,7 +48,7 @@ impl RaftOptions {
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
     /// not ahead of them and writes the record. The old store is not modified. Without `groups`,
-    /// the call never creates a log.
+    /// the call never creates a log: a new node calls [`RaftOptions::open`].
     ///
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
@@ -61,7 +61,10 @@ impl RaftOptions {
         groups: &[OldGroup<'_, S>],
     ) -> Result<RaftLog> {
         let dir = dir.as_ref();
-        let old = open_directory(old_dir.as_ref())?;
+        let old = match open_directory(old_dir.as_ref()) {
+            Err(e) if groups.is_empty() => return Err(with_advice_for_new_node(e).into()),
+            opened => opened?,
+        };
         self.migrate_with(dir, |options| options.below()?.disk(dir).map_err(Error::from), &*old, groups)
     }
 
@@ -103,9 +106,15 @@ impl RaftOptions {
                 log
             }
             None => {
-                // With nothing to copy, a new log could only take the place of a missing one.
-                let options = if groups.is_empty() { self.only_existing()? } else { self };
-                let log = open(options)?;
+                let log = if groups.is_empty() {
+                    // With nothing to copy, a new log could only take the place of a missing one.
+                    match open(self.only_existing()?) {
+                        Err(Error::Log(e)) => return Err(with_advice_for_new_node(e).into()),
+                        opened => opened?,
+                    }
+                } else {
+                    open(self)?
+                };
                 receive(&log, groups, &progress)?;
                 Record::new(log.wal().uuid(), log.wal().disk().path(), progress).write(old)?;
                 log
@@ -121,6 +130,28 @@ impl RaftOptions {
     }
 }
 
+/// Whether the error says that a directory does not exist, or holds no log.
+fn is_missing(e: &crate::Error) -> bool {
+    let crate::Error::Io { op, source, .. } = e else { return false };
+    source.kind() == io::ErrorKind::NotFound
+        && [crate::error::FIND_LOG, crate::error::OPEN_DIRECTORY].contains(op)
+}
+
+/// Adds the remedy to the error for a missing directory or log. The variant and the kind stay the
+/// same, because applications recognize a new node by them.
+fn with_advice_for_new_node(e: crate::Error) -> crate::Error {
+    match &e {
+        crate::Error::Io { op, path, source } if is_missing(&e) => {
+            let why = format!(
+                "{source}. Without groups, `RaftOptions::migrate` never creates a log. If this is a new node, \
+                 call `RaftOptions::open` instead. If the node has run before, its data is missing"
+            );
+            crate::Error::io(op, path, io::Error::new(source.kind(), why))
+        }
+        _ => e,
+    }
+}
+
 /// Returns the opened log if it is the one that the migration record names.
 fn check_identity(
     opened: crate::raft::Result<RaftLog>,
@@ -128,13 +159,6 @@ fn check_identity(
     dir: &Path,
     old: &dyn Disk,
 ) -> Result<RaftLog> {
-    let is_missing = |e: &crate::Error| match e {
-        crate::Error::Io { op, source, .. } => {
-            source.kind() == io::ErrorKind::NotFound
-                && [crate::error::FIND_LOG, crate::error::OPEN_DIRECTORY].contains(op)
-        }
-        _ => false,
-    };
     match opened {
         Ok(log) if log.wal().uuid() == record.log() => return Ok(log),
         Ok(_) => {}
