@@ -15,7 +15,7 @@ pub(crate) enum Kind {
     DurableKv,
     /// `seawall-replica`, with the state machines in memory
     KvCluster,
-    /// openraft, with the state machine in memory and snapshots in files
+    /// openraft, with the state machine in memory and snapshots in the log
     OpenraftKv,
 }
 

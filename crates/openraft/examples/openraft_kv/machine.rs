@@ -1,23 +1,25 @@
-//! The replicated state: a map in memory for each group, and its snapshot in a file.
+//! The replicated state: a map in memory for each group.
 //!
 //! The map is rebuilt at each start from the snapshot and the log. A snapshot must therefore be
 //! durable before openraft learns of it, because openraft then purges the entries that it covers.
+//! `GroupStore::durable_snapshots` ensures that, so the state machine itself stores nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::EntryPayload;
-use seawall_openraft::seawall::io::{Disk as _, RealDisk};
+use seawall_example_kv::Fallible;
+use seawall_openraft::{DurableSnapshots, GroupStore};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::rpc::{decode, encode};
-use crate::version::{Entry, LogId, Members, SnapshotMeta, meta};
+use crate::version::{Entry, LogId, Members, SnapshotMeta, Types, meta};
 
 /// A command that changes the value of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -84,15 +86,29 @@ impl State {
 #[derive(Clone)]
 pub(crate) struct Machine {
     state: Arc<Mutex<State>>,
-    file: PathBuf,
     received: Arc<AtomicU64>,
 }
 
 impl Machine {
-    /// Starts from the snapshot in this file, if there is one.
-    pub(crate) fn open(file: PathBuf) -> io::Result<Machine> {
-        let state = read(&file)?.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
-        Ok(Machine { state: Arc::new(Mutex::new(state)), file, received: Arc::default() })
+    /// Starts empty, or from the file in which earlier releases of this example kept the snapshot.
+    pub(crate) fn open(old_snapshot: &Path) -> io::Result<Machine> {
+        let state = match fs::read(old_snapshot) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => State::default(),
+            read => decode(&read?)?,
+        };
+        Ok(Machine { state: Arc::new(Mutex::new(state)), received: Arc::default() })
+    }
+
+    /// Restores the snapshot that is in the log, and returns the state machine for `Raft::new`,
+    /// which stores each new snapshot there.
+    pub(crate) async fn stored_in(
+        &self,
+        store: &GroupStore<Types>,
+    ) -> Fallible<DurableSnapshots<Types, Machine>> {
+        let durable = store.durable_snapshots(self.clone()).await?;
+        // The restored snapshot did not come from a leader.
+        self.received.store(0, Ordering::Relaxed);
+        Ok(durable)
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
@@ -104,47 +120,16 @@ impl Machine {
         self.received.load(Ordering::Relaxed)
     }
 
-    /// Builds a snapshot and saves it.
-    pub(crate) async fn build(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
+    /// Builds a snapshot of the present state.
+    pub(crate) fn build(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
         let state = self.state().clone();
-        Ok((state.meta(), self.save(encode(&state)?).await?))
+        Ok((state.meta(), encode(&state)?))
     }
 
-    /// Saves a snapshot received from a leader, and replaces the state with it.
-    pub(crate) async fn install(&self, snapshot: Vec<u8>) -> io::Result<()> {
-        let state = decode(&snapshot)?;
-        self.save(snapshot).await?;
-        *self.state() = state;
+    /// Replaces the state with a snapshot.
+    pub(crate) fn install(&self, snapshot: &[u8]) -> io::Result<()> {
+        *self.state() = decode(snapshot)?;
         self.received.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
-
-    /// The snapshot that was saved last.
-    pub(crate) fn saved(&self) -> io::Result<Option<(SnapshotMeta, Vec<u8>)>> {
-        let Some(snapshot) = read(&self.file)? else { return Ok(None) };
-        Ok(Some((decode::<State>(&snapshot)?.meta(), snapshot)))
-    }
-
-    async fn save(&self, snapshot: Vec<u8>) -> io::Result<Vec<u8>> {
-        let file = self.file.clone();
-        tokio::task::spawn_blocking(move || replace(&file, &snapshot).map(|()| snapshot)).await?
-    }
-}
-
-fn read(file: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(file) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some),
-    }
-}
-
-/// Durably and atomically replaces the file's content.
-fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    let dir = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut new = tempfile::NamedTempFile::new_in(dir)?;
-    new.write_all(content)?;
-    new.as_file().sync_all()?;
-    new.persist(file)?;
-    // `RealDisk` also handles Windows, where a directory cannot be opened as a file.
-    RealDisk::open(dir)?.sync()
 }

@@ -91,14 +91,15 @@ async fn serve(args: NodeArgs) -> Fallible<()> {
 
 /// Starts this node's member of a group, and initializes the group if it is new.
 async fn start(args: &NodeArgs, log: &Log, group: u64) -> Fallible<Member> {
-    let machine = Machine::open(args.data.join(format!("snapshot-{group}")))?;
+    let machine = Machine::open(&args.data.join(format!("snapshot-{group}")))?;
     let store = log.group::<Types>(group).await?;
+    let durable = machine.stored_in(&store).await?;
     let network = Network { group, peers: args.peers.clone() };
     let raft = match args.fault {
         Some(Fault::EarlyAnswers) => {
-            Raft::new(args.id, config()?, network, EarlyAck::new(store), machine.clone()).await?
+            Raft::new(args.id, config()?, network, EarlyAck::new(store), durable).await?
         }
-        _ => Raft::new(args.id, config()?, network, store, machine.clone()).await?,
+        _ => Raft::new(args.id, config()?, network, store, durable).await?,
     };
     if !args.members.is_empty() && !raft.is_initialized().await? {
         let first: BTreeSet<_> = args.members.iter().collect();

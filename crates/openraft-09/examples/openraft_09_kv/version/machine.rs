@@ -45,16 +45,17 @@ impl RaftStateMachine<Types> for Machine {
         _: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StoreError> {
-        self.install(snapshot.into_inner()).await.map_err(failed(ErrorVerb::Write))
+        self.install(snapshot.get_ref()).map_err(failed(ErrorVerb::Write))
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StoreError> {
-        Ok(self.saved().map_err(failed(ErrorVerb::Read))?.map(snapshot))
+        // `DurableSnapshots` answers from the log.
+        Ok(None)
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Machine {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StoreError> {
-        self.build().await.map(snapshot).map_err(failed(ErrorVerb::Write))
+        self.build().map(snapshot).map_err(failed(ErrorVerb::Write))
     }
 }

@@ -37,11 +37,12 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
-        self.install(snapshot).await
+        self.install(&snapshot)
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, Vec<u8>>>> {
-        Ok(self.saved()?.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        // `DurableSnapshots` answers from the log.
+        Ok(None)
     }
 }
 
@@ -49,7 +50,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, Vec<u8>>> {
-        let (meta, snapshot) = self.build().await?;
+        let (meta, snapshot) = self.build()?;
         Ok(Snapshot { meta, snapshot })
     }
 }

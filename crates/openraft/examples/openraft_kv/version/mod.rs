@@ -14,6 +14,7 @@ use openraft::storage::Snapshot;
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::{RaftMetrics, ReadPolicy};
 use seawall_example_kv::Fallible;
+use seawall_openraft::DurableSnapshots;
 
 use self::append_reply::AppendReply;
 use crate::link::Network;
@@ -32,7 +33,7 @@ openraft::declare_raft_types!(
 
 pub(crate) use openraft::impls::BasicNode;
 
-pub(crate) type Raft = openraft::Raft<Types, Machine>;
+pub(crate) type Raft = openraft::Raft<Types, DurableSnapshots<Types, Machine>>;
 pub(crate) type Entry = EntryOf<Types>;
 pub(crate) type LogId = LogIdOf<Types>;
 pub(crate) type Vote = VoteOf<Types>;
