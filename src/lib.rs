@@ -110,6 +110,9 @@ pub use util::random::random_u64;
 pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
 pub use wal::commit::{Placement, RecentBatches, SubmitOptions, Submitter, Wait};
+#[cfg(feature = "metrics")]
+#[doc(hidden)]
+pub use wal::observe::gauges::Gauges;
 #[doc(hidden)]
 pub use wal::recovery::{forget_standby, open_log, open_log_with_standby, standby_of};
 #[doc(hidden)]

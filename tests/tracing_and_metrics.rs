@@ -1,7 +1,7 @@
 //! With the features `metrics` and `tracing`, a log reports its work through those facades, under
 //! the documented names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, SharedString, Unit,
 };
 use parking_lot::Mutex;
-use seawall::groups::{GroupOptions, LargestGroups};
+use seawall::groups::{GroupOptions, LargestGroups, Position};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
 use seawall::{Options, Wal};
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk};
@@ -197,6 +197,101 @@ fn largest_groups_get_own_gauges() {
     export();
     assert_eq!(exported(), before, "an exporter can forget it");
     assert_eq!(recorder.count("seawall_group_live_bytes of orders/2"), 0);
+}
+
+/// The gauges that the log's alert rules name.
+fn gauges_of_alerts() -> BTreeSet<&'static str> {
+    let rules = include_str!("../examples/metrics/alerts.yml");
+    let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let is_of_log = |word: &&str| word.starts_with("seawall_") && !word.starts_with("seawall_replica_");
+    let is_gauge = |word: &&str| !word.ends_with("_total") && !word.starts_with("seawall_sync_seconds");
+    words.filter(is_of_log).filter(is_gauge).collect()
+}
+
+fn recorded(set_gauges: impl FnOnce()) -> TestRecorder {
+    let recorder = TestRecorder::default();
+    metrics::with_local_recorder(&recorder, set_gauges);
+    recorder
+}
+
+#[test]
+fn one_call_sets_every_gauge_that_an_alert_needs() {
+    let _alone = ONE_AT_A_TIME.lock();
+    assert_eq!(gauges_of_alerts().len(), 9);
+    let unset = |recorder: TestRecorder, suffix: &str| -> Vec<&str> {
+        gauges_of_alerts()
+            .into_iter()
+            .filter(|name| recorder.count(&format!("{name}{suffix}")) != 1)
+            .collect()
+    };
+    let wal = open(&SimDisk::new());
+    assert_eq!(unset(recorded(|| wal.set_gauges(&[])), ""), ["seawall_live_bytes"]);
+    let groups = GroupOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+    assert_eq!(unset(recorded(|| groups.set_gauges(&[("log", "orders")])), " of orders"), [""; 0]);
+    #[cfg(feature = "raft")]
+    {
+        let raft = seawall::raft::RaftOptions::new().open_on(Arc::new(SimDisk::new())).unwrap();
+        assert_eq!(unset(recorded(|| raft.set_gauges(&[])), ""), [""; 0]);
+    }
+}
+
+#[test]
+fn gauges_follow_the_log_until_it_is_poisoned() {
+    let _alone = ONE_AT_A_TIME.lock();
+    let disk = SimDisk::new();
+    let options = Options::new().segment_size(64 << 10).threads(false);
+    let log = GroupOptions::new().wal(options).open_on(Arc::new(disk.clone())).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    for _ in 0..100 {
+        group.append(&[vec![1; 3000]]).unwrap().1.wait().unwrap();
+    }
+    let mut batch = log.batch();
+    batch.put(1, b"of a group", &[1; 100]).unwrap();
+    log.commit(batch).unwrap();
+    let healthy = recorded(|| log.set_gauges(&[]));
+    let stats = log.wal().stats();
+    assert_eq!(healthy.sum("seawall_poisoned"), 0);
+    assert_eq!(healthy.sum("seawall_segments"), stats.segments);
+    assert_eq!(healthy.sum("seawall_disk_bytes"), stats.disk_bytes);
+    assert_eq!(healthy.sum("seawall_live_bytes"), log.space().unwrap().live_bytes);
+
+    disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Sync(SyncFailure::KeepsDirty)));
+    group.append(&[b"lost"]).unwrap().1.wait().unwrap_err();
+    assert_eq!(recorded(|| log.set_gauges(&[])).sum("seawall_poisoned"), 1);
+}
+
+/// `GroupLog::space` would block here: it reads the record headers of a partly purged log.
+#[test]
+fn gauges_are_set_while_the_disk_is_stalled() {
+    let _alone = ONE_AT_A_TIME.lock();
+    let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+    let options = Options::new().segment_size(64 << 10).mmap(false).slow_sync(DEADLINE);
+    let log = GroupOptions::new().wal(options).open_on(disk).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    for _ in 0..100 {
+        group.append(&[vec![1; 3000]]).unwrap().1.wait().unwrap();
+    }
+    let mut batch = log.batch();
+    batch.purge(1, Position { index: 49, term: 0 }).unwrap();
+    log.commit(batch).unwrap();
+
+    gate.close("read", "");
+    gate.also_close_all();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let stalled = std::thread::scope(|scope| {
+        scope.spawn(|| group.append(&[b"stalled"]).unwrap().1.wait().unwrap());
+        while log.wal().health().oldest_write.is_none_or(|age| age < Duration::from_secs(1)) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        scope.spawn(|| sender.send(recorded(|| log.set_gauges(&[]))));
+        let stalled = receiver.recv_timeout(DEADLINE);
+        gate.open();
+        stalled.expect("the call waits for the disk")
+    });
+    assert!(stalled.sum("seawall_oldest_write_seconds") >= 1);
+    let exact = log.space().unwrap().live_bytes;
+    let estimate = stalled.sum("seawall_live_bytes");
+    assert!(estimate.abs_diff(exact) < exact / 50, "{estimate} for {exact}");
 }
 
 /// Reported by a thread of the log, so both facades are installed for the whole process here.

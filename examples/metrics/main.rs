@@ -45,8 +45,10 @@ fn main() -> Result<(), Failure> {
     let listener = TcpListener::bind(ADDRESS)?;
     println!("http://{ADDRESS}/metrics");
     for connection in listener.incoming() {
-        // Refresh the gauges on each scrape.
-        export::update(&log, &mut largest, &exporter)?;
+        // Refresh the gauges on each scrape. A log that fails must still be scraped.
+        if let Err(e) = export::update(&log, &mut largest, &exporter) {
+            eprintln!("the groups were not measured: {e}");
+        }
         if let Err(e) = answer(connection?, &exporter) {
             eprintln!("a request was not answered: {e}");
         }

@@ -621,6 +621,19 @@ impl Wal {
         stats
     }
 
+    /// Sets the `metrics` gauges that the alerts need (`docs/operate/monitoring.md`). Call it
+    /// before each scrape, or every few seconds. It does no I/O, so it returns while the disk is
+    /// stalled.
+    ///
+    /// Each gauge gets the `labels`. Pass `&[]`, unless the process has several logs: without a
+    /// label that tells them apart, they would overwrite each other's values.
+    ///
+    /// A log with groups has a method of the same name, which also sets `seawall_live_bytes`.
+    #[cfg(feature = "metrics")]
+    pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
+        observe::gauges::Gauges::of_wal(labels).set(&self.health(), &self.stats());
+    }
+
     /// Attaches a standby directory ([`Options::standby`](crate::Options::standby)) to the open
     /// log.
     ///

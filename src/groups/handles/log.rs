@@ -225,6 +225,19 @@ impl GroupLog {
         Ok(account(self.wal(), &self.shared.store().groups, Accuracy::Exact)?.space(self.wal()))
     }
 
+    /// Like [`Wal::set_gauges`], and also sets `seawall_live_bytes`. That value is an estimate of
+    /// [`Space::live_bytes`], because the call visits every group but reads nothing from the disk.
+    #[cfg(feature = "metrics")]
+    pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
+        let wal = self.wal();
+        let store = self.shared.store();
+        let gauges = crate::Gauges::of_groups(labels);
+        gauges.set(&wal.health(), &wal.stats());
+        if store.check_opener().is_ok() {
+            gauges.set_live_bytes(crate::groups::purge::space::estimate_live_bytes(wal, &store.groups));
+        }
+    }
+
     /// Recomputes [`GroupLog::space`] from all record headers, as a cross-check.
     ///
     /// # Errors

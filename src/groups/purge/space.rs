@@ -234,6 +234,28 @@ pub(in crate::groups) fn account(wal: &Wal, table: &GroupTable, accuracy: Accura
     Ok(Account { segments: sizes.segments, groups: live, log_keys })
 }
 
+/// Estimates the live bytes of a log from the index alone, so that a stalled disk cannot block it.
+#[cfg(feature = "metrics")]
+pub(in crate::groups) fn estimate_live_bytes(wal: &Wal, table: &GroupTable) -> u64 {
+    let bounds = wal.segment_layout().starts;
+    let of_group = |group: &SharedGroup| {
+        let mut contents = group.contents.write();
+        if contents.gone {
+            return 0;
+        }
+        let pieces = match contents.positions.measure(&bounds, &Counted::default(), Accuracy::Estimate) {
+            Ok(pieces) => pieces,
+            // Some sizes are known only to the record headers.
+            Err(_) => contents.positions.upper_bounds(&bounds).collect(),
+        };
+        let entries: u64 = pieces.iter().map(|(_, bytes)| bytes).sum();
+        let keys: u64 = contents.keys.totals().map(|(_, bytes)| bytes).sum();
+        let state = contents.record.map_or(0, |record| u64::from(record.bytes));
+        entries + keys + state
+    };
+    yielding(table.all()).map(|group| of_group(&group)).sum::<u64>() + of_group(table.log_keys())
+}
+
 impl Account {
     /// The live bytes by segment of each group, and of the keys of no group.
     fn shares(&self) -> impl Iterator<Item = &BTreeMap<usize, u64>> {

@@ -274,6 +274,13 @@ impl RaftLog {
         Ok(self.shared.log().space()?)
     }
 
+    /// Sets the `metrics` gauges that the alerts need, as
+    /// [`GroupLog::set_gauges`](crate::groups::GroupLog::set_gauges) does.
+    #[cfg(feature = "metrics")]
+    pub fn set_gauges(&self, labels: &[(&'static str, &str)]) {
+        self.shared.log().set_gauges(labels);
+    }
+
     /// Recomputes [`RaftLog::space`] from the headers of all records, to cross-check the
     /// incremental accounting.
     ///

@@ -35,51 +35,39 @@ impl Drop for OwnedGauge {
     }
 }
 
-/// Gauges with the functions that give their values.
-struct Sampler<T>(Vec<SampledGauge<T>>);
+/// The log's gauges, which return to 0 in the same way.
+struct LogGauges(seawall::Gauges);
 
-struct SampledGauge<T> {
+impl Drop for LogGauges {
+    fn drop(&mut self) {
+        self.0.clear();
+    }
+}
+
+/// The gauges of the totals, with the functions that give their values.
+struct Sampler(Vec<SampledGauge>);
+
+struct SampledGauge {
     gauge: OwnedGauge,
-    value: fn(&T) -> f64,
+    value: fn(&Totals) -> f64,
 }
 
 /// The name of a gauge, and the function that gives its value.
-type GaugeSource<T> = (&'static str, fn(&T) -> f64);
+type GaugeSource = (&'static str, fn(&Totals) -> f64);
 
-impl<T> Sampler<T> {
-    fn new(context: &Context, sources: &[GaugeSource<T>]) -> Self {
-        let register = |&(name, value): &GaugeSource<T>| SampledGauge {
+impl Sampler {
+    fn new(context: &Context) -> Self {
+        let register = |&(name, value): &GaugeSource| SampledGauge {
             gauge: OwnedGauge(context.metrics.host_gauge(name)),
             value,
         };
-        Sampler(sources.iter().map(register).collect())
+        Sampler(TOTAL_GAUGES.iter().map(register).collect())
     }
 
-    fn set(&self, sample: &T) {
-        self.0.iter().for_each(|SampledGauge { gauge, value }| gauge.0.set(value(sample)));
+    fn set(&self, totals: &Totals) {
+        self.0.iter().for_each(|SampledGauge { gauge, value }| gauge.0.set(value(totals)));
     }
 }
-
-struct LogSample {
-    health: seawall::Health,
-    is_full: bool,
-    stats: seawall::Stats,
-}
-
-const LOG_GAUGES: &[GaugeSource<LogSample>] = &[
-    ("seawall_poisoned", |log| log.health.poisoned.is_some().into()),
-    ("seawall_full", |log| log.is_full.into()),
-    ("seawall_on_standby", |log| log.health.on_standby.is_some().into()),
-    ("seawall_standby_failed", |log| log.health.standby_failed.is_some().into()),
-    ("seawall_corrupt_ranges", |log| log.health.unreadable.len() as f64),
-    ("seawall_oldest_write_seconds", |log| log.health.oldest_write.unwrap_or_default().as_secs_f64()),
-    ("seawall_longest_call_seconds", |log| log.stats.longest_call.as_secs_f64()),
-    ("seawall_staged_bytes", |log| log.stats.staged_bytes as f64),
-    ("seawall_segments", |log| log.stats.segments as f64),
-    ("seawall_disk_bytes", |log| log.stats.disk_bytes as f64),
-    ("seawall_spare_bytes", |log| (log.stats.spare_bytes + log.stats.reserve_bytes) as f64),
-    ("seawall_unfreed_bytes", |log| log.stats.unfreed_bytes as f64),
-];
 
 #[derive(Default)]
 struct Totals {
@@ -95,7 +83,7 @@ struct Totals {
     peer_lags: BTreeMap<u64, u64>,
 }
 
-const TOTAL_GAUGES: &[GaugeSource<Totals>] = &[
+const TOTAL_GAUGES: &[GaugeSource] = &[
     ("seawall_replica_drained", |totals| totals.is_drained.into()),
     ("seawall_replica_groups", |totals| totals.running.into()),
     ("seawall_replica_led_groups", |totals| totals.led.into()),
@@ -137,38 +125,38 @@ impl Totals {
 /// The gauges are registered on this thread, which may have a recorder of its own.
 pub(crate) fn start(host: &Arc<RunningHost>, log: &RaftLog) {
     let context = host.context();
-    let live_bytes = OwnedGauge(context.metrics.host_gauge("seawall_live_bytes"));
-    context.tasks.spawn(sample_log(log.clone(), Sampler::new(context, LOG_GAUGES), Arc::clone(context)));
-    context.tasks.spawn(sample_space(log.clone(), live_bytes, Arc::clone(context)));
-    context.tasks.spawn(sample_groups(
-        Arc::downgrade(host),
-        Sampler::new(context, TOTAL_GAUGES),
-        Arc::clone(context),
-    ));
+    let of_log = Arc::new(LogGauges(seawall::Gauges::of_groups(&[("member", &context.id.to_string())])));
+    context.tasks.spawn(sample_log(log.clone(), Arc::clone(&of_log), Arc::clone(context)));
+    context.tasks.spawn(sample_space(log.clone(), of_log, Arc::clone(context)));
+    context.tasks.spawn(sample_groups(Arc::downgrade(host), Sampler::new(context), Arc::clone(context)));
 }
 
-async fn sample_log(log: RaftLog, gauges: Sampler<LogSample>, context: Arc<Context>) {
+async fn sample_log(log: RaftLog, gauges: Arc<LogGauges>, context: Arc<Context>) {
     loop {
-        let health = log.wal().health();
-        gauges.set(&LogSample { is_full: context.is_disk_full(&health), health, stats: log.wal().stats() });
+        let mut health = log.wal().health();
+        // The host sees sooner than the log that the space has returned.
+        if !context.is_disk_full(&health) {
+            health.full = None;
+        }
+        gauges.0.set(&health, &log.wal().stats());
         sleep(context.settings.ticks(GAUGE_TICKS)).await;
     }
 }
 
-async fn sample_space(log: RaftLog, live_bytes: OwnedGauge, context: Arc<Context>) {
+async fn sample_space(log: RaftLog, gauges: Arc<LogGauges>, context: Arc<Context>) {
     let mut largest = LargestGroups::new(LARGEST_GROUPS);
     loop {
         sleep(context.settings.ticks(SPACE_TICKS)).await;
         let log = log.clone();
         // A log that cannot be measured is poisoned or corrupt, which other gauges show.
         if let Ok(Ok(space)) = context.tasks.block(move || log.space()).await {
-            live_bytes.0.set(space.live_bytes as f64);
+            gauges.0.set_live_bytes(space.live_bytes);
             largest.export(&space, |group| group.to_string());
         }
     }
 }
 
-async fn sample_groups(host: Weak<RunningHost>, gauges: Sampler<Totals>, context: Arc<Context>) {
+async fn sample_groups(host: Weak<RunningHost>, gauges: Sampler, context: Arc<Context>) {
     let mut peer_lags = BTreeMap::new();
     let mut pause = Duration::ZERO;
     loop {

@@ -86,6 +86,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("KeyUncounted", "keys do not count as live bytes", &[KEYS], &[
         edit("src/groups/purge/space.rs", "pieces.extend(contents.keys.totals())", "()"),
     ]),
+    mutant("GaugesReadDisk", "setting the gauges waits for a stalled disk",
+        &[at("tracing_and_metrics", &["gauges_are_set_while_the_disk_is_stalled"])], &[
+        edit("src/groups/handles/log.rs", "crate::groups::purge::space::estimate_live_bytes(wal, &store.groups)",
+            "self.space().map_or(0, |space| space.live_bytes)"),
+    ]),
     mutant("ShortLogLosesShare", "a short log sizes its reserve by an old measurement",
         &[at(UNIT_TESTS, &["table::tests::all_that_was_appended"])], &[
         edit("src/groups/table/mod.rs", "measured.bytes + «appended»", "0"),
