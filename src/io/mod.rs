@@ -183,6 +183,13 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Any OS error.
     fn free_space(&self) -> io::Result<u64>;
 
+    /// The free bytes beyond [`Disk::free_space`] that the file system reserves for root, if this
+    /// process may allocate them. They are an upper bound.
+    #[doc(hidden)]
+    fn privileged_space(&self) -> u64 {
+        0
+    }
+
     /// The size of the file system in bytes, if it is known.
     #[doc(hidden)]
     fn volume_size(&self) -> Option<u64> {

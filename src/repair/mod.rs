@@ -50,6 +50,7 @@ use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
 use crate::format::superblock::Superblock;
+use crate::format::{DATA_START, PAGE, align_up};
 use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
 use crate::io::{Access, Dirs, Disk, Side, sync_names};
@@ -244,6 +245,16 @@ impl Plan {
     pub fn remaining(&self) -> LogView {
         let segment = |k: &KeptSegment| (Arc::clone(&k.member.segment), k.end);
         LogView::of(self.dirs.disk(), &self.superblock, self.prefix.kept.iter().map(segment).collect())
+    }
+
+    /// The size of the segment that a truncation writes; 0 if the plan has none.
+    pub(crate) fn size_of_new_segment(&self) -> u64 {
+        match (&self.loss, self.prefix.kept.last()) {
+            (Some(_), Some(last)) => {
+                align_up(DATA_START + last.end.since(last.member.segment.first_lsn()), PAGE as u64)
+            }
+            _ => 0,
+        }
     }
 
     /// The files whose footer would be removed.

@@ -11,7 +11,7 @@ use super::new_segments::{Mode, NewSegments};
 use super::offline::{OfflineLog, Saved};
 use super::repaired::Repaired;
 use super::salvage::Salvage;
-use super::space::{SpaceNeeded, size_of_copy};
+use super::space::{SpaceNeeded, size_of_copy, usable_space};
 use super::undo_dir::{Layer, Selection, copy, files_of, replace, size_of_copies};
 use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
@@ -177,7 +177,7 @@ impl Repairing<'_> {
                 _ => self.dirs.at(Side::Primary),
             };
             let needed = reserved.saturating_add(size_of_copy(disk, name)?);
-            if side.free_space().is_ok_and(|free| free >= needed) {
+            if usable_space(&side).is_ok_and(|free| free >= needed) {
                 replace(&overlay.as_disk(), &side, name, name)?;
                 sync_names(&*side)?;
                 continue;

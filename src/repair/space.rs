@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::{PAGE, align_up};
 use crate::io::{Access, Dirs, Disk, Side};
+use crate::util::trace::event;
 
 /// The free space that a repair needs, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,10 +36,19 @@ impl SpaceNeeded {
 
 fn require(disk: &Arc<dyn Disk>, bytes: u64) -> Result<()> {
     // If the disk cannot tell, a write reports the lack of space.
-    if disk.free_space().is_ok_and(|free| free < bytes) {
+    if let Ok(free) = usable_space(disk)
+        && free < bytes
+    {
+        // The released error has no field for these numbers.
+        event!(warn, needed = bytes, free = free, "a repair needs more free space");
         return Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::NoSpace });
     }
     Ok(())
+}
+
+/// The most that a repair can allocate. Root may also use the blocks that ext4 reserves for it.
+pub(super) fn usable_space(disk: &Arc<dyn Disk>) -> std::io::Result<u64> {
+    Ok(disk.free_space()?.saturating_add(disk.privileged_space()))
 }
 
 /// The space that a copy of this file takes. Unless the log is locked, a writer may remove it.

@@ -330,13 +330,9 @@ impl RepairPlan {
         Ok(untouched)
     }
 
-    fn size_of_segment(&self) -> Result<u64> {
-        let capacity = self.diagnosis.view()?.segments().iter().map(SegmentReader::capacity).max();
-        Ok(DATA_START + capacity.unwrap_or(0))
-    }
-
     fn size_of_purge(&self) -> Result<u64> {
-        Ok(SEGMENTS_OF_PURGE * self.size_of_segment()?)
+        let capacity = self.diagnosis.view()?.segments().iter().map(SegmentReader::capacity).max();
+        Ok(SEGMENTS_OF_PURGE * (DATA_START + capacity.unwrap_or(0)))
     }
 
     /// The free space that the steps need which `consent` allows. Ordinary writes are not counted,
@@ -357,9 +353,7 @@ impl RepairPlan {
         {
             log += match salvage.cut() {
                 None => self.diagnosis.measured_segments()?.into_size()?,
-                // A truncation rewrites the last segment that it keeps.
-                Some(cut) if cut.loss().is_some() => self.size_of_segment()?,
-                Some(_) => 0,
+                Some(cut) => cut.size_of_new_segment(),
             };
         }
         if let (Some(steps), Some(Rules(protocol))) = (&self.groups, &self.rules) {
@@ -395,7 +389,11 @@ impl RepairPlan {
         if !self.torn.is_empty() && self.groups.is_none() {
             self.diagnosis.view()?.check_keys_and_codecs()?;
         }
-        let needed = self.space_needed(consent)?;
+        let mut needed = self.space_needed(consent)?;
+        if scope.cleanup == Cleanup::Purge {
+            // That part is only an estimate: a purge can also work within the log's reserve.
+            needed.log -= self.size_of_purge()?;
+        }
         self.diagnosis.check_space(needed, undo_dir)?;
         let mut repairing =
             self.diagnosis.save(&log, undo_dir, &self.untouched(scope)?, self.layer().as_slice())?;

@@ -446,6 +446,10 @@ impl Disk for Pair {
         Ok(Box::new(lock))
     }
 
+    fn privileged_space(&self) -> u64 {
+        self.at(self.active()).privileged_space()
+    }
+
     fn volume_size(&self) -> Option<u64> {
         self.at(self.active()).volume_size()
     }

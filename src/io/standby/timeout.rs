@@ -474,6 +474,10 @@ impl Disk for TimedDisk {
         Ok(Box::new(DeferredLock { lock: Some(lock), calls: Arc::clone(&self.calls) }))
     }
 
+    fn privileged_space(&self) -> u64 {
+        self.call(|disk| Ok(disk.privileged_space())).unwrap_or(0)
+    }
+
     fn volume_size(&self) -> Option<u64> {
         self.call(|disk| Ok(disk.volume_size())).ok()?
     }

@@ -260,6 +260,15 @@ impl Disk for RealDisk {
         DirectoryLock::take(name, || self.open_or_create_file(name), directory)
     }
 
+    fn privileged_space(&self) -> u64 {
+        match retry_on_intr(|| rustix::fs::fstatvfs(&self.handle)) {
+            Ok(stat) if rustix::process::geteuid().is_root() => {
+                stat.f_bfree.saturating_sub(stat.f_bavail).saturating_mul(stat.f_frsize)
+            }
+            _ => 0,
+        }
+    }
+
     fn volume_size(&self) -> Option<u64> {
         let stat = retry_on_intr(|| rustix::fs::fstatvfs(&self.handle)).ok()?;
         // A file system without a limit reports 0.

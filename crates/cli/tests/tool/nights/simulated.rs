@@ -6,7 +6,7 @@ use std::sync::Arc;
 use seawall::groups::repair::{RepairPlan, Rules};
 use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
-use seawall::repair::{Diagnosis, Request};
+use seawall::repair::{Diagnosis, Only, Request};
 
 use super::contents::{Contents, Layer, Log};
 use super::world::{NODE, World};
@@ -25,12 +25,21 @@ pub fn files(disk: &SimDisk) -> Files {
 }
 
 pub fn plan(world: &World, disk: &SimDisk) -> seawall::groups::Result<RepairPlan> {
+    restricted_plan(world, &on(disk), None)
+}
+
+pub fn restricted_plan(
+    world: &World,
+    disk: &Arc<dyn Disk>,
+    only: Option<Only>,
+) -> seawall::groups::Result<RepairPlan> {
     let sources = [("peer", world.setup.has_peer), ("backup", world.setup.has_backup)].into_iter();
     let sources =
         sources.filter(|(_, exists)| *exists).map(|(name, _)| seawall::open_log(&world.path(name)).unwrap());
     let request = Request {
         options: world.options(),
         sources: sources.collect(),
+        only,
         owner: Some(NODE),
         ..Request::default()
     };
@@ -39,7 +48,7 @@ pub fn plan(world: &World, disk: &SimDisk) -> seawall::groups::Result<RepairPlan
         Layer::Groups | Layer::Streams => Some(Rules::of_plain_groups()),
         Layer::Raft => Some(seawall::raft::repair::rules()),
     };
-    RepairPlan::of(Diagnosis::locked(&on(disk), request)?, rules)
+    RepairPlan::of(Diagnosis::locked(disk, request)?, rules)
 }
 
 pub fn contents(world: &World, disk: &SimDisk) -> Contents {

@@ -1,17 +1,22 @@
 //! With little free space, a repair is either refused before it writes, or succeeds.
 
+use std::io;
+use std::sync::Arc;
+
 use seawall::error::RepairProblem;
+use seawall::format::PAGE;
 use seawall::groups::repair::{RepairPlan, Rules};
 use seawall::groups::{Error, GroupOptions};
 use seawall::io::Disk;
 use seawall::io::sim::{Rng, SimDisk};
-use seawall::repair::{Consent, Diagnosis, Request};
+use seawall::repair::{Consent, Diagnosis, Only, Request};
 use seawall::{LogView, Options};
 use seawall_test_support::codec::xor;
+use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::search;
 
 use super::damage::damage;
-use super::simulated::{contents, disk_of, on, plan};
+use super::simulated::{contents, disk_of, on, plan, restricted_plan};
 use super::world::World;
 
 fn leave_free(disk: &SimDisk, bytes: u64) {
@@ -113,6 +118,41 @@ fn a_nearly_full_log_is_repaired_by_purges_if_the_undo_copies_are_elsewhere() {
         let entries = |disk: &SimDisk| open(disk).group(1).unwrap().entries(0..100, u64::MAX).unwrap();
         assert!(entries(&disk) == entries(&peer), "{segment}");
     }
+}
+
+/// A disk that does not tell its free space gets no check, so it shows which repairs fit.
+#[derive(Clone)]
+struct UnknownSpace;
+
+impl Interceptor for UnknownSpace {
+    fn around<T>(&self, op: Op<'_>, _: &str, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if matches!(op, Op::FreeSpace) { Err(io::ErrorKind::Unsupported.into()) } else { call() }
+    }
+}
+
+#[test]
+fn a_repair_that_fits_is_not_refused() {
+    let mut fitted = 0;
+    for seed in search::seeds(0..16) {
+        let mut rng = Rng::new(seed);
+        let world = World::build(&mut rng);
+        if world.setup.has_standby {
+            continue;
+        }
+        let damage = damage(&world, &mut rng);
+        let free = rng.below(10) * PAGE as u64;
+        let repair = |wrap: fn(&SimDisk) -> Arc<dyn Disk>| {
+            let disk = disk_of(&world);
+            leave_free(&disk, free);
+            let mut plan = restricted_plan(&world, &wrap(&disk), Some(Only::Cut)).ok()?;
+            Some(plan.apply(Consent::Loss, Some(&on(&SimDisk::new()))))
+        };
+        if let Some(Ok(_)) = repair(|disk| InterceptedDisk::wrap(on(disk), UnknownSpace)) {
+            repair(on).unwrap().unwrap_or_else(|e| panic!("{free} bytes suffice after {damage:?}: {e}"));
+            fitted += 1;
+        }
+    }
+    assert!(fitted > 2, "{fitted}");
 }
 
 #[test]
