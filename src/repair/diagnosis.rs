@@ -6,7 +6,7 @@
 //!       ^────────────────────────────────────────┘      earlier ones have left
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::NewSuperblock;
 use super::new_segments::Layout;
 use super::offline::OfflineLog;
 use super::overlay::Overlay;
+use super::rebuild_blocks::{Replacements, rebuild_blocks};
 use super::restore_bytes::{FileStep, Restorer};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, Result, StandbyProblem};
 use crate::format::segment::{Predecessor, parse_file_name};
@@ -25,7 +26,7 @@ use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::{BLOCK_ALIGN, Options};
-use crate::wal::recovery::{SalvagedChain, identity, rebuild};
+use crate::wal::recovery::{SalvagedChain, Unchained, identity, rebuild};
 use crate::wal::segment::{FoundSuperblock, SegmentReader, SuperblockFile, segments_from};
 
 /// Restoring one structure can reveal the next: a page, a block's header, a record's header, its
@@ -240,13 +241,32 @@ impl Diagnosis {
         Ok(())
     }
 
-    /// Adds the patches to the steps if the log then verifies. Returns whether it does.
-    pub(crate) fn try_patches(&mut self, patches: Vec<FilePatch>) -> Result<bool> {
+    /// Applies the patches, and rebuilds the blocks that are still corrupt from their segment's
+    /// `replacements`. Adds all of that to the steps if the log then verifies, and `is_faithful`
+    /// accepts each rebuilt segment. Returns whether it does.
+    pub(crate) fn try_patches(
+        &mut self,
+        patches: Vec<FilePatch>,
+        replacements: &BTreeMap<SegmentId, Replacements>,
+        is_faithful: impl Fn(&SegmentReader) -> bool,
+    ) -> Result<bool> {
         let mut overlay = self.overlay.clone();
         for FilePatch { file, offset, bytes } in patches {
             overlay.patch(&file, Patch { offset, bytes });
         }
+        let mut rebuilt = BTreeSet::new();
+        for one in Unchained::read(&overlay.as_disk(), &self.superblock)?.segments {
+            let Some(replacements) = replacements.get(&one.segment.id()) else { continue };
+            for patch in rebuild_blocks(&one, replacements)? {
+                overlay.patch(&one.segment.name, patch);
+                rebuilt.insert(one.segment.id());
+            }
+        }
         if !damage_under(&overlay.as_disk(), &self.superblock)?.is_empty() {
+            return Ok(false);
+        }
+        let view = LogView::open_damaged_on(&overlay.as_disk())?.with_codecs_of(&self.request.options);
+        if !view.segments().iter().filter(|segment| rebuilt.contains(&segment.id())).all(is_faithful) {
             return Ok(false);
         }
         self.overlay = overlay;

@@ -11,14 +11,15 @@ use super::outline::{GroupOutline, KeyOutline, ReplicaOutline, Wanted, extend_ra
 use super::remains::{Doubts, RemainingGroup, Remains};
 use super::runs::{Origin, Run, Runs, Slot};
 use super::source::{EntryCopy, NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup, is_readable};
+use crate::groups::codec::{Kind, label};
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::field::Field;
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{Root, Start, State};
-use crate::repair::FilePatch;
-use crate::{LogView, Lsn, SegmentId};
+use crate::repair::{FilePatch, PlainRecord};
+use crate::{LogView, Lsn, SegmentId, SegmentReader};
 
 /// The log under repair, and its sources.
 #[derive(Clone, Copy, Debug)]
@@ -446,6 +447,21 @@ impl Draft {
     pub(super) fn patches(&self, view: &LogView) -> Vec<FilePatch> {
         let found = self.found(view);
         self.copies.iter().filter_map(|(index, copy)| found.patch_from(*index, copy)).collect()
+    }
+
+    /// The records that the corrupt entries of this segment had, if they were not relocated.
+    pub(super) fn copied_records(&self, segment: &SegmentReader) -> Vec<(Lsn, PlainRecord)> {
+        let lsns = segment.first_lsn()..segment.end_lsn();
+        let mut records = Vec::new();
+        for (&index, copy) in &self.copies {
+            if let Some((lsn, term)) = self.contents.lsn(index).zip(self.contents.term(index))
+                && lsns.contains(&lsn)
+            {
+                let label = label(Kind::Entry(copy.kind), self.id(), Position { index, term });
+                records.push((lsn, PlainRecord { label, payload: copy.record.payload().to_vec() }));
+            }
+        }
+        records
     }
 
     /// Whether the group differs from its plan even if all corrupt bytes are restored.

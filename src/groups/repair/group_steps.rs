@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
-use super::consumers;
 use super::draft::{Context, Draft};
 use super::outline::{GroupOutline, KeyOutline};
 use super::remains::{Doubts, Extent, RemainingGroup, Remains, other_records};
 use super::rules::Protocol;
 use super::source::{Kinship, SourceLimit, SourceLog, StoredGroup};
+use super::{consumers, replacements};
 use crate::error::CorruptionReason;
 use crate::groups::table::keys::KeyTable;
 use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::Result;
 use crate::groups::types::state::State;
 use crate::groups::types::stream_tag;
-use crate::repair::{Diagnosis, Only};
+use crate::repair::{Diagnosis, Only, Replacements};
 use crate::{LogView, Lsn, SegmentId, SegmentReader};
 
 /// The file in which an archiver keeps its state.
@@ -156,11 +156,27 @@ impl GroupSteps {
             return Ok(());
         }
         let patches: Vec<_> = self.drafts.iter().flat_map(|draft| draft.patches(&self.view)).collect();
-        if !patches.is_empty() && diagnosis.try_patches(patches)? {
+        let replacements = self.replacements(diagnosis);
+        let has_candidates = !patches.is_empty() || !replacements.is_empty();
+        if has_candidates && diagnosis.try_patches(patches, &replacements, replacements::matches_footer)? {
             self.has_corrupt_segment = false;
             self.is_patched = true;
         }
         Ok(())
+    }
+
+    /// The records for the corrupt blocks, by their segment.
+    fn replacements(&self, diagnosis: &Diagnosis) -> BTreeMap<SegmentId, Replacements> {
+        let mut by_segment = BTreeMap::new();
+        for segment in self.view.segments() {
+            let problems = diagnosis.problems_left().iter().filter(|problem| problem.file == segment.path());
+            let Some(corrupt_from) = problems.map(|problem| problem.lsns.start).min() else { continue };
+            let Some(mut found) = replacements::of_segment(segment, corrupt_from) else { continue };
+            let entries = self.drafts.iter().flat_map(|draft| draft.copied_records(segment));
+            found.placed.extend(entries);
+            by_segment.insert(segment.id(), found);
+        }
+        by_segment
     }
 
     /// Whether the patches are the whole repair, so that the log need not be opened.

@@ -34,6 +34,7 @@ mod group_steps;
 mod outline;
 mod plan;
 mod remains;
+mod replacements;
 pub(super) mod rules;
 mod runs;
 pub(super) mod source;

@@ -10,7 +10,7 @@
 //!
 //! | way | possible if | undo copies | new files |
 //! |---|---|---|---|
-//! | patch | copies determine all corrupt bytes | the corrupt segments, and the newest | their copies, if space is free |
+//! | patch | copies and footers determine all corrupt records | the corrupt segments, and the newest | their copies, if space is free |
 //! | rewrite | the space is free, or no purge is possible | all files | all live records |
 //! | purge | the log opens, and nothing is lost | all files | a few segments at a time |
 //!

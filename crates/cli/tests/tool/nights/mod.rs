@@ -11,6 +11,7 @@ mod member;
 mod modes;
 mod operator;
 mod promises;
+mod sectors;
 mod simulated;
 mod space;
 mod world;
