@@ -37,7 +37,7 @@ pub(crate) fn is_relocation(kind: u8) -> bool {
 }
 
 /// `None` if not even the identity of the log can be read.
-fn view_of(disk: &Arc<dyn Disk>) -> Result<Option<LogView>> {
+pub(super) fn view_of(disk: &Arc<dyn Disk>) -> Result<Option<LogView>> {
     match LogView::open_damaged_on(disk) {
         Ok(view) => Ok(Some(view)),
         Err(Error::Corruption(_) | Error::Foreign { .. } | Error::Standby { .. }) => Ok(None),

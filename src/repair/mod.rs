@@ -26,11 +26,13 @@
 //! **A replica that lost acknowledged records must not continue as the same member**: it may have
 //! voted with them, or counted towards a majority. Remove it from its cluster and add it again
 //! under another id. A repair marks such a Raft group, so that a `ReadyLoop` refuses it and a
-//! `Node` does not vote. A host of `seawall-replica` takes new replica ids by itself.
+//! `Node` does not vote, even if the repair drops the group and it is created again. A host of
+//! `seawall-replica` takes new replica ids by itself.
 
 mod backup;
 mod consent;
 mod diagnosis;
+mod drop_marks;
 pub(crate) mod later_writes;
 mod loss;
 mod new_segments;
@@ -66,6 +68,9 @@ pub use consent::Consent;
 pub(crate) use diagnosis::FilePatch;
 #[doc(hidden)]
 pub use diagnosis::{Diagnosis, Only, Request};
+#[doc(hidden)]
+pub use drop_marks::DropMarks;
+pub(crate) use drop_marks::DroppedGroup;
 #[doc(hidden)]
 pub use later_writes::is_written_since;
 pub use loss::Loss;
@@ -347,6 +352,7 @@ impl Plan {
         let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
         if self.loss.is_some() || drops_segments {
             replica_files::mark_host(disk)?;
+            drop_marks::mark_any_group(disk, Some(&self.remaining()))?;
         }
         // A group that needs older segments is incomplete, so an open refuses it without a mark.
         if self.loss.is_some() && replica_files::is_raft_log(disk)? {

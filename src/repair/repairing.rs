@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::diagnosis::{Diagnosis, Only};
+use super::drop_marks::{self, DroppedGroup};
 use super::new_segments::{Mode, NewSegments};
 use super::offline::{OfflineLog, Saved};
 use super::repaired::Repaired;
@@ -153,6 +154,19 @@ impl Repairing<'_> {
     /// Durably records for the next open of a Raft log that any group may lose acknowledged data.
     pub(crate) fn mark_all_groups(&self) -> Result<()> {
         replica_files::mark_all_groups(self.dirs.disk())
+    }
+
+    /// Durably records that these groups are about to be dropped.
+    pub(crate) fn mark_dropped<'a>(
+        &self,
+        groups: impl Iterator<Item = (u64, &'a DroppedGroup)>,
+    ) -> Result<()> {
+        drop_marks::mark_groups(self.dirs.disk(), groups)
+    }
+
+    /// Durably records that any group may be about to lose all of its records.
+    pub(crate) fn mark_any_dropped(&self) -> Result<()> {
+        drop_marks::mark_any_group(self.dirs.disk(), Some(&self.diagnosis.view()?))
     }
 
     /// Writes the overlay's files and patches. The later steps need `reserved` bytes of free space.

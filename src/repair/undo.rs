@@ -5,6 +5,7 @@
 //! files are renamed, and newer files are removed. After an interruption, run it again. A file
 //! marks that state, because a repair would take the mixture of files for a loss.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::consent::Consent;
@@ -12,13 +13,13 @@ use super::undo_dir::{
     Entry, Layer, MANIFEST, Manifest, STANDBY_SUPERBLOCK, copy, create_empty, existing, fingerprint_of,
     is_ours, place, remove_if_present, replace,
 };
-use super::{later_writes, replica_files};
+use super::{drop_marks, later_writes, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO, UNFINISHED_UNDO};
 use crate::io::{Dirs, Disk, Side, names, sync_names};
-use crate::wal::recovery::{History, LOST_DATA, is_foreign, standby_of, take_lock};
+use crate::wal::recovery::{History, LOST_DATA, is_drop_mark, is_foreign, standby_of, take_lock};
 use crate::wal::segment::SuperblockFile;
 
 /// The result of an undo.
@@ -66,14 +67,13 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         later_writes::record_discard(undo_dir)?;
     }
-    let marks_groups = discards_writes && replica_files::is_raft_log(disk)?;
     History::mark_rewound_if_tracked(&*dirs.at(Side::Primary))?;
     let mut done = Undone::default();
     // The identity goes last, so that an interruption cannot leave it beside the truncated log.
     let (identity, others): (Vec<_>, Vec<_>) =
         manifest.directories.iter().partition(|layer| **layer == replica_files::layer());
     for layer in others.into_iter().map(Some).chain([None]).chain(identity.into_iter().map(Some)) {
-        restore(disk, undo_dir, &manifest, layer, marks_groups, &mut done)?;
+        restore(disk, undo_dir, &manifest, layer, discards_writes, &mut done)?;
     }
     match manifest.entries.iter().find(|entry| entry.name == STANDBY_SUPERBLOCK).zip(dirs.standby()) {
         Some((entry, standby)) => {
@@ -90,8 +90,12 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
     // The discarded records are back, and durable.
-    if !discards_writes && !manifest.entries.iter().any(|entry| entry.path() == LOST_DATA) {
-        remove_if_present(disk, LOST_DATA)?;
+    if !discards_writes {
+        let earlier: BTreeSet<String> = manifest.entries.iter().map(Entry::path).collect();
+        if !earlier.contains(LOST_DATA) {
+            remove_if_present(disk, LOST_DATA)?;
+        }
+        drop_marks::remove_except(disk, &earlier)?;
     }
     later_writes::remove_end(undo_dir)?;
     disk.remove(UNFINISHED_UNDO).map_err(Error::at("remove", disk.path_of(UNFINISHED_UNDO)))?;
@@ -101,6 +105,15 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
     sync_names(&**undo_dir)?;
     drop(lock);
     Ok(done)
+}
+
+/// Durably records that the later writes are about to be discarded. They may have changed any
+/// group, and may have created groups that the restored log lacks.
+fn mark_loss(disk: &Arc<dyn Disk>) -> Result<()> {
+    if replica_files::is_raft_log(disk)? {
+        replica_files::mark_all_groups(disk)?;
+    }
+    drop_marks::mark_any_group(disk, later_writes::view_of(disk)?.as_ref())
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,
@@ -157,7 +170,7 @@ fn restore(
     undo_dir: &Arc<dyn Disk>,
     manifest: &Manifest,
     layer: Option<&Layer>,
-    marks_groups: bool,
+    discards_writes: bool,
     done: &mut Undone,
 ) -> Result<()> {
     let directory = layer.map(|layer| layer.directory.as_str());
@@ -187,8 +200,8 @@ fn restore(
     }
     restored?;
     // Only now, because an undo that fails before this point has discarded nothing.
-    if marks_groups {
-        replica_files::mark_all_groups(disk)?;
+    if discards_writes {
+        mark_loss(disk)?;
     }
     create_empty(disk, UNFINISHED_UNDO)?;
     for entry in copied() {
@@ -205,7 +218,7 @@ fn restore(
     for name in names(&*to)? {
         let is_of_standby =
             standby.as_ref().is_some_and(|standby| to.path_of(&name) == standby.path_of(SUPERBLOCK));
-        let is_mark = [UNFINISHED_UNDO, LOST_DATA].contains(&name.as_str());
+        let is_mark = [UNFINISHED_UNDO, LOST_DATA].contains(&name.as_str()) || is_drop_mark(&name);
         let known = is_of_standby || is_mark || here.iter().any(|e| e.name == name);
         // An unreadable file may belong to someone else, so leave it alone.
         let foreign = || layer.is_none() && is_foreign(&to, &name, manifest.uuid).unwrap_or(true);

@@ -31,7 +31,7 @@ use crate::format::{PAGE, TEMPORARY, UNDO, align_up, crc32};
 use crate::io::{
     Access, Dirs, Disk, File, PIECE, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
-use crate::wal::recovery::{LOST_DATA, is_foreign, is_temporary};
+use crate::wal::recovery::{LOST_DATA, is_drop_mark, is_foreign, is_temporary};
 
 /// Prefix of the names of undo directories in the log's directory; a number follows.
 pub const UNDO_DIR_PREFIX: &str = "repair-";
@@ -110,7 +110,10 @@ pub(super) struct Selection<'a> {
 pub(super) fn is_ours(layer: Option<&Layer>, name: &str) -> bool {
     match layer {
         None => {
-            [FILE_NAME, LOST_DATA].contains(&name) || parse_file_name(name).is_some() || is_temporary(name)
+            [FILE_NAME, LOST_DATA].contains(&name)
+                || parse_file_name(name).is_some()
+                || is_temporary(name)
+                || is_drop_mark(name)
         }
         Some(layer) => layer.has_named(name),
     }
@@ -136,11 +139,19 @@ pub(super) fn existing(disk: &Arc<dyn Disk>, directory: Option<&str>) -> Result<
 
 /// Durably creates an empty file, unless it exists.
 pub(super) fn create_empty(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
-    match disk.create(name) {
-        Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => {}
-        created => drop(created.map_err(Error::at("create", disk.path_of(name)))?),
-    }
+    create_empty_file(disk, name)?;
     sync_names(&**disk)
+}
+
+/// Like [`create_empty`], but does not sync the directory.
+pub(super) fn create_empty_file(disk: &Arc<dyn Disk>, name: &str) -> Result<()> {
+    let file = match disk.create(name) {
+        Err(e) if e.kind() == std::io::ErrorKind::AlreadyExists => disk.open(name, Access::ReadWrite),
+        created => created,
+    };
+    let file = file.map_err(Error::at("create", disk.path_of(name)))?;
+    // On ext4 without a journal, syncing the directory does not write the new inode.
+    file.sync_all().map_err(Error::at("fsync", disk.path_of(name)))
 }
 
 /// Removes a file, if it exists. Does not sync the directory.

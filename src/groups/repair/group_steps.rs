@@ -1,6 +1,6 @@
 //! [`GroupSteps`]: the second half of a repair's plan, which decides what each group will hold.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use crate::groups::table::shared_group::GroupContents;
 use crate::groups::types::error::Result;
 use crate::groups::types::state::State;
 use crate::groups::types::stream_tag;
-use crate::repair::{Diagnosis, Only, Replacements};
+use crate::repair::{Diagnosis, DroppedGroup, Only, Replacements};
 use crate::{LogView, Lsn, SegmentId, SegmentReader};
 
 /// The file in which an archiver keeps its state.
@@ -30,6 +30,8 @@ pub struct GroupSteps {
     drafts: Vec<Draft>,
     /// The outlines of the drafts, with what depends on other groups.
     outlines: Vec<GroupOutline>,
+    /// The dropped groups that must not vote if they are created again.
+    drop_marks: BTreeMap<u64, DroppedGroup>,
     sources: Vec<SourceLog>,
     log_keys: KeyTable,
     log_key_outline: KeyOutline,
@@ -92,6 +94,7 @@ impl GroupSteps {
             }
         };
         Ok(GroupSteps {
+            drop_marks: drop_marks(&drafts, protocol, cx),
             drafts,
             outlines,
             log_key_outline: KeyOutline::of(&remains.log_keys, remains.log_keys_below),
@@ -228,6 +231,10 @@ impl GroupSteps {
         self.has_source_changed
     }
 
+    pub(super) fn drop_marks(&self) -> impl Iterator<Item = (u64, &DroppedGroup)> {
+        self.drop_marks.iter().map(|(group, dropped)| (*group, dropped))
+    }
+
     pub(super) fn sources(&self) -> &[SourceLog] {
         &self.sources
     }
@@ -251,6 +258,11 @@ pub(super) fn can_edit(outline: &GroupOutline) -> bool {
         !outline.has_loss() && outline.copied.is_empty() && (kept.is_empty() || kept.end == outline.found.end)
     };
     outline.kept.as_ref().is_none_or(is_edit)
+}
+
+fn drop_marks(drafts: &[Draft], protocol: &dyn Protocol, cx: Context<'_>) -> BTreeMap<u64, DroppedGroup> {
+    let dropped = drafts.iter().filter(|draft| draft.outline().kept.is_none());
+    dropped.filter_map(|draft| Some((draft.id(), protocol.drop_mark(draft, cx)?))).collect()
 }
 
 /// Replays the log, and decides whether the segments before its first one were released or lost.

@@ -450,6 +450,12 @@ impl RepairPlan {
         if self.affects_all_groups() || kept.iter().any(|group| group.loses_acknowledged()) {
             repairing.mark_host()?;
         }
+        if self.affects_all_groups() {
+            repairing.mark_any_dropped()?;
+        }
+        if let Some(steps) = &self.groups {
+            repairing.mark_dropped(steps.drop_marks())?;
+        }
         // A plan that decides about each group has marked the affected ones in their state.
         if self.salvage.is_some() && self.layer().is_some() {
             repairing.mark_all_groups()?;

@@ -10,6 +10,7 @@ use ::raft::{LightReady, Ready};
 use super::codec::conf_state::encode_conf;
 use super::codec::forced_recovery::encode_forced;
 use super::codec::{entry, state_fields};
+use super::dropped_groups::initial_state;
 use super::raft_shared::RaftShared;
 use super::snapshot::{Meta, NewFiles};
 use super::snapshot_receiver::ReceivedSnapshot;
@@ -94,6 +95,7 @@ impl WriteBatch {
     pub fn create_group(&mut self, group: u64, members: &ConfState) -> Result<()> {
         let start = Position::default();
         let fixed = Fixed::starting_after(start, self.shared.providers().policy());
+        let fixed = initial_state(&self.shared, group, members, fixed);
         self.groups.create_group(group, Some(start), state_fields::encode(&fixed, members))?;
         let nth = self.groups.existing(group)?;
         self.store_view(nth, View::new(self.extent(group, nth)?, fixed));

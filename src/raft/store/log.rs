@@ -8,6 +8,7 @@ use ::raft::eraftpb::{ConfState, SnapshotMetadata};
 
 use super::batch::WriteBatch;
 use super::codec::state_fields;
+use super::dropped_groups::initial_state;
 use super::in_progress_file;
 use super::only_voter::{may_be_only_voter, only_voter};
 use super::options::RaftOptions;
@@ -73,6 +74,9 @@ impl RaftLog {
     /// The group is durable when this returns. [`WriteBatch::create_group`] creates many groups
     /// with one sync.
     ///
+    /// If a repair has dropped the group, or may have, the group starts as one that has lost data
+    /// (`docs/recover/lost-data.md`).
+    ///
     /// # Errors
     /// [`Error::GroupExists`]; [`Error::Log`].
     pub fn create_group(&self, id: u64, conf_state: ConfState) -> Result<GroupStorage> {
@@ -121,8 +125,9 @@ impl RaftLog {
     }
 
     fn create(&self, id: u64, after: Position, fixed: &Fixed, conf: &ConfState) -> Result<GroupStorage> {
+        let fixed = initial_state(&self.shared, id, conf, *fixed);
         let group =
-            self.shared.log().create_group_with(id, Some(after), state_fields::encode(fixed, conf))?;
+            self.shared.log().create_group_with(id, Some(after), state_fields::encode(&fixed, conf))?;
         Ok(GroupStorage::new(self.shared.clone(), group))
     }
 

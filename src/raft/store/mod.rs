@@ -9,6 +9,7 @@
 //! | `snapshot` | snapshot files, and the providers of snapshots on demand |
 //! | `log`, `options`, `raft_shared` | `RaftLog`, its options, and the state that handles share |
 //! | `in_progress_file`, `raft_engine_files` | the directories that an open refuses |
+//! | `dropped_groups` | the mark of a group that is created again after a repair has dropped it |
 //! | `batch`, `validate_batch`, `submit_async` | `WriteBatch`, its validation, and async submission |
 //! | `keys` | reading the application's keys |
 //! | `storage`, `safe_storage` | `GroupStorage`, and a wrapper that keeps raft from panicking |
@@ -22,6 +23,7 @@ pub(super) mod async_fetch;
 pub(super) mod batch;
 pub(super) mod checkpoint;
 pub(super) mod codec;
+pub(super) mod dropped_groups;
 pub(super) mod in_progress_file;
 pub(super) mod keys;
 pub(super) mod log;

@@ -19,6 +19,7 @@ use super::validate_batch;
 use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT, snapshot_file_bytes};
 use crate::groups::{self, Group, GroupLog, Purpose};
 use crate::raft::error::{Error, Result};
+use crate::repair::DropMarks;
 use crate::wal::inner::FoundLog;
 use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
 
@@ -39,6 +40,7 @@ struct Files {
     /// The groups that currently have a `Node` or a `ReadyLoop`.
     driven: Mutex<HashSet<u64>>,
     providers: Providers,
+    drop_marks: DropMarks,
     /// The snapshots that a migration has copied since the log was opened, by group.
     migrated: Mutex<HashMap<u64, SnapshotRef>>,
 }
@@ -128,6 +130,7 @@ impl RaftShared {
             references,
             driven,
             providers: options.providers(),
+            drop_marks: DropMarks::read(log.wal().disk())?,
             migrated: Mutex::default(),
         };
         Ok(RaftShared { fetcher, log, files: Arc::new(files) })
@@ -135,6 +138,10 @@ impl RaftShared {
 
     pub(crate) fn is_same(&self, other: &RaftShared) -> bool {
         Arc::ptr_eq(&self.files, &other.files)
+    }
+
+    pub(super) fn drop_marks(&self) -> &DropMarks {
+        &self.files.drop_marks
     }
 
     pub(crate) fn wal(&self) -> &Wal {

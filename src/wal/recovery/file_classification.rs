@@ -27,6 +27,14 @@ pub(crate) const RESTORED: &str = "restored";
 /// The name of the file that a repair leaves if any Raft group may have lost acknowledged data.
 pub(crate) const LOST_DATA: &str = "lost-data";
 
+/// The start of the names of the files that record which groups a repair has dropped.
+pub(crate) const DROP_MARK_PREFIX: &str = "dropped-group-";
+
+/// Whether a file with this name records that a repair has dropped a group.
+pub(crate) fn is_drop_mark(name: &str) -> bool {
+    name.starts_with(DROP_MARK_PREFIX) && !name.ends_with(TEMPORARY)
+}
+
 pub(super) fn not_locked(dir: &Path, e: std::io::Error) -> Error {
     match e.kind() {
         // A timeout also counts as locked: the lock's previous holder may have left a stalled call
@@ -44,7 +52,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
     match name.strip_suffix(TEMPORARY) {
         _ if name == UNFINISHED_UNDO => true,
         Some(name) => match name.strip_suffix(UNDO) {
-            Some(name) => of_segment(name) || [FILE_NAME, LOST_DATA].contains(&name),
+            Some(name) => of_segment(name) || [FILE_NAME, LOST_DATA].contains(&name) || is_drop_mark(name),
             None => of_segment(name),
         },
         None => false,
@@ -57,6 +65,7 @@ pub(crate) fn is_log_name(name: &str) -> bool {
     [LOCK, FILE_NAME, RESERVE_FILE, RESTORED, LOST_DATA].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
+        || is_drop_mark(name)
         || History::has_file(name)
         || quarantined_by(name).is_some()
         || failover_block::segment_of(name).is_some()

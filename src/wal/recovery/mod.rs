@@ -75,7 +75,9 @@ use crate::wal::segment::{
 use scan::BlockBoundary;
 
 pub(crate) use broken_chain::{LooseFile, Unchained, UnchainedSegment, witness};
-pub(crate) use file_classification::{LOCK, LOST_DATA, RESTORED, is_foreign, is_log_name, is_temporary};
+pub(crate) use file_classification::{
+    DROP_MARK_PREFIX, LOCK, LOST_DATA, RESTORED, is_drop_mark, is_foreign, is_log_name, is_temporary,
+};
 pub(crate) use find_corruption::{proven_by, walk};
 pub(crate) use history::{History, REWOUND};
 pub(crate) use intact_prefix::{FooterState, KeptSegment, Prefix};

@@ -10,6 +10,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use seawall::groups::{self, Group, GroupLog, Position, State, WriteBatch};
 use seawall::io::Disk;
+use seawall::repair::DropMarks;
 use seawall::{Flush, Health};
 
 use crate::error::{Error, Result};
@@ -36,6 +37,7 @@ pub struct Log {
     /// then shares its snapshot store with the state machine of the group's next `Raft`.
     snapshots: Arc<Mutex<HashMap<u64, Weak<SnapshotStore>>>>,
     stores: StoreOptions,
+    drop_marks: Arc<DropMarks>,
 }
 
 impl fmt::Debug for Log {
@@ -74,8 +76,9 @@ fn kind_of(group: &Group) -> Result<String> {
 }
 
 impl Log {
-    fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Log {
-        Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores }
+    fn new(groups: GroupLog, threads: Threads, stores: StoreOptions) -> Result<Log> {
+        let drop_marks = Arc::new(DropMarks::read(groups.wal().disk())?);
+        Ok(Log { groups, threads, leased: Leased::default(), snapshots: Arc::default(), stores, drop_marks })
     }
 
     /// Opens the log in this directory with the default options, creating it if it is missing. It
@@ -147,6 +150,12 @@ impl Log {
 
     /// Stages the creation of a group.
     fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
+        // openraft cannot keep a member out of elections. A snapshot's group holds no vote.
+        if let Some(mark) = self.drop_marks.file_of(id)
+            && kind != SNAPSHOT
+        {
+            return Err(Error::Dropped { group: id, mark: mark.clone() });
+        }
         // A new group must not inherit the snapshot of an earlier one with the same id.
         if self.holds_snapshot(snapshot_group(id)) {
             batch.remove_group(snapshot_group(id))?;
@@ -272,7 +281,7 @@ impl LogOptions {
     /// As [`GroupOptions::open`](seawall::groups::GroupOptions::open).
     pub fn open(self, dir: impl AsRef<Path>) -> Result<Log> {
         let (groups, threads, stores) = self.into_parts();
-        Ok(Log::new(groups.open(dir)?, threads, stores))
+        Log::new(groups.open(dir)?, threads, stores)
     }
 
     /// Like [`LogOptions::open`], but opens the log on another thread.
@@ -294,6 +303,6 @@ impl LogOptions {
     /// As [`LogOptions::open`].
     pub fn open_on(self, disk: Arc<dyn Disk>) -> Result<Log> {
         let (groups, threads, stores) = self.into_parts();
-        Ok(Log::new(groups.open_on(disk)?, threads, stores))
+        Log::new(groups.open_on(disk)?, threads, stores)
     }
 }
