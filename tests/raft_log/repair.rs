@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use seawall::error::RepairProblem;
+use seawall::groups::repair::RepairPlan;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, SimDisk};
 use seawall::raft::repair::{CopyPlan, DropPlan};
 use seawall::raft::{Error, RaftLog, RaftOptions};
-use seawall::repair::undo;
+use seawall::repair::{Choice, Diagnosis, Plan, Request, undo};
 use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
 use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 use seawall_test_support::raft::model::{Models, see, see_one};
@@ -698,4 +699,57 @@ fn drops_more_groups_than_fit_in_a_batch() {
     assert_eq!(log.groups(), [survivor]);
     log.close().unwrap();
     check_survivors(&disk, &models, &[]);
+}
+
+#[test]
+fn a_dropped_group_has_lost_data_when_it_is_created_again() {
+    let (mut files, _) = sample();
+    corrupt_entry(&mut files, 2, 20);
+    let disk = disk_of(&files);
+    assert_eq!(drop_groups(&disk), [2]);
+    let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
+    let has_lost_data = |id| log.create_group(id, conf(&[1, 2])).unwrap().recovered().forgotten.is_some();
+    assert!(has_lost_data(2));
+    assert!(!has_lost_data(9));
+}
+
+#[test]
+fn any_group_has_lost_data_when_it_is_created_after_a_truncation() {
+    let (mut files, _) = sample();
+    corrupt_entry(&mut files, 2, 20);
+    let disk = disk_of(&files);
+    Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
+    let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
+    assert!(log.create_group(9, conf(&[1, 2])).unwrap().recovered().forgotten.is_some());
+}
+
+/// The key's record has the size of a HardState's, so a repetition of that would fill its hole.
+#[test]
+fn a_lost_sector_is_not_rebuilt_with_other_effects_than_its_footer_has() {
+    const HARD_STATE: u8 = 0xc0;
+    const PUT: u8 = 0xf0;
+    let intact = SimDisk::new();
+    let log = open(&intact).unwrap();
+    log.create_group(1, conf(&[1, 2])).unwrap();
+    append(&log, 1, 1..=1, 1);
+    let mut batch = log.batch();
+    batch.put(1, b"k", b"v").unwrap();
+    log.commit(batch).unwrap();
+    (2..=60).for_each(|index| append(&log, 1, index..=index, 1));
+    log.close().unwrap();
+    let view = LogView::open_on(&on(&intact)).unwrap();
+    let segment = &view.segments()[0];
+    assert!(segment.summary().is_some());
+    for (kind, nth, is_rebuilt) in [(HARD_STATE, 1, true), (PUT, 0, false)] {
+        let mut heads = segment.heads().map(Result::unwrap).filter(|head| head.label.unwrap().kind == kind);
+        let distance = heads.nth(nth).unwrap().lsn.distance_from(segment.first_lsn()).unwrap();
+        let disk = intact.kill();
+        let mut bytes = disk.contents(segment.file_name()).unwrap();
+        bytes[(seawall::format::DATA_START + distance) as usize..][..48].fill(0);
+        disk.put(segment.file_name(), bytes);
+        let diagnosis = Diagnosis::of(&on(&disk), Request::default()).unwrap();
+        let plan = RepairPlan::of(diagnosis, Some(seawall::raft::repair::rules())).unwrap();
+        assert!(!plan.has_loss());
+        assert_eq!(plan.rewrites(), !is_rebuilt, "{kind:#x}");
+    }
 }

@@ -15,6 +15,8 @@ mod mounted;
 mod new_log;
 #[cfg(unix)]
 mod owners;
+#[cfg(feature = "raft")]
+mod repairs;
 
 use libtest_mimic::{Arguments, Trial};
 
@@ -45,6 +47,6 @@ fn main() {
     #[cfg(unix)]
     trials.extend(owners::trials());
     #[cfg(feature = "raft")]
-    trials.extend(mounted::trials().into_iter().chain(new_log::trials()));
+    trials.extend(mounted::trials().into_iter().chain(new_log::trials()).chain(repairs::trials()));
     libtest_mimic::run(&arguments, trials).exit();
 }

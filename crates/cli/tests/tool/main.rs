@@ -50,6 +50,8 @@ mod repair;
 #[cfg(feature = "raft-protobuf")]
 mod repair_cases;
 #[cfg(feature = "raft-protobuf")]
+mod repair_dropped_groups;
+#[cfg(feature = "raft-protobuf")]
 mod repair_from;
 #[cfg(feature = "raft-protobuf")]
 mod repair_hazards;

@@ -10,6 +10,8 @@ mod applied;
 mod copy;
 #[path = "../../../openraft/tests/store/crashes.rs"]
 mod crashes;
+#[path = "../../../openraft/tests/store/dropped.rs"]
+mod dropped;
 mod guide;
 #[path = "../../../openraft/tests/store/migrate.rs"]
 mod migrate;

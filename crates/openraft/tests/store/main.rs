@@ -9,6 +9,7 @@ mod contract;
 mod copy;
 mod crashes;
 mod disk;
+mod dropped;
 mod encodings;
 mod golden_files;
 mod migrate;

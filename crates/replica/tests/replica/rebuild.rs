@@ -561,6 +561,15 @@ async fn a_truncated_member_is_registered_anew_by_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_group_was_dropped_joins_again_and_elects_no_stale_leader() {
+    start_a_dropped_group_again(How::Join).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_whose_group_was_dropped_creates_it_again_and_elects_no_stale_leader() {
+    start_a_dropped_group_again(How::Create(3)).await;
+}
+
+async fn start_a_dropped_group_again(how: How) {
     let mut cluster = cluster().await;
     let stale = cluster.kill(2, CrashStyle::KeepAll);
     once(cluster.replica(1).clone(), 100).await.unwrap();
@@ -571,7 +580,7 @@ async fn a_member_whose_group_was_dropped_joins_again_and_elects_no_stale_leader
     assert_eq!(plan.dropped().len(), 1);
     plan.apply(None).unwrap();
 
-    cluster.start(3, third, How::Join).await;
+    cluster.start(3, third, how).await;
     cluster.start(2, stale, How::Open).await;
     sleep(Duration::from_secs(10)).await;
     cluster.replica(2).read(Journal::clone).await.unwrap_err();

@@ -13,6 +13,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("SnapshotChunk", "a chunk's checksum is not compared", &[at(UNIT_TESTS, &["raft::store::snapshot"])], &[
         edit("src/raft/store/snapshot/source.rs", "if «sum_of_chunk != sum»", "false"),
     ]),
+    mutant("DropUnmarked", "a group that a repair has dropped votes again",
+        &[at("raft_log", &["repair::a_dropped_group_has_lost_data"])], &[
+        edit("src/groups/repair/plan.rs", "repairing.mark_dropped(steps.drop_marks())?", "drop(steps)"),
+    ]),
+    mutant("CutUnmarked", "a group that a truncation has removed votes again",
+        &[at("raft_log", &["repair::any_group_has_lost_data"])], &[
+        edit("src/raft/store/dropped_groups.rs", "None if «marks.has_unnamed()»", "false"),
+    ]),
+    mutant("RebuiltUnchecked", "a rebuilt block has other effects than the lost one",
+        &[at("raft_log", &["repair::a_lost_sector_is_not_rebuilt"])], &[
+        edit("src/groups/repair/replacements.rs", "footer.encode() == records.encode()", "true"),
+    ]),
     mutant("VoteUnsaved", "votes are not stored",
         &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
         edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),

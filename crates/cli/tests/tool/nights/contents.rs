@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use raft::eraftpb::{ConfState, SnapshotMetadata};
 use raft::{GetEntriesContext, Storage};
 use seawall::groups::{GroupLog, GroupOptions, KeyScope, KeyValue, ScanOrder};
 use seawall::io::Disk;
@@ -100,6 +101,30 @@ impl Log {
     pub fn refused_groups(&self) -> Vec<u64> {
         let Log::Raft(log) = self else { return Vec::new() };
         log.groups().into_iter().filter(|group| is_refused_for_lost_data(log, *group)).collect()
+    }
+
+    /// Creates each Raft group of `before` that the log no longer has, as an application does when
+    /// a peer writes to it. The calls that can create a group take turns.
+    pub fn create_missing_groups(&self, before: &Contents) {
+        let Log::Raft(log) = self else { return };
+        let members = ConfState::from((vec![1, 2, 3], vec![]));
+        for &id in before.groups.keys().filter(|id| log.group(**id).is_none()) {
+            match id % 3 {
+                0 => drop(log.create_group(id, ConfState::default()).unwrap()),
+                1 => {
+                    let mut batch = log.batch();
+                    batch.create_group(id, &members).unwrap();
+                    log.commit(batch).unwrap();
+                }
+                _ => {
+                    let mut start = SnapshotMetadata::default();
+                    start.index = 5;
+                    start.term = 1;
+                    start.set_conf_state(members.clone());
+                    log.create_group_behind(id, &start).unwrap();
+                }
+            }
+        }
     }
 
     pub fn contents(&self) -> Contents {

@@ -22,11 +22,14 @@ use seawall::io::sim::Rng;
 use seawall_test_support::search;
 use serde_json::Value;
 
-use self::contents::{Layer, Log};
+use self::contents::{Contents, Layer, Log};
 use self::damage::{Damage, Harm, damage, damage_peer};
-use self::member::Member;
+use self::member::{Member, Replicated};
 use self::operator::Session;
 use self::world::{NODE, World};
+
+/// A group that the application creates after the repair.
+const LATER_GROUP: u64 = 1000;
 
 /// How a night has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,6 +69,7 @@ fn check_promises(world: &World, text: &str, plan: &Value, log: &Log) -> Result<
     if !refused.is_empty() && !text.contains("must not vote or rejoin") {
         return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
+    promises::no_dropped_group_starts_again(before, log)?;
     match &world.usable_of_peer {
         Some(peer) if plan["loses_data"] == true => {
             promises::nothing_lost_that_the_peer_has(plan, before, peer, after)
@@ -107,7 +111,7 @@ fn check_undo(
 }
 
 /// The application has written to the repaired log, and the operator pastes the undo command.
-fn check_late_undo(world: &World, session: &mut Session) -> Result<(), String> {
+fn check_late_undo(world: &World, session: &mut Session, later: &Contents) -> Result<(), String> {
     let written = world.files();
     let mut undo = session.undo.clone();
     let (status, said) = session.run(&undo);
@@ -128,7 +132,7 @@ fn check_late_undo(world: &World, session: &mut Session) -> Result<(), String> {
     if world.setup.layer == Layer::Raft && log.refused_groups().len() < groups {
         return Err("a group starts after a late undo".to_owned());
     }
-    Ok(())
+    promises::no_dropped_group_starts_again(later, &log)
 }
 
 fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng) -> Result<Ending, String> {
@@ -159,13 +163,17 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     };
     let mut member = Member { layer: world.setup.layer, log, rng: Rng::new(rng.draw()) };
     (0..10).for_each(|_| member.act());
+    if member.layer == Layer::Raft {
+        member.follow(Replicated::Create { group: LATER_GROUP, is_on_demand: false });
+    }
     member.log.write_filler();
+    let later = member.log.contents();
     member.log.close();
     if session.verify(world).0 != 0 {
         return Err("the log is corrupt again".to_owned());
     }
     if session.plan.is_some() && !is_undone && rng.below(2) == 0 {
-        check_late_undo(world, session)?;
+        check_late_undo(world, session, &later)?;
     }
     Ok(ending)
 }

@@ -49,6 +49,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     let after = log.contents();
     if !has_lost_the_evidence(world, damage) {
         promises::no_replica_starts_after_a_loss(&world.truth, &after, &log.refused_groups())?;
+        promises::no_dropped_group_starts_again(&world.truth, &log)?;
     }
     let is_told = session.transcript.contains("must not vote or rejoin");
     if promises::has_lost_acknowledged(&world.truth, &after)

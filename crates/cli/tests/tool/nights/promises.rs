@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::contents::{Contents, Entry, Group, Keys};
+use super::contents::{Contents, Entry, Group, Keys, Log};
 use super::member::snapshot_data;
 
 macro_rules! require {
@@ -136,6 +136,19 @@ pub fn no_replica_starts_after_a_loss(
     for (id, new) in &after.groups {
         let has_lost = before.groups.get(id).is_some_and(|old| has_group_lost(old, Some(new)));
         require!(!has_lost || refused.contains(id), "group {id} starts, although it has lost data");
+    }
+    Ok(())
+}
+
+/// No group that the log has lost can be started after the application has created it again.
+pub fn no_dropped_group_starts_again(before: &Contents, log: &Log) -> Result<(), String> {
+    let Log::Raft(raft) = log else { return Ok(()) };
+    let dropped: Vec<u64> = before.groups.keys().copied().filter(|id| raft.group(*id).is_none()).collect();
+    log.create_missing_groups(before);
+    let refused = log.refused_groups();
+    for id in dropped {
+        require!(refused.contains(&id), "group {id} was dropped with its vote, and starts afresh");
+        raft.remove_group(id).unwrap();
     }
     Ok(())
 }
