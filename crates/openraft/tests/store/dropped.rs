@@ -17,6 +17,9 @@ async fn a_dropped_group_gets_no_new_store() {
     for is_cut in [false, true] {
         let disk = SimDisk::new();
         let log = open(&disk).unwrap();
+        // A truncation must have an intact block to keep.
+        drop(log.group::<Nodes>(0).await.unwrap());
+        log.sync().await.unwrap();
         drop(other(&log).await);
         log.close().await.unwrap();
         // The corrupt segment must have its footer.
