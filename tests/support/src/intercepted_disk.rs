@@ -165,6 +165,10 @@ impl<I: Interceptor> Disk for InterceptedDisk<I> {
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
         self.interceptor.around(Op::Lock, name, || self.inner.lock(name))
     }
+    fn privileged_space(&self) -> u64 {
+        self.inner.privileged_space()
+    }
+
     fn volume_size(&self) -> Option<u64> {
         self.inner.volume_size()
     }
