@@ -12,7 +12,7 @@ use crate::groups::index::Accuracy;
 use crate::groups::reserve::admission::snapshot_file_bytes;
 use crate::groups::reserve::live_bound::freed_bytes;
 use crate::groups::reserve::packing::block_of;
-use crate::groups::reserve::rule::{Prefix, Purpose, Reserve, SMALL_SNAPSHOT, Segment};
+use crate::groups::reserve::rule::{PurgeCandidate, PurgeOutcome, Purpose, ReserveState, SMALL_SNAPSHOT};
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 
@@ -33,7 +33,7 @@ fn is_half_dead(live: u64, all: u64) -> bool {
 }
 
 /// The level at which the last refused batch would be admitted, or else the smallest one.
-fn wanted_level(store: &Store, reserve: Reserve) -> u64 {
+fn wanted_level(store: &Store, reserve: ReserveState) -> u64 {
     // A snapshot may have been refused before a restart.
     let forgotten =
         if store.groups.has_raft_groups() { snapshot_file_bytes(SMALL_SNAPSHOT as u64) } else { 0 };
@@ -75,7 +75,7 @@ pub(super) fn free_with_reserve(
         let Some(packing) = reserve.packing_for(live) else { break };
         let _claim = store.reserve.claim(packing.blocks_of(live));
         let is_complete = relocation.in_reserve(live, packing, |relocation| {
-            for (Segment { live, .. }, (segment, groups)) in step.iter().zip(&mut sources) {
+            for (PurgeCandidate { live, .. }, (segment, groups)) in step.iter().zip(&mut sources) {
                 let policy = Policy { limit: u64::MAX, live: *live, is_urgent: true };
                 // The last release has freed it if it had no live record.
                 if store.wal.has_segment(segment.id) && !relocation.segment(segment, groups, policy)? {
@@ -123,30 +123,31 @@ fn relocated_bytes(store: &Store, account: &Account) -> Vec<u64> {
     by_segment
 }
 
-fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<Segment> {
+fn freeable(store: &Store, account: &Account, end: Lsn) -> Vec<PurgeCandidate> {
     let held_from = store.wal.lowest_hold().unwrap_or(Lsn::MAX);
     let is_freeable =
         |segment: &SegmentInfo| segment.sealed && segment.first_lsn < end && segment.end_lsn <= held_from;
     let all = account.segments.iter().zip(relocated_bytes(store, account));
     let sealed = all.take_while(|(segment, _)| is_freeable(segment));
-    let mut segments =
-        sealed.map(|(segment, live)| Segment { file_bytes: freed_bytes(segment, live), live }).collect();
+    let mut segments = sealed
+        .map(|(segment, live)| PurgeCandidate { file_bytes: freed_bytes(segment, live), live })
+        .collect();
     store.admission().keep_relocatable(&mut segments);
     segments
 }
 
 /// The number of segments to free. Mostly live segments are relocated only to bring the reserve to
 /// `wanted`, or as close to it as possible: the blocks that spent it are the newest of the log.
-fn plan(reserve: Reserve, wanted: u64, budget: u64, segments: &[Segment]) -> usize {
-    let mut best = Prefix { level: reserve.level, ..Prefix::default() };
-    for prefix in reserve.prefixes(segments) {
-        let refills = best.level < wanted && best.level < prefix.level;
-        let gained = prefix.file_bytes - best.file_bytes;
-        let is_cheap = is_half_dead(prefix.live - best.live, gained) && prefix.cost < best.cost + gained;
+fn plan(reserve: ReserveState, wanted: u64, budget: u64, segments: &[PurgeCandidate]) -> usize {
+    let mut best = PurgeOutcome { level: reserve.level, ..PurgeOutcome::default() };
+    for outcome in reserve.purge_outcomes(segments) {
+        let refills = best.level < wanted && best.level < outcome.level;
+        let gained = outcome.file_bytes - best.file_bytes;
+        let is_cheap = is_half_dead(outcome.live - best.live, gained) && outcome.cost < best.cost + gained;
         // One segment may exceed the budget, or it could never be freed.
-        let is_affordable = prefix.live <= budget || (best.segments == 0 && budget > 0);
+        let is_affordable = outcome.live <= budget || (best.segments == 0 && budget > 0);
         if refills || (is_cheap && is_affordable) {
-            best = prefix;
+            best = outcome;
         }
     }
     best.segments

@@ -10,7 +10,9 @@ use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, SMALL, is_compaction, is_emptied, purpose_of_drop};
-use super::rule::{Contents, Outlook, Purpose, Reserve, SMALL_SNAPSHOT, Segment, Terms, Write};
+use super::rule::{
+    Contents, JudgedAs, Outlook, PurgeCandidate, Purpose, ReserveState, SMALL_SNAPSHOT, Write,
+};
 use crate::groups::codec::StateKind;
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
@@ -193,7 +195,7 @@ impl<'a> Admission<'a> {
         let state = self.state();
         let reserve = state.without(claim.earlier);
         let writers = staged.into_iter().flat_map(Staged::groups).map(|in_batch| in_batch.draft.group.id);
-        let Terms { contents, purpose } = self.terms_for(state, write.purpose, writers);
+        let JudgedAs { contents, purpose } = self.judged_as(state, write.purpose, writers);
         let write = Write { purpose, ..write };
         let mut piece = reserve.admits(write, None, Outlook { contents, segments: &[] });
         // Unless the disk is known to be full, the batch tries ordinary space before the costly
@@ -213,7 +215,7 @@ impl<'a> Admission<'a> {
 
     fn admits_below_floor(
         self,
-        reserve: Reserve,
+        reserve: ReserveState,
         contents: Contents,
         write: Write,
         staged: &Staged,
@@ -245,7 +247,7 @@ impl<'a> Admission<'a> {
     }
 
     /// If relocation is turned off, a purge stops at the first segment with a live record.
-    pub(in crate::groups) fn keep_relocatable(self, segments: &mut Vec<Segment>) {
+    pub(in crate::groups) fn keep_relocatable(self, segments: &mut Vec<PurgeCandidate>) {
         if !self.may_relocate {
             segments.truncate(segments.iter().take_while(|segment| segment.live == 0).count());
         }
@@ -283,27 +285,32 @@ impl<'a> Admission<'a> {
         contents
     }
 
-    /// The terms on which `reserve` pays for a write that belongs to the groups `writers`.
-    fn terms_for(self, reserve: Reserve, purpose: Purpose, writers: impl IntoIterator<Item = u64>) -> Terms {
+    /// The totals and the purpose by which to judge a write that belongs to the groups `writers`.
+    fn judged_as(
+        self,
+        reserve: ReserveState,
+        purpose: Purpose,
+        writers: impl IntoIterator<Item = u64>,
+    ) -> JudgedAs {
         let contents = self.contents();
         if !purpose.is_final()
             || reserve.has_share(Outlook { contents, segments: &[] })
             || self.ledger.is_relocating()
         {
-            return Terms { contents, purpose };
+            return JudgedAs { contents, purpose };
         }
         self.with_bound(|bound| {
             // A hold ends some time, so it is no reason to spend the share.
             let mut segments = bound.sealed_below(None);
             self.keep_relocatable(&mut segments);
             let log = Outlook { contents, segments: &segments };
-            reserve.terms_of_final(log, purpose, |oldest| bound.holders_of(oldest, writers))
+            reserve.judge_final_as(log, purpose, |oldest| bound.holders_of(oldest, writers))
         })
     }
 
-    pub(in crate::groups) fn state(self) -> Reserve {
+    pub(in crate::groups) fn state(self) -> ReserveState {
         let space = self.wal.reserve_space();
-        Reserve {
+        ReserveState {
             level: space.file,
             target: space.target.max(space.file),
             in_piece: space.in_segment,
@@ -327,8 +334,8 @@ impl<'a> Admission<'a> {
     ) -> Result<Option<T>, LogError> {
         self.wal.refill_reserve();
         let space = self.wal.reserve_space();
-        let reserve = Reserve { level: space.of_primary, ..self.state() };
-        let Terms { contents, purpose } = self.terms_for(reserve, purpose, group);
+        let reserve = ReserveState { level: space.of_primary, ..self.state() };
+        let JudgedAs { contents, purpose } = self.judged_as(reserve, purpose, group);
         let Some(lowest) = reserve.lends(contents, purpose, file_bytes, space.of_standby) else {
             return self.wal.lend(u64::MAX, write);
         };

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::packing::PAGE;
-use super::rule::{Holders, Segment};
+use super::rule::{Holders, PurgeCandidate};
 use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
 use crate::groups::codec::StateKind;
@@ -191,12 +191,12 @@ impl LiveBound {
     }
 
     /// The segments that a purge could free now.
-    pub(in crate::groups) fn before(&self, wal: &Wal) -> Vec<Segment> {
+    pub(in crate::groups) fn before(&self, wal: &Wal) -> Vec<PurgeCandidate> {
         self.sealed_below(wal.lowest_hold())
     }
 
     /// The sealed segments, as far as a hold at this LSN does not keep them.
-    pub(in crate::groups) fn sealed_below(&self, hold: Option<Lsn>) -> Vec<Segment> {
+    pub(in crate::groups) fn sealed_below(&self, hold: Option<Lsn>) -> Vec<PurgeCandidate> {
         let sealed = self.segments.iter().take_while(|segment| segment.sealed).count();
         self.freeable(hold, &self.live, sealed)
     }
@@ -207,7 +207,12 @@ impl LiveBound {
     }
 
     /// The segments that a purge could free once this batch has begun a new one.
-    pub(in crate::groups) fn after(&self, wal: &Wal, table: &GroupTable, staged: &Staged) -> Vec<Segment> {
+    pub(in crate::groups) fn after(
+        &self,
+        wal: &Wal,
+        table: &GroupTable,
+        staged: &Staged,
+    ) -> Vec<PurgeCandidate> {
         let mut live = self.live.clone();
         let mut keys = replaced_keys(&table.log_keys().contents.read(), staged.log_key_changes(Lsn::ZERO));
         for in_batch in staged.groups().iter().filter(|in_batch| in_batch.is_changed()) {
@@ -228,7 +233,7 @@ impl LiveBound {
     }
 
     /// The first `count` segments, as far as no hold keeps them.
-    fn freeable(&self, hold: Option<Lsn>, live: &BySegment, count: usize) -> Vec<Segment> {
+    fn freeable(&self, hold: Option<Lsn>, live: &BySegment, count: usize) -> Vec<PurgeCandidate> {
         let held_from = hold.unwrap_or(Lsn::MAX);
         let bounded = |segment: &SegmentInfo| {
             let span = segment.end_lsn.distance_from(segment.first_lsn).unwrap_or(0);
@@ -240,7 +245,7 @@ impl LiveBound {
             // The footer of a new segment will cut off its unused end.
             let file_bytes =
                 if segment.footer_bytes > 0 { freed_bytes(segment, live) } else { DATA_START + span };
-            Segment { file_bytes, live }
+            PurgeCandidate { file_bytes, live }
         };
         let segments = self.segments.iter().take(count);
         segments.take_while(|segment| segment.end_lsn <= held_from).map(bounded).collect()

@@ -12,13 +12,13 @@
 //! | *reach* | the highest level to which a purge can bring the reserve after a restart |
 //!
 //! **The rule.** A write may use the reserve if, with the write applied, the reach is at least the
-//! floor. See [`Reserve::admits`].
+//! floor. See [`ReserveState::admits`].
 //!
 //! **Why there is always a way out.** Appends never use the reserve, and get a new segment only
 //! when it has its full size, which exceeds the floor ([`Contents::headroom`]). If it cannot grow
-//! with the groups and keys in that segment, new data is refused ([`Reserve::covers`]). So the
+//! with the groups and keys in that segment, new data is refused ([`ReserveState::covers`]). So the
 //! reach is at least the floor when the disk fills up, and the rule keeps it there. A purge takes
-//! the steps from which the reach was computed ([`Reserve::prefixes`]), with live bytes that are no
+//! the steps from which the reach was computed ([`ReserveState::purge_outcomes`]), with live bytes that are no
 //! larger, so after a purge the level itself is at least the floor. That pays for a commit that
 //! drops everything. Then only States and keys are live, and the rest of the floor pays for
 //! relocating them, which frees every segment. The rule therefore admits that commit. It also
@@ -38,7 +38,7 @@
 //!   Their blocks are almost all padding, which the relocation returns to the reserve. So after a
 //!   purge the next groups can follow, however many there are.
 //!
-//! A snapshot's file gets its space as a loan ([`Reserve::lends`]). No purge returns that space, so
+//! A snapshot's file gets its space as a loan ([`ReserveState::lends`]). No purge returns that space, so
 //! the file may use the share only if that has paid for it, or if it lets as much be dropped.
 //!
 //! **With a standby.** Each directory has a reserve, and the rule judges a commit by the one that
@@ -50,7 +50,7 @@
 //! can leave a reserve that is too small for the log. A write is then admitted if it does not widen
 //! the gap between the reach and the floor. What is left of the share goes to the groups that hold
 //! the segment at which a purge stops, or an older one, because no other write can raise the reach
-//! ([`Reserve::terms_of_final`]).
+//! ([`ReserveState::judge_final_as`]).
 
 use super::packing::{PAGE, Packing, block_of};
 use crate::Batch;
@@ -196,7 +196,7 @@ impl Share {
 
 /// A sealed segment that a purge may free.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::groups) struct Segment {
+pub(in crate::groups) struct PurgeCandidate {
     pub(in crate::groups) file_bytes: u64,
     /// An upper bound on the bytes that must be relocated first.
     pub(in crate::groups) live: u64,
@@ -204,7 +204,7 @@ pub(in crate::groups) struct Segment {
 
 /// The outcome of freeing the oldest segments.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::groups) struct Prefix {
+pub(in crate::groups) struct PurgeOutcome {
     pub(in crate::groups) segments: usize,
     pub(in crate::groups) file_bytes: u64,
     pub(in crate::groups) live: u64,
@@ -261,7 +261,7 @@ pub(in crate::groups) struct Write {
 pub(in crate::groups) struct Outlook<'a> {
     pub(in crate::groups) contents: Contents,
     /// Oldest first.
-    pub(in crate::groups) segments: &'a [Segment],
+    pub(in crate::groups) segments: &'a [PurgeCandidate],
 }
 
 /// The groups that have entries or keys in some of the oldest segments.
@@ -274,14 +274,14 @@ pub(in crate::groups) struct Holders {
 
 /// The totals and the purpose by which a write is judged.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::groups) struct Terms {
+pub(in crate::groups) struct JudgedAs {
     pub(in crate::groups) contents: Contents,
     pub(in crate::groups) purpose: Purpose,
 }
 
 /// The state of the reserve.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::groups) struct Reserve {
+pub(in crate::groups) struct ReserveState {
     pub(in crate::groups) level: u64,
     /// The level of a whole reserve.
     pub(in crate::groups) target: u64,
@@ -293,14 +293,14 @@ pub(in crate::groups) struct Reserve {
     pub(in crate::groups) packing: Packing,
 }
 
-impl Reserve {
+impl ReserveState {
     /// The reserve that is left if writes of this many bytes come first.
-    pub(in crate::groups) fn without(self, bytes: u64) -> Reserve {
+    pub(in crate::groups) fn without(self, bytes: u64) -> ReserveState {
         if bytes <= self.in_piece {
-            return Reserve { in_piece: self.in_piece - bytes, ..self };
+            return ReserveState { in_piece: self.in_piece - bytes, ..self };
         }
         let level = self.level.saturating_sub(DATA_START + bytes - self.in_piece);
-        Reserve { level, in_piece: 0, ..self }
+        ReserveState { level, in_piece: 0, ..self }
     }
 
     /// The bytes above the floor that a write of this purpose must leave.
@@ -346,31 +346,32 @@ impl Reserve {
         contents.raft_groups == 0 || self.reach(segments) >= wanted
     }
 
-    /// The terms for a final write. They differ from the log's totals only if the share is
-    /// incomplete. `holders_of` gives the holders of so many of the oldest segments.
-    pub(in crate::groups) fn terms_of_final(
+    /// The totals and the purpose by which to judge a final write. They differ from the real ones
+    /// only if the share is incomplete. `holders_of` gives the holders of so many of the oldest
+    /// segments.
+    pub(in crate::groups) fn judge_final_as(
         self,
         log: Outlook<'_>,
         purpose: Purpose,
         holders_of: impl FnOnce(usize) -> Holders,
-    ) -> Terms {
+    ) -> JudgedAs {
         let Outlook { mut contents, segments } = log;
         if self.has_share(log) {
-            return Terms { contents, purpose };
+            return JudgedAs { contents, purpose };
         }
-        let freeable = self.prefixes(segments).len();
+        let freeable = self.purge_outcomes(segments).len();
         if freeable < segments.len() {
             let holders = holders_of(freeable + 1);
             contents.raft_groups = contents.raft_groups.min(holders.count);
             if !holders.include_writer && holders.count > 0 {
-                return Terms { contents, purpose: Purpose::Drops };
+                return JudgedAs { contents, purpose: Purpose::Drops };
             }
         }
         // Leaving a share that no purge could restore would protect nothing.
         if self.share(contents, Purpose::Final) > 0 && !self.has_share(Outlook { contents, segments }) {
             contents.raft_groups = 0;
         }
-        Terms { contents, purpose }
+        JudgedAs { contents, purpose }
     }
 
     /// The floor, with the share that a write of this purpose must leave.
@@ -421,9 +422,9 @@ impl Reserve {
     ///
     /// A step's piece may remain the newest segment, which appends can neither use nor free. So
     /// segments share a step only as long as that piece is smaller than a segment.
-    pub(in crate::groups) fn step(&self, segments: &[Segment]) -> usize {
+    pub(in crate::groups) fn step(&self, segments: &[PurgeCandidate]) -> usize {
         let mut live = 0;
-        let fits = |segment: &&Segment| {
+        let fits = |segment: &&PurgeCandidate| {
             let is_first = live == 0;
             live += segment.live;
             let is_small = is_first || segment.live == 0 || live <= self.segment / 2;
@@ -432,37 +433,37 @@ impl Reserve {
         segments.iter().take_while(fits).count()
     }
 
-    /// The prefixes of these segments that a purge can free, shortest first. The purge works in
-    /// steps, and each step pays for the next.
-    pub(in crate::groups) fn prefixes(mut self, mut segments: &[Segment]) -> Vec<Prefix> {
+    /// The outcomes of freeing the first of these segments, the first two, and so on, as far as a
+    /// purge can get. The purge works in steps, and each step pays for the next.
+    pub(in crate::groups) fn purge_outcomes(mut self, mut segments: &[PurgeCandidate]) -> Vec<PurgeOutcome> {
         let highest = self.target.max(self.level);
-        let mut prefixes = Vec::new();
-        let mut prefix = Prefix::default();
+        let mut purge_outcomes = Vec::new();
+        let mut outcome = PurgeOutcome::default();
         loop {
             let (step, rest) = segments.split_at(self.step(segments));
             if step.is_empty() {
-                return prefixes;
+                return purge_outcomes;
             }
-            let start = prefix;
+            let start = outcome;
             for segment in step {
-                prefix.segments += 1;
-                prefix.file_bytes += segment.file_bytes;
-                prefix.live += segment.live;
-                let live = prefix.live - start.live;
+                outcome.segments += 1;
+                outcome.file_bytes += segment.file_bytes;
+                outcome.live += segment.live;
+                let live = outcome.live - start.live;
                 let cost = self.packing_for(live).unwrap_or(self.packing).cost(live);
                 debug_assert!(cost <= self.level, "a step is paid for in advance");
-                prefix.cost = start.cost + cost;
-                prefix.level = (self.level - cost + prefix.file_bytes - start.file_bytes).min(highest);
-                prefixes.push(prefix);
+                outcome.cost = start.cost + cost;
+                outcome.level = (self.level - cost + outcome.file_bytes - start.file_bytes).min(highest);
+                purge_outcomes.push(outcome);
             }
-            self.level = prefix.level;
+            self.level = outcome.level;
             segments = rest;
         }
     }
 
     /// The highest level to which a purge can bring the reserve.
-    fn reach(self, segments: &[Segment]) -> u64 {
-        self.prefixes(segments).iter().map(|prefix| prefix.level).fold(self.level, u64::max)
+    fn reach(self, segments: &[PurgeCandidate]) -> u64 {
+        self.purge_outcomes(segments).iter().map(|outcome| outcome.level).fold(self.level, u64::max)
     }
 
     /// By how much the reach falls short of the floor.
@@ -485,7 +486,7 @@ impl Reserve {
                 level.saturating_sub(floor).min(self.share(log.contents, purpose))
             }
         };
-        let reach = Reserve { level: level - spent, ..self }.reach(log.segments);
+        let reach = ReserveState { level: level - spent, ..self }.reach(log.segments);
         self.floor(log.contents, purpose).saturating_sub(reach + spent)
     }
 
@@ -519,7 +520,8 @@ impl Reserve {
         loop {
             capacity = capacity.max(write.bytes);
             let level = self.level.saturating_sub(DATA_START + capacity);
-            let is_safe = Reserve { level, ..self }.shortfall_after(restart, after, write.purpose) <= allowed;
+            let is_safe =
+                ReserveState { level, ..self }.shortfall_after(restart, after, write.purpose) <= allowed;
             if is_safe && tail_copy <= level {
                 // The files of later snapshots need the share too, and cannot use a piece.
                 if write.purpose.is_final() {
@@ -555,11 +557,11 @@ mod tests {
         let segment = 1 << 20;
         let packing = Packing::dense(segment);
         let target = segment + contents.headroom(segment, segment, packing);
-        let whole = Reserve { level: target, target, in_piece: 10 * PAGE, segment, packing };
+        let whole = ReserveState { level: target, target, in_piece: 10 * PAGE, segment, packing };
         let is_admitted = |level, purpose| {
             let log = Outlook { contents, segments: &[] };
             let write = Write { purpose, bytes: PAGE, block: PAGE };
-            Reserve { level, ..whole }.admits(write, Some(log), log).is_some()
+            ReserveState { level, ..whole }.admits(write, Some(log), log).is_some()
         };
         for purpose in [Purpose::Repeats, Purpose::Drops] {
             let level = whole.floor(contents, purpose) + RESTART;
@@ -581,9 +583,11 @@ mod tests {
             live,
             log_len: live,
         };
-        let log =
-            Outlook { contents, segments: &[Segment { file_bytes: segment, live: segment - DATA_START }] };
-        let reserve = Reserve {
+        let log = Outlook {
+            contents,
+            segments: &[PurgeCandidate { file_bytes: segment, live: segment - DATA_START }],
+        };
+        let reserve = ReserveState {
             level: 1 << 20,
             target: 16 << 20,
             in_piece: 0,
@@ -592,7 +596,7 @@ mod tests {
         };
         let is_lent = |include_writer| {
             let purpose = Purpose::FinalSnapshot { bytes: 60_000, replaced: 70_000 };
-            let terms = reserve.terms_of_final(log, purpose, |_| Holders { count: 5, include_writer });
+            let terms = reserve.judge_final_as(log, purpose, |_| Holders { count: 5, include_writer });
             reserve.lends(terms.contents, terms.purpose, 60_000, 0).is_some()
         };
         assert!(is_lent(true));
@@ -606,7 +610,7 @@ mod tests {
         let segment = 1 << 20;
         let packing = Packing::dense(segment);
         let level = DATA_START + contents.floor(segment) + contents.share(segment, packing).whole();
-        let reserve = Reserve { level, target: level, in_piece: 0, segment, packing };
+        let reserve = ReserveState { level, target: level, in_piece: 0, segment, packing };
         let lends =
             |bytes| reserve.lends(contents, Purpose::FinalSnapshot { bytes, replaced: bytes }, bytes, 0);
         let lowest = lends(8 * PAGE).unwrap();
@@ -627,9 +631,9 @@ mod tests {
             let packing = Packing::dense(live);
             let share = contents.share(segment, packing);
             let target = share.relocation_and_commits();
-            let mut segments: Vec<_> = (0..count).map(|_| Segment { file_bytes: segment, live }).collect();
-            segments.push(Segment { file_bytes: target - share.relocation, live: 0 });
-            let spent = Reserve { level: share.relocation, target, in_piece: 0, segment, packing };
+            let mut segments: Vec<_> = (0..count).map(|_| PurgeCandidate { file_bytes: segment, live }).collect();
+            segments.push(PurgeCandidate { file_bytes: target - share.relocation, live: 0 });
+            let spent = ReserveState { level: share.relocation, target, in_piece: 0, segment, packing };
             prop_assert!(spent.reach(&segments) >= share.relocation + 16 * PAGE);
         }
 
@@ -645,19 +649,19 @@ mod tests {
             let packing = Packing::WITH_TIMES;
             let base = segment.min(16 << 20);
             let target = base + contents.headroom(base, segment, packing);
-            let whole = Reserve { level: target, target, in_piece: 0, segment, packing };
+            let whole = ReserveState { level: target, target, in_piece: 0, segment, packing };
             // The lowest level that the rule leaves, after a restart.
             let level = whole.floor(contents, Purpose::Final) + contents.restart() - RESTART;
-            let reserve = Reserve { level, ..whole };
+            let reserve = ReserveState { level, ..whole };
             // The States and keys fill the oldest segments. The spent reserve follows them.
             let mut segments = Vec::new();
             let mut lasting = contents.state_bytes + key_bytes;
             while lasting > 0 {
                 let live = lasting.min(segment - DATA_START);
-                segments.push(Segment { file_bytes: live + DATA_START + live / 4, live });
+                segments.push(PurgeCandidate { file_bytes: live + DATA_START + live / 4, live });
                 lasting -= live;
             }
-            segments.push(Segment { file_bytes: 2 * target, live: 0 });
+            segments.push(PurgeCandidate { file_bytes: 2 * target, live: 0 });
             let block = block_of(groups * Batch::record_size(0, true));
             let write = Write { purpose: Purpose::Drops, bytes: block, block };
             let after = Outlook { contents, segments: &segments };

@@ -23,7 +23,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("RefillUnprotected", "a purge relocates no live segment to refill the reserve",
         &[at("raft_log", &["way_out::recipes::a_purge_relocates"])], &[
-        edit("src/groups/purge/disk_full.rs", "best.level < wanted && best.level < prefix.level", "false"),
+        edit("src/groups/purge/disk_full.rs", "best.level < wanted && best.level < outcome.level", "false"),
     ]),
     mutant("LoansSpendShare", "the files of repeated snapshots use up the share of the last ones",
         &[at("raft_log", &["way_out::loans::repeated_"])], &[
@@ -91,7 +91,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ActiveJudgesLoan", "a loan from the primary's reserve is judged by the standby's",
         &[at("raft_log", &["way_out::two_reserves::earlier_snapshots"])], &[
         edit("src/groups/reserve/admission.rs",
-            "let reserve = Reserve { level: «space.of_primary»", "space.file"),
+            "let reserve = ReserveState { level: «space.of_primary»", "space.file"),
     ]),
     mutant("PrimaryKeepsFloor", "the primary's reserve keeps space for commits that go to the standby",
         &[at("raft_log", &["way_out::two_reserves::last_snapshots"])], &[
