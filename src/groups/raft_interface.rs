@@ -28,7 +28,7 @@ pub(crate) use super::repair::draft::{Context, Draft};
 pub(crate) use super::repair::front::Front;
 pub(crate) use super::repair::rules::Protocol;
 pub(crate) use super::repair::source::{NO_SOURCE, OTHER_CLUSTER, SourceLog, StoredGroup};
-pub(crate) use super::reserve::{admission::snapshot_file_bytes, rule::SMALL_SNAPSHOT};
+pub(crate) use super::reserve::{admission::snapshot_file_bytes, sizes::SMALL_SNAPSHOT};
 pub(crate) use super::store::Accept;
 pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;

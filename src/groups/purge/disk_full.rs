@@ -12,7 +12,8 @@ use crate::groups::index::Accuracy;
 use crate::groups::reserve::admission::snapshot_file_bytes;
 use crate::groups::reserve::live_bound::freed_bytes;
 use crate::groups::reserve::packing::block_of;
-use crate::groups::reserve::rule::{PurgeCandidate, PurgeOutcome, Purpose, ReserveState, SMALL_SNAPSHOT};
+use crate::groups::reserve::rule::{PurgeCandidate, PurgeOutcome, Purpose, ReserveState};
+use crate::groups::reserve::sizes::SMALL_SNAPSHOT;
 use crate::groups::store::Store;
 use crate::groups::types::error::Result;
 

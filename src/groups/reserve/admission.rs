@@ -10,9 +10,8 @@ use super::ledger::{Claim, ReserveLedger};
 use super::live_bound::{LiveBound, replaced_keys};
 use super::packing::{Packing, block_of};
 use super::request::{ReserveUse, SMALL, is_compaction, is_emptied, purpose_of_drop};
-use super::rule::{
-    Contents, JudgedAs, Outlook, PurgeCandidate, Purpose, ReserveState, SMALL_SNAPSHOT, Write,
-};
+use super::rule::{JudgedAs, Outlook, PurgeCandidate, Purpose, ReserveState, Write};
+use super::sizes::{Contents, SMALL_SNAPSHOT};
 use crate::groups::codec::StateKind;
 use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `rule` | the one rule, as a pure function, with its proof |
+//! | `sizes` | the floor, the share and the full size, from the totals of a log |
 //! | `packing` | the space that relocated records take |
 //! | `request` | which batches ask, and for what purpose |
 //! | `live_bound`, `ledger` | the live bytes of each segment; the state that is kept between decisions |
@@ -16,3 +17,4 @@ pub(super) mod live_bound;
 pub(super) mod packing;
 pub(super) mod request;
 pub(super) mod rule;
+pub(super) mod sizes;

@@ -162,7 +162,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ShortLogPaysNoSnapshot", "the share of a log below 512 KiB has no space for large snapshots",
         &[at("raft_log", &["a_short_log_pays_for_a_large_last_snapshot"])], &[
-        edit("src/groups/reserve/rule.rs",
+        edit("src/groups/reserve/sizes.rs",
             "let for_snapshots = «self.log_len / 4»", "self.log_len >> 19 << 17"),
     ]),
     mutant("LastSuperblockUnshared", "a failed standby's superblock keeps the primary's reserve from being used",
