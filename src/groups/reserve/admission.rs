@@ -59,7 +59,8 @@ pub(in crate::groups) fn headroom(groups: &GroupTable, demand: ReserveDemand) ->
 
 /// The space that a snapshot's file takes, with the members of a large group in its header.
 pub(crate) fn snapshot_file_bytes(data_len: u64) -> u64 {
-    block_of(256 + data_len)
+    const HEADER: u64 = 256;
+    block_of(HEADER + data_len)
 }
 
 /// The parts of a log on which a decision depends.

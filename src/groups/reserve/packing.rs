@@ -5,6 +5,10 @@ use crate::format::{self, DATA_START};
 
 pub(super) const PAGE: u64 = format::PAGE as u64;
 
+/// The most that a relocation adds for each full block: the two pages of [`Packing::padding_of`],
+/// and one for the rounding of its piece.
+const GROWTH_PER_BLOCK: u64 = 3 * PAGE;
+
 /// The space that a batch of this size takes as a block of its own.
 pub(in crate::groups) fn block_of(batch_bytes: u64) -> u64 {
     (batch_bytes + BLOCK_HEADER as u64).next_multiple_of(PAGE)
@@ -70,8 +74,13 @@ impl Packing {
         if !self.keeps_times && record_bytes <= self.batch_bytes() {
             return block_of(record_bytes);
         }
-        // Two blocks in a row hold more than one can, and each has up to a page of padding.
-        block_of(record_bytes + record_bytes * 2 * PAGE / self.block)
+        block_of(record_bytes + self.padding_of(record_bytes))
+    }
+
+    /// The most padding in the blocks for records of this size. Two blocks in a row hold more than
+    /// one can, and each has up to a page of padding.
+    pub(super) fn padding_of(self, record_bytes: u64) -> u64 {
+        record_bytes * 2 * PAGE / self.block
     }
 
     /// The bytes that relocating this many live bytes takes from the reserve.
@@ -91,6 +100,6 @@ impl Packing {
     /// The most by which the cost of relocating whole segments can exceed their size, if they have
     /// `live` bytes together, and at most `in_segment` each.
     pub(super) fn growth(self, live: u64, in_segment: u64) -> u64 {
-        if in_segment <= self.batch_bytes() { 0 } else { live.div_ceil(self.block) * 3 * PAGE }
+        if in_segment <= self.batch_bytes() { 0 } else { live.div_ceil(self.block) * GROWTH_PER_BLOCK }
     }
 }

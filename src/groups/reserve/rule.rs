@@ -56,6 +56,13 @@ use super::packing::{PAGE, Packing};
 use super::sizes::{CHECKPOINTS, Contents, RESTART, least_checkpoints};
 use crate::format::DATA_START;
 
+/// A piece is at most this fraction of a whole reserve, because a restart loses its unused end.
+const PIECE_FRACTION: u64 = 4;
+
+/// The margin is this fraction of what a whole reserve has above the floor and the share. Writes
+/// that are not final leave up to two margins, so they can always use half of that space.
+const MARGIN_FRACTION: u64 = 4;
+
 /// A sealed segment that a purge may free.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups) struct PurgeCandidate {
@@ -165,27 +172,35 @@ impl ReserveState {
         ReserveState { level, in_piece: 0, ..self }
     }
 
-    /// The bytes above the floor that a write of this purpose must leave.
+    /// The bytes above the floor that a write of this purpose must leave. The module's header has
+    /// these cases as a table.
     fn share(&self, contents: Contents, purpose: Purpose) -> u64 {
         let share = contents.share(self.segment, self.packing);
         // A final snapshot for which the share has not paid gets its group's part and this margin.
         let of_others = share.whole().saturating_sub(contents.worst_checkpoints(1));
-        let margin =
-            self.target.saturating_sub(contents.floor(self.segment) + of_others).min(self.segment) / 4;
-        let is_paid = share.pays_for_each_group();
+        let spare = self.target.saturating_sub(contents.floor(self.segment) + of_others);
+        let margin = spare.min(self.segment) / MARGIN_FRACTION;
+        let has_few_groups = share.pays_for_each_group();
         match purpose {
+            // Writes that drop nothing stop first, which leaves a margin to those that drop data.
             Purpose::Repeats => share.whole().max(of_others + 2 * margin),
             Purpose::Drops => share.whole().max(of_others + margin),
-            Purpose::FinalSnapshot { bytes, .. } if is_paid && bytes <= PAGE => 0,
+            // The share has a page for each group's snapshot.
+            Purpose::FinalSnapshot { bytes, .. } if has_few_groups && bytes <= PAGE => 0,
+            // This snapshot takes more space than it frees, so it may not use the share.
             Purpose::FinalSnapshot { bytes, replaced } if replaced < bytes => {
                 self.share(contents, Purpose::Drops)
             }
-            Purpose::FinalSnapshot { .. } if is_paid => {
+            // A larger snapshot must leave every other group its commits and its page.
+            Purpose::FinalSnapshot { .. } if has_few_groups => {
                 let others = contents.raft_groups.saturating_sub(1);
                 least_checkpoints(others)
             }
+            // No purge returns a file's space, so the file must leave the commits of its round too.
             Purpose::FinalSnapshot { .. } => share.relocation_and_commits(),
-            Purpose::Final if is_paid => 0,
+            // The share is for these writes, and has enough for all of them.
+            Purpose::Final if has_few_groups => 0,
+            // The next round of groups needs the purge that returns the padding of this one.
             Purpose::Final => share.relocation,
             Purpose::Shrinks => 0,
         }
@@ -378,7 +393,9 @@ impl ReserveState {
             && before.is_some_and(|before| self.shortfall(before, Purpose::Shrinks) > 0);
         let restart = if is_last_resort { RESTART } else { after.contents.restart() };
         let allowed = before.map_or(0, |before| self.shortfall_after(restart, before, write.purpose));
-        let mut capacity = (self.target / 4).min(self.segment.saturating_sub(DATA_START)) / PAGE * PAGE;
+        // Try the largest piece first, and a quarter less each time, down to the write itself.
+        let largest = (self.target / PIECE_FRACTION).min(self.segment.saturating_sub(DATA_START));
+        let mut capacity = largest / PAGE * PAGE;
         loop {
             capacity = capacity.max(write.bytes);
             let level = self.level.saturating_sub(DATA_START + capacity);

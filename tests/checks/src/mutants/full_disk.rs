@@ -163,7 +163,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ShortLogPaysNoSnapshot", "the share of a log below 512 KiB has no space for large snapshots",
         &[at("raft_log", &["a_short_log_pays_for_a_large_last_snapshot"])], &[
         edit("src/groups/reserve/sizes.rs",
-            "let for_snapshots = «self.log_len / 4»", "self.log_len >> 19 << 17"),
+            "let for_snapshots = «self.log_len / SNAPSHOT_FRACTION»", "self.log_len >> 19 << 17"),
     ]),
     mutant("LastSuperblockUnshared", "a failed standby's superblock keeps the primary's reserve from being used",
         &[at("raft_log", &["way_out::two_reserves::the_reserve_of_the_primary"])], &[
