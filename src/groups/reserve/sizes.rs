@@ -35,6 +35,9 @@ const SHARED_FRACTION: u64 = 2;
 /// The reserve's headroom is a multiple of this, so that the file is seldom resized.
 const HEADROOM_STEP: u64 = 64 << 10;
 
+/// A large headroom has larger steps, of which this many lead to the next power of two.
+const STEPS_PER_DOUBLING: u64 = 16;
+
 /// A Raft group commits a snapshot and a compaction at each of its two ends, and the commit index
 /// between them.
 const FINAL_COMMITS: u64 = 5;
@@ -124,7 +127,8 @@ impl Contents {
         let for_share = share.checkpoints.min(share.whole() + added);
         let beyond_base = for_share.saturating_sub(base / SHARED_FRACTION);
         let headroom = self.restart() + self.floor(u64::MAX) + self.for_deletes() + beyond_base;
-        headroom.next_multiple_of(HEADROOM_STEP)
+        let step = headroom.next_power_of_two() / 2 / STEPS_PER_DOUBLING;
+        headroom.next_multiple_of(step.max(HEADROOM_STEP))
     }
 }
 

@@ -94,7 +94,7 @@ pub(crate) fn make_reserve(
     let had = caller.call("stat", &path, || file.len())?;
     // Always allocate, even at the right size: in a copied directory the file may be sparse.
     let mut want = bytes;
-    while let Err(e) = caller.call("allocate", &path, || allocate(&*file, want)) {
+    while let Err(e) = caller.call("allocate", &path, || resize(&*file, had, want)) {
         let keeps_its_size = (LEAST..want).contains(&had);
         if !e.is_full() || (want / 2 < LEAST && !keeps_its_size) {
             // A smaller reserve would be useless, but after any other error it keeps its space. The
@@ -175,9 +175,17 @@ pub(crate) fn empty_reserve(disk: &dyn Disk) -> std::io::Result<bool> {
     Ok(had > 0)
 }
 
-/// Gives a file this size and allocates the space, in whichever way the file system supports.
+/// Gives a file of `had` bytes the size `bytes`, and allocates the space.
+fn resize(file: &dyn File, had: u64, bytes: u64) -> std::io::Result<()> {
+    // Extending it here would leave a hole, and a file with a hole is allocated from its start.
+    if bytes <= had {
+        file.set_len(bytes)?;
+    }
+    allocate(file, bytes)
+}
+
+/// Extends a file to this size and allocates the space, in whichever way the file system supports.
 fn allocate(file: &dyn File, bytes: u64) -> std::io::Result<()> {
-    file.set_len(bytes)?;
     if file.allocate(bytes)? == Allocated::Reserved {
         return Ok(());
     }

@@ -10,8 +10,9 @@
 //! Zero-filling a file therefore reserves space for later writes only if this module reports that
 //! the file is overwritten in place.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 
 use rustix::fs::FallocateFlags;
@@ -21,10 +22,19 @@ use crate::io::Allocated;
 #[cfg(target_os = "linux")]
 use crate::io::process::Extent;
 
-/// How a file system handles overwrites.
+/// The unit in which `stat` counts the blocks of a file.
+const STAT_BLOCK: u64 = 512;
+
+/// How a file system handles overwrites and allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     InPlace,
+    /// In place. It shares no extents, and needs free space only for the holes that it allocates.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // only Linux detects it
+    Ext4,
+    /// In place, except for shared extents. It demands free space for all that a call covers.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // only Linux detects it
+    Xfs,
     /// Copy-on-write, except for files flagged with `FS_NOCOW_FL`.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))] // only Linux detects it
     Btrfs,
@@ -37,6 +47,8 @@ impl Kind {
         #[allow(clippy::unnecessary_cast)] // the field is narrower on some machines
         let magic = retry_on_intr(|| rustix::fs::fstatfs(file))?.f_type as i64;
         Ok(match magic {
+            0xef53 => Kind::Ext4,
+            0x5846_5342 => Kind::Xfs,
             0x9123_683e => Kind::Btrfs,
             // ZFS, bcachefs.
             0x2fc1_2fc1 | 0xca45_1a4e => Kind::Copies,
@@ -54,7 +66,7 @@ impl Kind {
 /// overwritten in place. Implements [`File::write_in_place`](crate::io::File::write_in_place).
 pub(super) fn write_in_place(file: &File) -> io::Result<bool> {
     match Kind::of(file)? {
-        Kind::InPlace => Ok(true),
+        Kind::InPlace | Kind::Ext4 | Kind::Xfs => Ok(true),
         Kind::Btrfs => Ok(is_marked(file)),
         Kind::Copies => Ok(false),
     }
@@ -83,8 +95,10 @@ fn is_marked(_: &File) -> bool {
 /// Reserves space for the first `len` bytes if the file system can, and extends the file to at
 /// least that size. Implements [`File::allocate`](crate::io::File::allocate).
 pub(super) fn allocate(file: &File, len: u64) -> io::Result<Allocated> {
-    let before = file.metadata()?.len();
-    let made = try_allocate(file, len);
+    let metadata = file.metadata()?;
+    let before = metadata.len();
+    let kind = Kind::of(file)?;
+    let made = try_allocate(file, kind, allocated_prefix(&metadata, kind, len)..len);
     if made.is_err() && file.metadata()?.len() > before {
         // Undo a partial allocation.
         file.set_len(before)?;
@@ -92,12 +106,30 @@ pub(super) fn allocate(file: &File, len: u64) -> io::Result<Allocated> {
     made
 }
 
-fn try_allocate(file: &File, len: u64) -> io::Result<Allocated> {
-    match reserve(file, len) {
+/// How many of a file's first `len` bytes need no allocation, because its count of blocks shows
+/// that it has no hole.
+fn allocated_prefix(metadata: &Metadata, kind: Kind, len: u64) -> u64 {
+    let size = metadata.len();
+    let needed = size.next_multiple_of(metadata.blksize().max(1));
+    let held = metadata.blocks().saturating_mul(STAT_BLOCK);
+    let is_dense = match kind {
+        // The count includes the few blocks of the extent tree. A file that keeps its size is
+        // allocated again, which takes one call, and fills even a hole that those would hide.
+        Kind::Ext4 => held >= needed && len > size,
+        // More blocks, such as XFS's speculative ones after the end, could hide a large hole.
+        _ => held == needed,
+    };
+    if is_dense { size.min(len) } else { 0 }
+}
+
+/// Allocates the bytes `missing` of a file that has all bytes before them.
+fn try_allocate(file: &File, kind: Kind, missing: Range<u64>) -> io::Result<Allocated> {
+    let len = missing.end;
+    match reserve(file, kind, missing) {
         Ok(Allocated::SizeOnly) => Ok(Allocated::SizeOnly),
         // ZFS reserves nothing; it only checks that enough space is free now.
-        Ok(Allocated::Reserved) if Kind::of(file)? == Kind::Copies => held(file, len),
-        Ok(Allocated::Reserved) => unshare(file, len).map(|()| Allocated::Reserved),
+        Ok(Allocated::Reserved) if kind == Kind::Copies => held(file, len),
+        Ok(Allocated::Reserved) => unshare(file, kind, len).map(|()| Allocated::Reserved),
         // The file system or the OS cannot reserve space, so only set the size.
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
             if file.metadata()?.len() < len {
@@ -109,26 +141,32 @@ fn try_allocate(file: &File, len: u64) -> io::Result<Allocated> {
     }
 }
 
-/// Reserves space for the first `len` bytes, and extends the file to that size.
+/// Reserves space for these bytes, and extends the file to their end.
 #[cfg(not(target_vendor = "apple"))]
-fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
-    fallocate(file, FallocateFlags::empty(), len)?;
+fn reserve(file: &File, kind: Kind, missing: Range<u64>) -> Result<Allocated, Errno> {
+    if !missing.is_empty() {
+        fallocate(file, kind, FallocateFlags::empty(), missing)?;
+    }
     Ok(Allocated::Reserved)
 }
 
 #[cfg(not(target_vendor = "apple"))]
-fn fallocate(file: &File, flags: FallocateFlags, len: u64) -> Result<(), Errno> {
+fn fallocate(file: &File, kind: Kind, flags: FallocateFlags, range: Range<u64>) -> Result<(), Errno> {
     let call = |at, len| retry_on_intr(|| rustix::fs::fallocate(file, flags, at, len));
+    let Range { start, end } = range;
     // btrfs frees an extent only as a whole, and the log spends its reserve by truncating it.
-    if Kind::of(file).is_ok_and(|kind| kind == Kind::Btrfs) {
-        return in_pieces(0..len, (len / BTRFS_EXTENTS).next_multiple_of(PIECE).max(PIECE), call);
+    if kind == Kind::Btrfs {
+        return in_pieces(range, (end / BTRFS_EXTENTS).next_multiple_of(PIECE).max(PIECE), call);
     }
-    match call(0, len) {
-        Err(Errno::NOSPC | Errno::DQUOT) => {}
+    match call(start, end - start) {
+        // The call may have failed only because it covers extents that the file has.
+        Err(Errno::NOSPC | Errno::DQUOT) if start == 0 && kind != Kind::Ext4 => {}
         done => return done,
     }
-    let size = u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or_default().min(len);
-    allocate_rest(owned_prefix(file, size), size, len, call)
+    let size = u64::try_from(rustix::fs::fstat(file)?.st_size).unwrap_or_default().min(end);
+    // A seccomp filter may forbid the `ioctl` that tells, and only XFS needs it.
+    let owned = if kind == Kind::Xfs { owned_prefix(file, size) } else { 0 };
+    allocate_rest(owned, size, end, call)
 }
 
 /// How many of the file's first `limit` bytes are known to have space that no other file shares.
@@ -161,7 +199,7 @@ const BTRFS_EXTENTS: u64 = 256;
 /// Passes the offset and the length of each piece of `range` to `call`.
 #[cfg(not(target_vendor = "apple"))]
 fn in_pieces(
-    range: std::ops::Range<u64>,
+    range: Range<u64>,
     piece: u64,
     call: impl Fn(u64, u64) -> Result<(), Errno>,
 ) -> Result<(), Errno> {
@@ -188,11 +226,11 @@ fn allocate_rest(
 /// therefore allocated only for an empty file, which detects a full disk. A caller that relies on
 /// the space must write to it.
 #[cfg(target_vendor = "apple")]
-fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
+fn reserve(file: &File, _: Kind, missing: Range<u64>) -> Result<Allocated, Errno> {
     if rustix::fs::fstat(file)?.st_size > 0 {
         return Err(Errno::OPNOTSUPP);
     }
-    match retry_on_intr(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len)) {
+    match retry_on_intr(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, missing.end)) {
         Ok(()) => Ok(Allocated::SizeOnly),
         Err(Errno::NOTSUP) => Err(Errno::OPNOTSUPP),
         Err(e) => Err(e),
@@ -202,15 +240,18 @@ fn reserve(file: &File, len: u64) -> Result<Allocated, Errno> {
 /// Reports `Reserved` if at least `len` bytes are allocated to the file, which is not the case for
 /// a sparse file.
 fn held(file: &File, len: u64) -> io::Result<Allocated> {
-    const BLOCK: u64 = 512;
-    let held = file.metadata()?.blocks().saturating_mul(BLOCK);
+    let held = file.metadata()?.blocks().saturating_mul(STAT_BLOCK);
     Ok(if held >= len { Allocated::Reserved } else { Allocated::SizeOnly })
 }
 
 /// Unshares the extents that the file shares with a reflink copy.
 #[cfg(target_os = "linux")]
-fn unshare(file: &File, len: u64) -> io::Result<()> {
-    match fallocate(file, FallocateFlags::UNSHARE_RANGE, len) {
+fn unshare(file: &File, kind: Kind, len: u64) -> io::Result<()> {
+    // These always reject the call.
+    if matches!(kind, Kind::Ext4 | Kind::Btrfs) {
+        return Ok(());
+    }
+    match fallocate(file, kind, FallocateFlags::UNSHARE_RANGE, 0..len) {
         // Most file systems cannot share extents, and reject the call: there is nothing to unshare.
         Ok(()) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(()),
         Err(e) => Err(full(e)),
@@ -218,7 +259,7 @@ fn unshare(file: &File, len: u64) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn unshare(_: &File, _: u64) -> io::Result<()> {
+fn unshare(_: &File, _: Kind, _: u64) -> io::Result<()> {
     Ok(())
 }
 

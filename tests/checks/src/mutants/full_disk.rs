@@ -7,7 +7,7 @@ use super::{Mutant, edit, mutant};
 pub(super) const MUTANTS: &[Mutant] = &[
     mutant("ReserveHole", "a sparse reserve file is assumed to be fully allocated",
         &[at("wal", &["copy_on_write::sparse_reserve_is_reallocated"])], &[
-        edit("src/wal/segment/reserve_file.rs", "allocate(&*file, want)", "file.set_len(want)"),
+        edit("src/wal/segment/reserve_file.rs", "resize(&*file, had, want)", "file.set_len(want)"),
     ]),
     mutant("PositionsSpendReserve", "consumer positions use up the reserve on a full disk", &[STREAMS], &[
         edit("src/groups/reserve/request.rs",
