@@ -331,17 +331,24 @@ impl SegmentManager {
     ) -> Result<()> {
         let tracker = &self.monitor.background;
         let largest = self.largest_capacity(next_capacity);
-        // Otherwise the space for freeing a long log could keep a small disk from holding any log.
-        let is_short = self.preallocator.was_disk_full() && self.log_len(next_start) <= 2 * largest;
+        let was_full = self.preallocator.was_disk_full();
+        // A disk that is full after two segments could hold no log beside the reserve of a long
+        // one, or of larger segments.
+        let is_short = was_full && self.log_len(next_start) <= 2 * largest;
         let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
         let base = DATA_START + largest.min(self.options.most_rewritten);
-        let wanted =
+        let mut wanted =
             base + self.headroom(base, self.largest_affordable_segment(largest), next_start, log_len);
-        // On a full disk, a reserve sized for a larger segment takes space that a small one needs.
-        let shrink = self.preallocator.was_disk_full();
+        // Any other full disk gets back only the headroom that the groups no longer need. The base
+        // does not follow the segments as they get smaller, because snapshots borrow from it.
+        if was_full && !is_short {
+            let most = DATA_START + self.options.capacity.min(self.options.most_rewritten);
+            let earlier_base = self.table.largest().min(most).max(base);
+            wanted = self.reserve.bytes().clamp(wanted, wanted + earlier_base - base);
+        }
         // A new log syncs its directory soon anyway.
         let syncs_later = || sync == ReserveSync::ByCaller || self.table.oldest().is_none();
         self.reserve
-            .replenish(wanted, shrink, tracker, syncs_later, || self.recycler.delete_one_pooled(tracker))
+            .replenish(wanted, was_full, tracker, syncs_later, || self.recycler.delete_one_pooled(tracker))
     }
 }

@@ -8,7 +8,7 @@ use seawall::groups::{Error, GroupLog, GroupOptions, Position, State};
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftOptions, ReadyLoop, Work};
-use seawall_test_support::raft::conf;
+use seawall_test_support::raft::{conf, entry};
 
 /// A log whose only group has filled the disk.
 fn full_queue(wal: Options, space: u64, entries: &[Vec<u8>]) -> GroupLog {
@@ -160,4 +160,27 @@ fn a_ready_loop_saves_a_checkpoint_when_no_byte_is_free() {
     ready_loop.checkpoint(&raw, applied, [1; 100], 0).unwrap();
     log.purge().unwrap();
     assert!(log.wal().segments().len() < segments / 2, "{:?}", log.wal().segments());
+}
+
+/// The segments get smaller as the disk fills, and the reserve must not follow them.
+#[test]
+fn a_filling_disk_leaves_the_reserve_for_a_snapshot_of_two_megabytes() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(50 << 20));
+    let log = RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(disk)).unwrap();
+    let group = log.create_group(1, conf(&[1])).unwrap();
+    let append = |size| {
+        let mut entry = entry(group.recovered().last_index + 1, 1);
+        entry.data = vec![7; size].into();
+        let mut batch = log.batch();
+        batch.append(1, &[entry]).unwrap();
+        log.commit(batch).is_ok()
+    };
+    // This entry needs a segment of 8 MiB, however slowly the test runs.
+    assert!(append(5_000_000));
+    // A refusal makes the next segment smaller.
+    while (0..3).any(|_| append(500_000)) {}
+    group.checkpoint(group.recovered().last_index, &conf(&[1]), vec![1; 2_000_000], 0).unwrap();
+    log.purge().unwrap();
+    assert!(append(500_000));
 }

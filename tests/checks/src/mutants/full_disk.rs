@@ -217,4 +217,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["way_out::recipes::the_reserve_can_relocate"])], &[
         edit("src/groups/reserve/admission.rs", "groups.key_bytes()", "0"),
     ]),
+    mutant("FillingDiskCutsReserve", "the reserve gets smaller with the segments as the disk fills",
+        &[at("raft_log", &["way_out::recipes::a_filling_disk"])], &[
+        edit("src/wal/manager/next_segment.rs",
+            "was_full && !is_short", "false"),
+    ]),
 ];
