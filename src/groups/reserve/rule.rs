@@ -236,7 +236,7 @@ impl ReserveState {
         if self.has_share(log) {
             return JudgedAs { contents, purpose };
         }
-        let freeable = self.purge_outcomes(segments).len();
+        let freeable = self.without_piece().purge_outcomes(segments).len();
         if freeable < segments.len() {
             let holders = holders_of(freeable + 1);
             contents.raft_groups = contents.raft_groups.min(holders.count);
@@ -292,7 +292,12 @@ impl ReserveState {
     /// The densest packing in which the reserve can take this many live bytes.
     pub(in crate::groups) fn packing_for(&self, live: u64) -> Option<Packing> {
         let mut packings = std::iter::successors(Some(self.packing), |packing| packing.smaller());
-        packings.find(|packing| packing.level(live) <= self.level)
+        let in_new_piece = packings.find(|packing| packing.level(live) <= self.level);
+        // The newest piece is paid for, and recovery needs no space for relocated records.
+        if in_new_piece.is_none() && self.packing.blocks_of(live) <= self.in_piece {
+            return Some(self.packing);
+        }
+        in_new_piece
     }
 
     /// How many of these segments a purge can free at once, without the space of any of them.
@@ -328,19 +333,33 @@ impl ReserveState {
                 outcome.live += segment.live;
                 let live = outcome.live - start.live;
                 let cost = self.packing_for(live).unwrap_or(self.packing).cost(live);
-                debug_assert!(cost <= self.level, "a step is paid for in advance");
+                debug_assert!(
+                    cost <= self.level.max(DATA_START + self.in_piece),
+                    "a step is paid for in advance"
+                );
                 outcome.cost = start.cost + cost;
-                outcome.level = (self.level - cost + outcome.file_bytes - start.file_bytes).min(highest);
+                let freed = outcome.file_bytes - start.file_bytes;
+                outcome.level = (self.level.saturating_sub(cost) + freed).min(highest);
                 purge_outcomes.push(outcome);
             }
             self.level = outcome.level;
+            // A step that relocates anything has used the piece, or has ended it with a new one.
+            if outcome.live > start.live {
+                self.in_piece = 0;
+            }
             segments = rest;
         }
     }
 
-    /// The highest level to which a purge can bring the reserve.
+    /// The highest level to which a purge can bring the reserve after a restart.
     fn reach(self, segments: &[PurgeCandidate]) -> u64 {
-        self.purge_outcomes(segments).iter().map(|outcome| outcome.level).fold(self.level, u64::max)
+        let outcomes = self.without_piece().purge_outcomes(segments);
+        outcomes.iter().map(|outcome| outcome.level).fold(self.level, u64::max)
+    }
+
+    /// A restarted log cannot append to its newest piece, so no promise may count on that space.
+    fn without_piece(self) -> ReserveState {
+        ReserveState { in_piece: 0, ..self }
     }
 
     /// By how much the reach falls short of the floor.
@@ -380,9 +399,11 @@ impl ReserveState {
         after: Outlook<'_>,
     ) -> Option<u64> {
         let tail_copy = DATA_START + write.block;
+        // Such a reserve pays for no copy, whichever block is the last. See the module's header.
+        let is_lost = self.level < RESTART;
         // Using the newest piece leaves the reach as it is. But a final write may have cut that
         // piece from the share, so the rest of the piece must hold what the share lacks.
-        if write.bytes <= self.in_piece && tail_copy <= self.level {
+        if write.bytes <= self.in_piece && (tail_copy <= self.level || is_lost) {
             let lacking = self.shortfall(after, write.purpose).min(self.share(after.contents, write.purpose));
             if lacking <= self.in_piece - write.bytes {
                 return Some(write.bytes);

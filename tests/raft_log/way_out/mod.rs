@@ -6,6 +6,7 @@ mod groups;
 mod growth;
 mod loans;
 mod many_groups;
+mod overdrawn;
 mod recipes;
 mod relocation;
 mod reserve_errors;

@@ -222,4 +222,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/wal/manager/next_segment.rs",
             "was_full && !is_short", "false"),
     ]),
+    mutant("PurgeIgnoresPiece", "a purge does not relocate into the piece that is all that remains of the reserve",
+        &[at("raft_log", &["way_out::overdrawn::"])], &[
+        edit("src/groups/reserve/rule.rs", "self.packing.blocks_of(live) <= self.in_piece", "false"),
+    ]),
+    mutant("DropsIgnorePiece", "only one commit may use the piece that is all that remains of the reserve",
+        &[at("raft_log", &["way_out::overdrawn::"])], &[
+        edit("src/groups/reserve/rule.rs", "let is_lost = «self.level < RESTART»", "false"),
+    ]),
 ];
