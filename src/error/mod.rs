@@ -3,6 +3,7 @@
 mod corruption;
 mod hint;
 mod key_id;
+mod needed_space;
 mod os_error_codes;
 mod remedy;
 mod repair_problem;

@@ -78,6 +78,7 @@ impl Wal {
     pub(crate) fn refuse_for_reserve(&self) -> Result<()> {
         self.log.pipeline.check_usable()?;
         let full = Error::io("grow", self.disk().path_of(RESERVE_FILE), ErrorKind::StorageFull.into());
+        let full = full.needing_space(self.log.segments.space_for_segment());
         self.log.monitor.note_segment(Some(&full));
         Err(full)
     }

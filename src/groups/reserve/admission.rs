@@ -367,6 +367,9 @@ impl<'a> Admission<'a> {
                 None => break,
             }
         }
+        // The reserve takes what it lacks from any new space first.
+        let reserve = self.state();
+        let full = full.needing_space(file_bytes + reserve.target - reserve.level);
         // A purge need not make the reserve large enough for a large file.
         if !is_small {
             return Err(full);

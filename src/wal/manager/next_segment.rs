@@ -38,15 +38,20 @@ impl SegmentManager {
         if pool == SpacePool::Ordinary && !self.probes_directories() {
             self.try_fail_back();
         }
-        let prepared =
+        let mut prepared =
             self.with_failover(id, Retry::WhileBothStall, |id| self.prepare_and_record(id, first_lsn, pool));
         reset_timeouts();
+        if prepared.as_ref().is_err_and(Error::is_full) {
+            self.preallocator.note_disk_full();
+            // The next attempt refills the reserve, and asks for the smallest segment that fits.
+            let needed = self.reserve.missing() + DATA_START + self.next_capacity(first_lsn);
+            prepared = prepared.map_err(|full| full.needing_space(needed));
+        }
         if pool == SpacePool::Ordinary {
             self.monitor.note_segment(prepared.as_ref().err());
         }
         if prepared.as_ref().is_err_and(Error::is_full) {
             self.progress.forget_batches();
-            self.preallocator.note_disk_full();
             self.errors.record(&self.reserve.sync(&self.monitor.background));
         }
         prepared

@@ -134,6 +134,11 @@ impl Reserve {
         self.target.load(Ordering::Relaxed)
     }
 
+    /// The bytes that the reserve lacks. It takes those from any new space before a write can.
+    pub(super) fn missing(&self) -> u64 {
+        self.target().saturating_sub(self.bytes())
+    }
+
     /// Records that the reserve becomes the segment with these LSNs.
     pub(super) fn note_segment(&self, first: Lsn, capacity: u64) {
         let [start, limit] = &self.segment;

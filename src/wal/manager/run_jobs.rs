@@ -65,6 +65,10 @@ impl SegmentSource for SegmentManager {
         self.reserve.is_whole()
     }
 
+    fn space_for_segment(&self) -> u64 {
+        self.reserve.missing() + self.options.first_size
+    }
+
     fn request_refill(&self, end: Lsn) {
         self.jobs.request_refill(end);
     }

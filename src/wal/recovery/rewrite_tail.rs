@@ -201,7 +201,7 @@ impl Rewrite<'_> {
             Err(e) => {
                 // Best effort: the next open removes what remains.
                 drop(self.disk.remove(&temporary));
-                return Err(e);
+                return Err(e.needing_space(generation.file_len()));
             }
         };
         let path = self.disk.path_of(&name);

@@ -49,6 +49,11 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
         false
     }
 
+    /// The free space that a whole reserve and a small ordinary segment need. This does no I/O.
+    fn space_for_segment(&self) -> u64 {
+        0
+    }
+
     /// Queues an attempt to grow the reserve of a log that ends at `end`. This does no I/O.
     fn request_refill(&self, end: Lsn) {
         let _ = end;

@@ -6,6 +6,7 @@ mod groups;
 mod growth;
 mod loans;
 mod many_groups;
+mod needed_space;
 mod overdrawn;
 mod recipes;
 mod relocation;

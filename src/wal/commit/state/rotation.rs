@@ -210,7 +210,7 @@ impl Rotation {
                 segments.request_refill(segment.first_lsn());
                 let full = Error::io("allocate", &segment.path, std::io::ErrorKind::StorageFull.into());
                 self.next = Next::Ready(segment);
-                return Err(full);
+                return Err(full.needing_space(segments.space_for_segment()));
             }
             Next::Failed(e) => {
                 let retry = attempts.retry_after(&e, pool);

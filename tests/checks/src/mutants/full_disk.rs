@@ -230,4 +230,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["way_out::overdrawn::"])], &[
         edit("src/groups/reserve/rule.rs", "let is_lost = «self.level < RESTART»", "false"),
     ]),
+    mutant("NeedOmitsReserve", "the error of a full disk leaves out the space that the reserve takes first",
+        &[at("raft_log", &["way_out::needed_space::an_append_needs_a_segment"])], &[
+        edit("src/wal/manager/reserve.rs", "self.target().saturating_sub(self.bytes())", "0"),
+    ]),
 ];

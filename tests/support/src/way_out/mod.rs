@@ -600,3 +600,10 @@ pub fn run_seed<L: Layer>(layers: &[L], seed: u64) -> u64 {
     assert!(appended.is_ok(), "{appended:?}: {:?}: {space} bytes for {}", run.case, run.volumes.describe());
     refusals
 }
+
+/// The free space for which the error of a full disk asks.
+pub fn needed_bytes(error: &impl std::fmt::Display) -> u64 {
+    let message = error.to_string();
+    let (_, rest) = message.split_once("the write needs ").unwrap_or_else(|| panic!("no size in: {message}"));
+    rest.split(' ').next().unwrap().parse().unwrap()
+}
