@@ -8,6 +8,7 @@ mod corruption;
 mod crash_states;
 mod crashes;
 mod debug_output;
+mod disk_totals;
 mod encryption;
 mod error_messages;
 mod full_disk;

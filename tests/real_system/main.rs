@@ -17,6 +17,10 @@ mod new_log;
 mod owners;
 #[cfg(feature = "raft")]
 mod repairs;
+#[cfg(all(unix, feature = "raft"))]
+mod reserve_calls;
+#[cfg(all(unix, feature = "raft"))]
+mod way_out;
 
 use libtest_mimic::{Arguments, Trial};
 
@@ -37,6 +41,10 @@ fn main() {
     if let Ok(kind) = std::env::var(new_log::KIND) {
         new_log::run_child(&kind);
     }
+    #[cfg(all(unix, feature = "raft"))]
+    if let Ok(job) = std::env::var(reserve_calls::JOB) {
+        reserve_calls::run_child(&job);
+    }
     let mut arguments = Arguments::from_args();
     // These tests mostly wait for the disk or for other processes.
     arguments.test_threads.get_or_insert(6);
@@ -48,5 +56,7 @@ fn main() {
     trials.extend(owners::trials());
     #[cfg(feature = "raft")]
     trials.extend(mounted::trials().into_iter().chain(new_log::trials()).chain(repairs::trials()));
+    #[cfg(all(unix, feature = "raft"))]
+    trials.extend(way_out::trials().into_iter().chain(reserve_calls::trials()));
     libtest_mimic::run(&arguments, trials).exit();
 }

@@ -114,6 +114,18 @@ impl Mounted {
         mounted.leave(8 << 20).then_some(mounted)
     }
 
+    /// An empty file system of this size, with the default options of its `mkfs`.
+    pub fn with_size(kind: &str, bytes: u64) -> Option<Mounted> {
+        let dir = tempfile::tempdir().ok()?;
+        let image = dir.path().join("image");
+        let at = dir.path().join("mounted");
+        std::fs::create_dir(&at).ok()?;
+        std::fs::File::create(&image).ok()?.set_len(bytes).ok()?;
+        let is_mounted = run(&format!("mkfs.{kind}"), &["-q", image.to_str()?])
+            && run("mount", &["-o", "loop", image.to_str()?, at.to_str()?]);
+        if is_mounted { Some(Mounted { at, kind: kind.to_owned(), dir }) } else { None }
+    }
+
     pub fn path(&self) -> &Path {
         &self.at
     }
@@ -138,7 +150,7 @@ impl Mounted {
 
     /// Removes a file or directory and syncs, because btrfs frees the space only at its next
     /// commit.
-    fn remove(&self, name: &str) -> Result<(), Failed> {
+    pub fn remove(&self, name: &str) -> Result<(), Failed> {
         let path = self.at.join(name);
         if path.is_dir() {
             std::fs::remove_dir_all(path)?
@@ -155,7 +167,7 @@ impl Mounted {
     }
 
     /// Allocates a file so that only `bytes` remain free.
-    fn leave(&self, bytes: u64) -> bool {
+    pub fn leave(&self, bytes: u64) -> bool {
         let Some(more) = self.free().and_then(|free| free.checked_sub(bytes)) else { return true };
         let file = self.at.join("taken");
         more == 0 || run("fallocate", &["-l", &more.to_string(), file.to_str().unwrap_or_default()])
@@ -351,7 +363,7 @@ enum Copied {
 }
 
 /// Writes until there is no space at all.
-fn fill_up(path: &Path) -> std::io::Result<()> {
+pub fn fill_up(path: &Path) -> std::io::Result<()> {
     use std::io::Write as _;
     let mut file = std::fs::File::create(path)?;
     let noise: Vec<u8> =
