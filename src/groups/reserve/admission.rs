@@ -17,7 +17,7 @@ use crate::groups::staged::{InBatch, Staged};
 use crate::groups::summary::changes::Change;
 use crate::groups::table::GroupTable;
 use crate::groups::types::options::PurgeLimits;
-use crate::wal::segment::ReserveDemand;
+use crate::wal::segment::{LogLength, ReserveDemand};
 use crate::{Error as LogError, Lsn, Wal};
 
 /// The answer to a batch.
@@ -48,10 +48,10 @@ fn densest_packing(groups: &GroupTable, max_batch: u64) -> Packing {
 
 /// The bytes by which the reserve should exceed its basic size.
 pub(in crate::groups) fn headroom(groups: &GroupTable, demand: ReserveDemand) -> u64 {
-    let mut contents =
-        contents_of(groups, demand.log_len.unwrap_or_else(|| groups.live_bytes_at(demand.end)));
+    let (LogLength::Planned(log_len) | LogLength::Present(log_len)) = demand.log_len;
+    let mut contents = contents_of(groups, log_len);
     // By the end of the next segment, every group may have entries, and all of them may be live.
-    if demand.log_len.is_some() && groups.has_raft_groups() {
+    if matches!(demand.log_len, LogLength::Planned(_)) && groups.has_raft_groups() {
         contents.raft_groups = contents.groups;
     }
     contents.headroom(demand.base, demand.segment, densest_packing(groups, demand.max_batch))

@@ -95,7 +95,6 @@ impl ReserveLedger {
         } else {
             *bound = LiveBound::of(wal, table);
         }
-        table.set_live_bytes(bound.total(), wal.durable_lsn());
         read(&bound)
     }
 

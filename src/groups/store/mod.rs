@@ -137,7 +137,6 @@ impl Store {
             }),
         )?;
         groups.split_key_totals(&wal.segment_layout().starts);
-        groups.set_live_bytes(groups.live_bytes_at(wal.next_lsn()), wal.next_lsn());
         if options.has_codec() {
             groups.all().iter().for_each(|group| groups.measure_state(group, &wal));
         }

@@ -13,7 +13,7 @@ mod tombstones;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use crate::format::encrypted;
 use crate::format::record::record_len;
@@ -53,8 +53,6 @@ pub(crate) struct GroupTable {
     /// The bytes that encryption adds to a record.
     envelope: usize,
     has_codec: bool,
-    /// As measured when the disk was last full, or else when the log was opened.
-    measured_live: Mutex<MeasuredLive>,
     has_raft_groups: AtomicBool,
     /// The ranges of unreadable entries, as reported in
     /// [`Health::unreadable`](crate::Health::unreadable).
@@ -84,13 +82,6 @@ pub(in crate::groups) struct StateBytes {
 fn unmeasured_bytes(group: &GroupContents) -> u64 {
     let unmeasured = group.state().fields().filter(|(field, ..)| group.unmeasured.contains(*field));
     unmeasured.map(|(.., value)| value.len() as u64).sum()
-}
-
-#[derive(Debug, Default)]
-struct MeasuredLive {
-    bytes: u64,
-    /// The end of the log at that time; `None` while the log is being opened.
-    end: Option<Lsn>,
 }
 
 impl GroupTable {
@@ -133,8 +124,6 @@ impl GroupTable {
             let contents = group.contents.read();
             self.resize_keys(0, contents.keys.size());
             self.note_entries(false, contents.has_entries());
-            let lasting = self.restated_bytes(&contents) + contents.keys.size();
-            self.measured_live.lock().bytes += lasting + contents.positions.bytes_up_to(u64::MAX);
         });
         self.by_id.write().extend(groups.map(|group| (group.id, group)));
     }
@@ -345,18 +334,6 @@ impl GroupTable {
         self.resize_states(before, self.restated_bytes(&contents));
     }
 
-    /// Records the size of the live records of a log that ends at `end`.
-    pub(in crate::groups) fn set_live_bytes(&self, bytes: u64, end: Lsn) {
-        *self.measured_live.lock() = MeasuredLive { bytes, end: Some(end) };
-    }
-
-    /// An upper bound on the size of the live records when the log has reached `end`.
-    pub(in crate::groups) fn live_bytes_at(&self, end: Lsn) -> u64 {
-        let measured = self.measured_live.lock();
-        let appended = measured.end.and_then(|then| end.distance_from(then)).unwrap_or(0);
-        measured.bytes + appended
-    }
-
     /// Whether a group of either Raft library was seen since the log was opened.
     pub(in crate::groups) fn has_raft_groups(&self) -> bool {
         self.has_raft_groups.load(Ordering::Relaxed)
@@ -386,20 +363,5 @@ impl GroupTable {
         let mut ids: Vec<u64> = self.by_id.read().keys().copied().collect();
         ids.sort_unstable();
         ids
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn all_that_was_appended_since_a_measurement_counts_as_live() {
-        let table = GroupTable::default();
-        table.set_live_bytes(100, Lsn::new(4096));
-        assert_eq!(table.live_bytes_at(Lsn::new(4096)), 100);
-        assert_eq!(table.live_bytes_at(Lsn::new(8192)), 100 + 4096);
-        // The segment manager may ask about an end that it saw before the measurement.
-        assert_eq!(table.live_bytes_at(Lsn::ZERO), 100);
     }
 }

@@ -19,7 +19,7 @@ use crate::util::random::random_u64;
 use crate::util::sync::{has_passed, thread};
 use crate::util::trace::span;
 use crate::wal::segment::{
-    Plan, RESERVE_FILE, ReserveDemand, ReserveSync, Segment, SpacePool, Unprepared, prepare,
+    LogLength, Plan, RESERVE_FILE, ReserveDemand, ReserveSync, Segment, SpacePool, Unprepared, prepare,
 };
 
 /// Larger segments may add at most this fraction of the volume to the reserve.
@@ -288,7 +288,7 @@ impl SegmentManager {
     /// Larger segments can need a larger reserve, which must not take much of a small volume.
     fn can_afford(&self, first_lsn: Lsn, size: u64) -> bool {
         // With a fixed length of the log, the answer does not change as the volume fills up.
-        let headroom = |segment| self.headroom(0, segment, first_lsn, Some(4 * size));
+        let headroom = |segment| self.headroom(0, segment, LogLength::Planned(4 * size));
         let added = headroom(size).saturating_sub(headroom(self.options.first_size));
         let free = || self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
         added == 0 || added <= free().saturating_add(self.log_len(first_lsn)) / VOLUME_FRACTION
@@ -308,15 +308,9 @@ impl SegmentManager {
     }
 
     /// The bytes that the layer above adds to a reserve of `base` bytes, for segments of this size.
-    fn headroom(&self, base: u64, segment: u64, end: Lsn, log_len: Option<u64>) -> u64 {
+    fn headroom(&self, base: u64, segment: u64, log_len: LogLength) -> u64 {
         let Some(layer) = &self.summarizer else { return 0 };
-        layer.reserve_headroom(ReserveDemand {
-            base,
-            segment,
-            max_batch: self.options.max_body,
-            end,
-            log_len,
-        })
+        layer.reserve_headroom(ReserveDemand { base, segment, max_batch: self.options.max_body, log_len })
     }
 
     /// The larger capacity of the current segment and the next ordinary one.
@@ -339,11 +333,12 @@ impl SegmentManager {
         let was_full = self.preallocator.was_disk_full();
         // A disk that is full after two segments could hold no log beside the reserve of a long
         // one, or of larger segments.
-        let is_short = was_full && self.log_len(next_start) <= 2 * largest;
-        let log_len = (!is_short).then_some(self.log_len(next_start) + next_capacity);
+        let present = self.log_len(next_start);
+        let is_short = was_full && present <= 2 * largest;
+        let log_len =
+            if is_short { LogLength::Present(present) } else { LogLength::Planned(present + next_capacity) };
         let base = DATA_START + largest.min(self.options.most_rewritten);
-        let mut wanted =
-            base + self.headroom(base, self.largest_affordable_segment(largest), next_start, log_len);
+        let mut wanted = base + self.headroom(base, self.largest_affordable_segment(largest), log_len);
         // Any other full disk gets back only the headroom that the groups no longer need. The base
         // does not follow the segments as they get smaller, because snapshots borrow from it.
         if was_full && !is_short {

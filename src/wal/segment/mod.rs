@@ -81,7 +81,8 @@ use record_types::is_intact;
 pub use record_types::{Record, RecordHead, StoredRecord};
 pub use reserve_file::ReserveDemand;
 pub(crate) use reserve_file::{
-    RESERVE_FILE, ReserveSync, SpacePool, empty_reserve, make_reserve, rename_with_reserve, sync_reserve,
+    LogLength, RESERVE_FILE, ReserveSync, SpacePool, empty_reserve, make_reserve, rename_with_reserve,
+    sync_reserve,
 };
 pub use salvage::Salvage;
 pub(crate) use salvage::{GoodBlocks, last_block, last_block_end};

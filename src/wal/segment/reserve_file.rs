@@ -24,7 +24,6 @@ use std::sync::Arc;
 use crate::error::{Result, SYNC_NAMES};
 use crate::format::{DATA_START, PAGE};
 use crate::io::{Access, Allocated, Disk, File, PIECE, create_in_place, write_all_at};
-use crate::lsn::Lsn;
 use crate::util::size_conversions::at_most;
 use crate::wal::stall_detector::CallTracker;
 
@@ -53,11 +52,16 @@ pub struct ReserveDemand {
     /// The largest segment, including the next one.
     pub(crate) segment: u64,
     pub(crate) max_batch: u64,
-    /// Where the next segment begins.
-    pub(crate) end: Lsn,
-    /// The length that the log will have at the next segment's end, or `None` if the disk is full
-    /// although the log has only its first segments.
-    pub(crate) log_len: Option<u64>,
+    pub(crate) log_len: LogLength,
+}
+
+/// The length of the log for which the reserve provides, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LogLength {
+    /// The length that the log will have at the next segment's end.
+    Planned(u64),
+    /// The length that it has. The disk is full although the log has only its first segments.
+    Present(u64),
 }
 
 /// The reserve's file name.

@@ -1,6 +1,6 @@
 //! The mutants of groups and streams.
 
-use super::suites::{CLOCK, GROUPS, KEYS, STREAMS, UNIT_TESTS, at};
+use super::suites::{CLOCK, GROUPS, KEYS, STREAMS, at};
 use super::{Mutant, edit, mutant};
 
 #[rustfmt::skip]
@@ -90,9 +90,5 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("tracing_and_metrics", &["gauges_are_set_while_the_disk_is_stalled"])], &[
         edit("src/groups/handles/log.rs", "crate::groups::purge::space::estimate_live_bytes(wal, &store.groups)",
             "self.space().map_or(0, |space| space.live_bytes)"),
-    ]),
-    mutant("ShortLogLosesShare", "a short log sizes its reserve by an old measurement",
-        &[at(UNIT_TESTS, &["table::tests::all_that_was_appended"])], &[
-        edit("src/groups/table/mod.rs", "measured.bytes + «appended»", "0"),
     ]),
 ];
