@@ -1,56 +1,127 @@
 //! The rule that decides whether a write may use the reserve on a full disk. It does no I/O.
 //!
-//! The reserve is a file that sets disk space aside. On a full disk, the log cuts *pieces* off it,
-//! which become segments. The space returns only when a purge frees the oldest segments, and the
-//! purge needs a piece itself, for the live records that it relocates. All amounts here are bytes
-//! of files. The unused end of a piece does not count, because a restart cannot append to it.
+//! The reserve is a file that sets disk space aside. Appends never use it. For a commit that helps
+//! to free space, the log cuts a *piece* off it, which becomes a segment. For a snapshot's file, it
+//! frees a part as a *loan*. The space returns only when a purge frees the oldest segments, and the
+//! purge needs a piece itself, for the live records that it relocates.
 //!
-//! | term | meaning |
-//! |---|---|
-//! | *level* | the size of the reserve file |
-//! | *floor* | the cost of one commit that drops everything, a restart, and the purge after it |
-//! | *reach* | the highest level to which a purge can bring the reserve after a restart |
+//! **The rule is frozen**: it may lose terms, and gains none. Where it leaves no way out, the
+//! operator deletes a ballast file.
 //!
-//! **The rule.** A write may use the reserve if, with the write applied, the reach is at least the
-//! floor. See [`ReserveState::admits`].
+//! # Amounts
 //!
-//! **Why there is always a way out.** Appends never use the reserve, and get a new segment only
-//! when it has its full size, which exceeds the floor ([`Contents::headroom`]). If it cannot grow
-//! with the groups and keys in that segment, new data is refused ([`ReserveState::covers`]). So the
-//! reach is at least the floor when the disk fills up, and the rule keeps it there. A purge takes
-//! the steps from which the reach was computed ([`ReserveState::purge_outcomes`]), with live bytes that are no
-//! larger, so after a purge the level itself is at least the floor. That pays for a commit that
-//! drops everything. Then only States and keys are live, and the rest of the floor pays for
-//! relocating them, which frees every segment. The rule therefore admits that commit. It also
-//! admits any smaller commit after which the oldest segments are cheap enough to free.
+//! All numbers are KiB. A commit takes a *block*: its records, rounded up to pages of 4. A piece
+//! takes 8 for its header, and its blocks. A snapshot's file is rounded up to pages too.
 //!
-//! **Why the log opens.** Recovery copies the last block into the reserve, so no write and no step
-//! of a purge may leave less than a piece for that block. A relocated record can exceed the planned
-//! block, but recovery needs no space for a block that has only relocated records.
+//! | amount | meaning | size |
+//! |---|---|---|
+//! | *level* | the size of the reserve file | |
+//! | *target* | the level of a whole reserve | [`Contents::headroom`] above one segment, or above 16 MiB |
+//! | *restart* | recovery's copy of the last block | 12, or 48 if States and keys exceed 16 |
+//! | *floor* | one commit that drops everything, a restart, and the purge after it | 48 for up to 36 groups with up to 3 of States and keys; see [`Contents::floor`] |
+//! | *relocation* of `live` | the level that a purge needs to free a segment with so many live bytes | 0 if none is live; up to 1,000, it is 2 × (8 + the block of `live`), of which the purge spends half. Without Raft groups, see [`Packing::level`] |
+//! | *share* | the space for the final writes of Raft groups | 0 without Raft groups; otherwise as below |
+//! | *others* | the share without the part of one group | share − 208, and at least 0 |
+//! | *margin* | space that is kept for more useful writes | a quarter of (target − floor − others), or of a segment if that is less |
 //!
-//! **Groups that drop one by one.** A Raft group must save a snapshot before it can drop entries,
-//! and its driver cannot share a commit with other groups. A full disk takes no new entries, so
-//! each group needs such writes only at its ends ([`Purpose::of_step`]). All other writes leave a
-//! *share* above the floor for these final ones. It is the smaller of two amounts ([`Share`]):
+//! A Raft group must save a snapshot before it can drop entries, and cannot share that commit with
+//! other groups. The share provides for those writes in the cheaper of two ways
+//! ([`Contents::share`]):
 //!
-//! * With few groups, it pays for the final writes of each.
-//! * With many, it pays for relocating the whole log, and final writes must leave that much too.
-//!   Their blocks are almost all padding, which the relocation returns to the reserve. So after a
-//!   purge the next groups can follow, however many there are.
+//! * With **few groups**, it pays for each of the `n` that have entries: 88 × `n`, and 24 for each
+//!   of 5 × `n` restarts, but for at most 16. That makes 208, 416 and 624 for 1, 2 and 3 groups. A
+//!   log that is shorter than four times that may get less.
+//! * With **many groups**, it pays for *rewriting* the log, which is the relocation of its fullest
+//!   segment and the padding that all segments gain, and for a *round* of commits and one snapshot.
+//!   The blocks of final writes are almost all padding, which the rewrite returns to the reserve.
+//!   So after each purge the next groups can follow, however many there are.
 //!
-//! A snapshot's file gets its space as a loan ([`ReserveState::lends`]). No purge returns that space, so
-//! the file may use the share only if that has paid for it, or if it lets as much be dropped.
+//! # Purposes
 //!
-//! **With a standby.** Each directory has a reserve, and the rule judges a commit by the one that
+//! Each write must *leave* an amount above the floor. A write is *final* if its group needs it only
+//! once in order to drop everything. On a full disk a Raft group gets no new entries, so a snapshot
+//! or compaction is final if it reaches the stored commit index or the last entry. A checkpoint is
+//! also final if it drops more entries than it keeps.
+//!
+//! | [`Purpose`] | writes | leaves, with few groups | with many |
+//! |---|---|---|---|
+//! | none | new entries; keys and fields, apart from a small note | never uses the reserve | the same |
+//! | `Repeats` | a commit index or consumer's position before the end; a snapshot's file that is not final, or is larger than 64 | the larger of share and others + 2 × margin | the same |
+//! | `Drops` | any other commit that drops entries or keys | the larger of share and others + margin | the same |
+//! | `Final` | the commit of a final checkpoint; a commit that empties or removes a group; a commit index or position at the end | 0 | the rewrite |
+//! | `FinalSnapshot` | a final snapshot's file of one page | 0 | as in the next two rows |
+//! | | a larger one that exceeds the entries and the snapshot that it replaces | as `Drops` | as `Drops` |
+//! | | any other one | 24 for each other group, and 24 more for up to 16 of them | the rewrite and a round |
+//! | `Shrinks` | the copy of a segment's live records, which replaces that segment at once | 0 | 0 |
+//!
+//! # The decision
+//!
+//! **A file** gets its loan if level − file ≥ 8 + floor + leave ([`ReserveState::lends`]). What it
+//! would let the group drop does not count, because the file itself drops nothing.
+//!
+//! **A commit** is admitted by the first of these steps that applies ([`ReserveState::admits`]).
+//! Let *rest* be level − (8 + block) − restart. The *gap* is what is missing in step 3.
+//!
+//! 1. It fits into the unused end of the newest piece, and the level is at least 8 + block. The
+//!    piece must keep unused as much as the gap, or as the write must leave if that is less.
+//! 2. rest ≥ floor + leave.
+//! 3. With the commit applied, a purge can bring rest up to floor + leave. The purge frees segments
+//!    oldest first, and stops at one whose relocation it cannot pay for. Each gains its file's
+//!    size, less what the purge spends. But the purge cannot use what final writes may spend before
+//!    it. For `Repeats`, that is the whole leave. For `Drops`, it is the share, and for final
+//!    writes their leave, as far as rest has that above the floor. The best outcome is the *reach*.
+//! 4. There was a gap before the commit, and the commit drops enough not to widen it.
+//!
+//! Steps 2 to 4 also need 8 + block to remain in the reserve, for recovery's copy of that block. If
+//! the reach is below the floor itself, a final commit counts a restart as 12 in any log.
+//!
+//! # An example
+//!
+//! Three Raft groups without keys have filled a disk with 100 MiB, in segments of 4,096. The target
+//! is 4,160, the floor 48, the share 624, and others 416. The margin is
+//! (4,160 − 48 − 416) / 4 = 924. So `Drops` leaves 1,340, and `Repeats` 2,264. Earlier writes have
+//! brought the level down to 1,000, and their piece is used up. The oldest segment has 3,000 live,
+//! which no purge can pay for. For a commit of one page, rest is 1,000 − 12 − 12 = 976.
+//!
+//! | write | purpose | outcome |
+//! |---|---|---|
+//! | a commit index before the last entry | `Repeats` | refused: 976 < 48 + 2,264, and it drops nothing |
+//! | a compaction that leaves 300 live in the oldest segment | `Drops` | refused: 976 < 48 + 1,340. The purge has 976 − 624 = 352, and needs 2 × (8 + 304) = 624 |
+//! | a compaction that leaves 100 live there | `Drops` | admitted in step 3: the purge needs 2 × (8 + 104) = 224, and gains 4,096 − 112 |
+//! | a commit that empties a group | `Final` | admitted in step 2: 976 ≥ 48 |
+//! | a final snapshot's file of 60, for 30 MiB of entries | `FinalSnapshot` | lent: 940 ≥ 8 + 48 + 96 |
+//! | a final snapshot's file of 100 | `Repeats` | refused: 900 < 8 + 48 + 2,264 |
+//!
+//! # Why it works
+//!
+//! **There is a way out.** Appends get a new segment only when the reserve is whole, and the target
+//! exceeds the floor and the share. If the reserve cannot grow with the groups and keys in that
+//! segment, new data is refused ([`ReserveState::covers`]). So the reach is at least the floor when
+//! the disk fills up, and the rule keeps it there. A purge takes the steps from which the reach was
+//! computed ([`ReserveState::purge_outcomes`]), with live bytes that are no larger, so after a
+//! purge the level itself is at least the floor. That pays for a commit that drops everything. Then
+//! only States and keys are live, and the rest of the floor pays for relocating them, which frees
+//! every segment. The reach leaves out the unused end of a piece, because a restart cannot append
+//! to it. The real purge may use that end too, which only adds to what it can free.
+//!
+//! **The log opens.** Recovery copies the last block into the reserve, so no commit may leave less
+//! than a piece for that block. Recovery needs no space for a block that has only relocated
+//! records.
+//!
+//! **If the reserve is lost.** Both arguments assume that the log gets back the space that it
+//! frees. On a volume that is over its user's limit it does not, and the first piece leaves a level
+//! of 0. The log can then free space only with that piece, so step 1 does not ask for a level once
+//! that is below 12. A crash before the purge can leave a log that needs the ballast to open.
+//!
+//! **If the floor was never reached**, as after an older release has filled the disk, step 4
+//! applies. What is left of the share goes to the groups that hold the segment at which a purge
+//! stops, or an older one, because no other write can raise the reach. The final writes of the
+//! other groups count as `Drops` ([`ReserveState::judge_final_as`]).
+//!
+//! **With a standby**, each directory has a reserve, and the rule judges a commit by the one that
 //! it takes space from. If neither can grow, the log moves to the larger one. Only the primary's
 //! lends, and a loan takes it below the floor only while the standby's is at the floor. So the log
 //! can always move to a reserve for which the argument above holds, unless that disk fails.
-//!
-//! **If the floor was never reached.** An older release, or a program that fills the disk at once,
-//! can leave a reserve that is too small for the log. A write is then admitted if it does not widen
-//! the gap between the reach and the floor. What is left of the share goes to the groups that hold
-//! the segment at which a purge stops, or an older one, because no other write can raise the reach
-//! ([`ReserveState::judge_final_as`]).
 
 use super::packing::{PAGE, Packing};
 use super::sizes::{CHECKPOINTS, Contents, RESTART, least_checkpoints};
@@ -445,6 +516,37 @@ mod tests {
     use crate::Batch;
     use crate::format::block::BLOCK_HEADER;
     use crate::groups::reserve::packing::block_of;
+
+    #[test]
+    fn the_example_of_the_header() {
+        const KIB: u64 = 1 << 10;
+        let segment = 4096 * KIB;
+        let log_len = 100 << 20;
+        let contents =
+            Contents { groups: 3, state_bytes: 600, key_bytes: 0, raft_groups: 3, live: log_len, log_len };
+        let packing = Packing::dense(segment);
+        let target = segment + contents.headroom(segment, segment, packing);
+        let reserve = ReserveState { level: 1000 * KIB, target, in_piece: 0, segment, packing };
+        assert_eq!(target, 4160 * KIB);
+        assert_eq!(contents.floor(segment), 48 * KIB);
+        assert_eq!(reserve.share(contents, Purpose::Drops), 1340 * KIB);
+        assert_eq!(reserve.share(contents, Purpose::Repeats), 2264 * KIB);
+
+        let is_admitted = |purpose, live_after: u64| {
+            let oldest = |live| [PurgeCandidate { file_bytes: segment, live: live * KIB }];
+            let before = Outlook { contents, segments: &oldest(3000) };
+            let after = Outlook { contents, segments: &oldest(live_after) };
+            reserve.admits(Write { purpose, bytes: PAGE, block: PAGE }, Some(before), after).is_some()
+        };
+        assert!(!is_admitted(Purpose::Repeats, 3000));
+        assert!(!is_admitted(Purpose::Drops, 300));
+        assert!(is_admitted(Purpose::Drops, 100));
+        assert!(is_admitted(Purpose::Final, 3000));
+        let small = Purpose::FinalSnapshot { bytes: 60 * KIB, replaced: 30 << 20 };
+        assert_eq!(reserve.share(contents, small), 96 * KIB);
+        assert!(reserve.lends(contents, small, 60 * KIB, 0).is_some());
+        assert!(reserve.lends(contents, Purpose::Repeats, 100 * KIB, 0).is_none());
+    }
 
     #[test]
     fn only_final_writes_use_a_piece_that_was_cut_from_their_share() {
