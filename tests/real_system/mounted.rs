@@ -274,6 +274,8 @@ fn seventy_compactions(kind: &str) -> Result<(), Failed> {
 /// A `ReadyLoop` with default options saves a checkpoint after another file has taken every byte.
 fn checkpoint_without_a_free_byte(kind: &str) -> Result<(), Failed> {
     let mounted = Mounted::new(kind).ok_or("mounting failed, although it worked earlier")?;
+    // The log may leave XFS too little space for a new inode.
+    std::fs::File::create(mounted.at.join("ballast"))?;
     let log = RaftOptions::new().open(mounted.at.join("log"))?;
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let (mut raw, mut ready_loop) =
