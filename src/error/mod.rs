@@ -3,7 +3,7 @@
 mod corruption;
 mod hint;
 mod key_id;
-mod needed_space;
+pub(crate) mod note;
 mod os_error_codes;
 mod remedy;
 mod repair_problem;
@@ -72,7 +72,12 @@ pub enum Error {
     },
 
     /// A system call failed.
-    #[error("{op} {path}: {source}{hint}", path = path.display(), hint = hint::of(op, source))]
+    #[error(
+        "{op} {path}: {source}{note}{hint}",
+        path = path.display(),
+        note = note::of(source),
+        hint = hint::of(op, source)
+    )]
     Io {
         /// The operation: "write", "fdatasync", "open", ...
         op: &'static str,

@@ -382,8 +382,9 @@ impl<'a> Admission<'a> {
     pub(in crate::groups) fn explain(self, error: LogError) -> LogError {
         let LogError::Io { op, path, source } = &error else { return error };
         let holders = self.with_bound(LiveBound::describe_holders);
+        let needed = crate::error::note::of(source);
         let message = format!(
-            "{source}, and the rest of the reserve is needed to free a segment. Purge, and repeat the write. If it is \
+            "{source}{needed}, and the rest of the reserve is needed to free a segment. Purge, and repeat the write. If it is \
          refused again, drop more in the same commit: the oldest segment is held by {holders}"
         );
         LogError::io(op, path, io::Error::new(source.kind(), message))

@@ -137,19 +137,14 @@ fn is_missing(e: &crate::Error) -> bool {
         && [crate::error::FIND_LOG, crate::error::OPEN_DIRECTORY].contains(op)
 }
 
-/// Adds the remedy to the error for a missing directory or log. The variant and the kind stay the
-/// same, because applications recognize a new node by them.
+/// Adds the remedy to the error for a missing directory or log.
 fn with_advice_for_new_node(e: crate::Error) -> crate::Error {
-    match &e {
-        crate::Error::Io { op, path, source } if is_missing(&e) => {
-            let why = format!(
-                "{source}. Without groups, `RaftOptions::migrate` never creates a log. If this is a new node, \
-                 call `RaftOptions::open` instead. If the node has run before, its data is missing"
-            );
-            crate::Error::io(op, path, io::Error::new(source.kind(), why))
-        }
-        _ => e,
+    if !is_missing(&e) {
+        return e;
     }
+    let advice = ". Without groups, `RaftOptions::migrate` never creates a log. If this is a new node, call \
+                  `RaftOptions::open` instead. If the node has run before, its data is missing";
+    e.with_note(advice.to_owned())
 }
 
 /// Returns the opened log if it is the one that the migration record names.
