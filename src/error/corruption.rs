@@ -34,15 +34,22 @@ pub struct Corruption {
     /// Whether the file is a side file of a higher layer, rather than a segment or the superblock.
     #[cfg_attr(feature = "serde", serde(skip))]
     beside: bool,
-    /// Whether the superblock and all segments are missing, and only the reserve file (disk space
-    /// set aside for a full disk) shows that the directory held a log.
     #[cfg_attr(feature = "serde", serde(skip))]
-    only_reserve_left: bool,
-    /// Whether the superblock is missing because a backup or a restore has not finished.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    is_unfinished_copy: bool,
+    missing_superblock: Option<MissingSuperblock>,
     #[cfg_attr(feature = "serde", serde(skip))]
     remedy: Remedy,
+}
+
+/// What a directory without a superblock file still holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MissingSuperblock {
+    /// Other files of the log.
+    OfLog,
+    /// No segment. Only the reserve file (disk space set aside for a full disk) shows that the
+    /// directory held a log.
+    OnlyReserveLeft,
+    /// A backup or a restore that has not finished.
+    OfUnfinishedCopy,
 }
 
 impl Corruption {
@@ -61,8 +68,7 @@ impl Corruption {
             hit: Vec::new(),
             missing: None,
             beside: false,
-            only_reserve_left: false,
-            is_unfinished_copy: false,
+            missing_superblock: None,
             remedy: Remedy::Backup,
         }
     }
@@ -78,19 +84,15 @@ impl Corruption {
         self
     }
 
-    pub(crate) fn with_only_the_reserve_left(self) -> Self {
-        Corruption { only_reserve_left: true, ..self }
-    }
-
-    pub(crate) fn in_unfinished_copy(self) -> Self {
-        Corruption { is_unfinished_copy: true, ..self }
+    pub(crate) fn with_missing_superblock(self, missing: MissingSuperblock) -> Self {
+        Corruption { missing_superblock: Some(missing), ..self }
     }
 
     /// Whether the directory holds a backup or a restore that has not finished.
     #[doc(hidden)]
     #[must_use]
     pub fn is_unfinished_copy(&self) -> bool {
-        self.is_unfinished_copy
+        self.missing_superblock == Some(MissingSuperblock::OfUnfinishedCopy)
     }
 
     /// The message without the advice at its end.
@@ -125,7 +127,9 @@ impl Corruption {
 impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = self.remedy;
-        if let Some(dir) = self.file.parent().filter(|_| self.only_reserve_left) {
+        if self.missing_superblock == Some(MissingSuperblock::OnlyReserveLeft)
+            && let Some(dir) = self.file.parent()
+        {
             return write!(
                 f,
                 "{} held a log, but its superblock and segments are gone and only the file `reserve` is left. Nothing was \
@@ -134,7 +138,9 @@ impl fmt::Display for Corruption {
                 dir.display()
             );
         }
-        if let Some(dir) = self.file.parent().filter(|_| self.is_unfinished_copy) {
+        if self.is_unfinished_copy()
+            && let Some(dir) = self.file.parent()
+        {
             return write!(
                 f,
                 "{} holds an unfinished backup or restore, not a log. Nothing was changed. If it was interrupted, run \
@@ -166,6 +172,9 @@ impl fmt::Display for WithoutAdvice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let WithoutAdvice(corruption) = self;
         let file = corruption.file.display();
+        if corruption.missing_superblock.is_some() {
+            return write!(f, "the file {file} is missing");
+        }
         let offset = corruption.offset;
         match corruption.missing {
             // The rest of a segment's name is its first LSN, which only that file records.

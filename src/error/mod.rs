@@ -20,6 +20,7 @@ use os_error_codes::Cause;
 
 use crate::lsn::{Lsn, SegmentId};
 
+pub(crate) use corruption::MissingSuperblock;
 pub use corruption::{Corruption, CorruptionReason, Witness, WitnessSource};
 pub(crate) use hint::{CREATE_DIRECTORY, FIND_LOG, OPEN_DIRECTORY, SYNC_NAMES, SYNC_PATH};
 pub use key_id::KeyId;

@@ -34,7 +34,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::RESERVE_FILE;
-use crate::error::{Corruption, CorruptionReason, Error, Result, SYNC_PATH, StandbyProblem};
+use crate::error::{
+    Corruption, CorruptionReason, Error, MissingSuperblock, Result, SYNC_PATH, StandbyProblem,
+};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, LONGEST_PATH, OtherDirectory, PathText, Superblock};
 use crate::format::{Invalid, NEWEST_VERSION, PAGE, TEMPORARY, UNDO};
@@ -169,15 +171,16 @@ impl FoundSuperblock {
         };
         let names = names(&**disk)?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
-        // Even before its first segment, an unfinished copy must not become an empty log.
-        if has(UNFINISHED) && !has(FILE_NAME) && !has(RESERVE_FILE) {
-            return Err(damage.in_unfinished_copy().into());
-        }
-        match (names.iter().any(|name| parse_file_name(name).is_some()), has(RESERVE_FILE)) {
-            (false, false) => Ok(None),
-            (false, true) if !has(FILE_NAME) => Err(damage.with_only_the_reserve_left().into()),
-            _ => Err(damage.into()),
-        }
+        let has_segments = names.iter().any(|name| parse_file_name(name).is_some());
+        let missing = match (has_segments, has(RESERVE_FILE)) {
+            // Even before its first segment, an unfinished copy must not become an empty log.
+            (_, false) if has(UNFINISHED) && !has(FILE_NAME) => MissingSuperblock::OfUnfinishedCopy,
+            (false, false) => return Ok(None),
+            _ if has(FILE_NAME) => return Err(damage.into()),
+            (false, true) => MissingSuperblock::OnlyReserveLeft,
+            (true, _) => MissingSuperblock::OfLog,
+        };
+        Err(damage.with_missing_superblock(missing).into())
     }
 }
 
@@ -316,8 +319,13 @@ impl SuperblockFile {
                 // A primary that is not mounted has no other file of the log either.
                 let primary = pair.at(Side::Primary);
                 let is_of_log = |name: &String| name == RESERVE_FILE || parse_file_name(name).is_some();
-                if names(&*primary)?.iter().any(is_of_log) {
-                    return Ok(FoundSuperblock::Damaged(damaged(primary.path().join(FILE_NAME))));
+                let on_primary = names(&*primary)?;
+                if on_primary.iter().any(is_of_log) {
+                    let mut damage = damaged(primary.path().join(FILE_NAME));
+                    if !on_primary.iter().any(|name| name == FILE_NAME) {
+                        damage = damage.with_missing_superblock(MissingSuperblock::OfLog);
+                    }
+                    return Ok(FoundSuperblock::Damaged(damage));
                 }
                 return Err(pair.refuse(StandbyProblem::FirstMissing));
             }
