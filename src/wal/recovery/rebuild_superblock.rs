@@ -94,8 +94,10 @@ pub(crate) fn rebuild(
     if doubt.is_none() && oldest.is_none() {
         doubt = older_file(disk, &files, superblock.oldest)?;
     }
-    if let Some(newest) = chain.last().filter(|_| doubt.is_none()) {
-        record_end(&mut superblock, newest)?;
+    if doubt.is_none()
+        && let Some((newest, earlier)) = chain.split_last()
+    {
+        record_end(&mut superblock, newest, earlier)?;
     }
     Ok(Rebuilt {
         superblock,
@@ -145,7 +147,11 @@ fn older_file(disk: &Arc<dyn Disk>, files: &Unchained, oldest: SegmentId) -> Res
     Ok(None)
 }
 
-fn record_end(superblock: &mut Superblock, newest: &UnchainedSegment) -> Result<()> {
+fn record_end(
+    superblock: &mut Superblock,
+    newest: &UnchainedSegment,
+    earlier: &[&UnchainedSegment],
+) -> Result<()> {
     let in_header = newest.header.map_or(Lsn::ZERO, |header| header.durable);
     let proven = proven_by(&newest.segment, newest.previous())?.max(in_header);
     let predecessor = newest.predecessor();
@@ -153,7 +159,9 @@ fn record_end(superblock: &mut Superblock, newest: &UnchainedSegment) -> Result<
     superblock.newest = if proven > newest.segment.first_lsn() {
         Some(newest.segment.id())
     } else {
-        predecessor.map(|named| named.id).filter(|id| *id >= superblock.oldest)
+        // Recovery may have sealed a segment without any block, and the superblock must not claim
+        // one for it.
+        earlier.iter().rfind(|one| one.end > one.segment.first_lsn()).map(|one| one.segment.id())
     };
     Ok(())
 }
