@@ -48,7 +48,11 @@ use crate::lsn::Lsn;
 pub const VERSION: u32 = 2;
 
 /// The newest format version that this build reads.
-pub const NEWEST_VERSION: u32 = WITH_SHRINKING;
+pub const NEWEST_VERSION: u32 = WITH_CHECKPOINT;
+
+/// The first format version in which the superblock may hold a
+/// [checkpoint](superblock::Checkpoint). A log is raised to it by its first checkpoint.
+pub const WITH_CHECKPOINT: u32 = 4;
 
 /// The first format version in which a segment may be [shrunk](segment::Shrunk). A log is raised
 /// to it when its first segment is shrunk.

@@ -23,7 +23,12 @@
 //!     108  u32 length of the path
 //!     112  u64 lower bound of the peer's sequence
 //!     120  [1024] path of the peer directory
-//! 1144  zero to the end of the slot
+//! 1144  the checkpoint (from version 4 on), or zeros:
+//!    1144  u32 checksum of 1148..1168
+//!    1148  u32 1 = valid, 2 = beyond the end of the log, 3 = lost
+//!    1152  u64 LSN of the last record that it covers; 0 if it is lost
+//!    1160  u64 where the log ended, if the checkpoint was beyond that; otherwise 0
+//! 1168  zero to the end of the slot
 //! ```
 //!
 //! The version applies to the whole log: no segment has a newer one. The first checksum covers the
@@ -44,7 +49,7 @@ use std::path::Path;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Invalid, PAGE, VERSION, check_page, crc32, is_zero};
+use super::{Invalid, PAGE, VERSION, WITH_CHECKPOINT, check_page, crc32, is_zero};
 use crate::error::LogUuid;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_header;
@@ -59,6 +64,8 @@ const LEN: usize = 88;
 const LEN_2: usize = 96;
 /// The length of the fields in a log with a standby.
 const LEN_WITH_STANDBY: usize = 1144;
+/// The length of the fields in a log with a checkpoint.
+const LEN_WITH_CHECKPOINT: usize = 1168;
 /// The longest path of a directory, in bytes.
 pub const LONGEST_PATH: usize = 1024;
 
@@ -90,6 +97,57 @@ pub struct Superblock {
     pub codec: Option<NonZeroU16>,
     /// The peer directory, if the log has a standby.
     pub other: Option<OtherDirectory>,
+    /// The application's checkpoint, if it has ever given the log one.
+    pub checkpoint: Option<Checkpoint>,
+}
+
+/// What a log knows about the last [`Wal::checkpoint`](crate::Wal::checkpoint).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checkpoint {
+    /// The application has saved the record at this LSN, and all earlier ones.
+    At(Lsn),
+    /// An open found that the log ends before its checkpoint. This is stored, because later records
+    /// reuse those LSNs, and would make the checkpoint look valid.
+    BeyondEnd {
+        /// The checkpoint.
+        lsn: Lsn,
+        /// Where the log ended.
+        end: Lsn,
+    },
+    /// The newest checkpoint was lost with a superblock.
+    Lost,
+}
+
+impl Checkpoint {
+    fn encode(self, page: &mut [u8; PAGE]) {
+        let (state, lsn, end) = match self {
+            Checkpoint::At(lsn) => (1, lsn, Lsn::ZERO),
+            Checkpoint::BeyondEnd { lsn, end } => (2, lsn, end),
+            Checkpoint::Lost => (3, Lsn::ZERO, Lsn::ZERO),
+        };
+        LE::write_u32(&mut page[1148..1152], state);
+        LE::write_u64(&mut page[1152..1160], lsn.get());
+        LE::write_u64(&mut page[1160..1168], end.get());
+        let crc = crc32(&page[1148..LEN_WITH_CHECKPOINT]);
+        LE::write_u32(&mut page[1144..1148], crc);
+    }
+
+    fn decode(page: &[u8; PAGE]) -> Result<Option<Self>, Invalid> {
+        if is_zero(&page[1144..LEN_WITH_CHECKPOINT]) {
+            return Ok(None);
+        }
+        if LE::read_u32(&page[1144..1148]) != crc32(&page[1148..LEN_WITH_CHECKPOINT]) {
+            return Err(Invalid::Checksum);
+        }
+        let lsn = Lsn::new(LE::read_u64(&page[1152..1160]));
+        let end = Lsn::new(LE::read_u64(&page[1160..1168]));
+        match LE::read_u32(&page[1148..1152]) {
+            1 if end == Lsn::ZERO => Ok(Some(Checkpoint::At(lsn))),
+            2 if end <= lsn => Ok(Some(Checkpoint::BeyondEnd { lsn, end })),
+            3 if lsn == Lsn::ZERO && end == Lsn::ZERO => Ok(Some(Checkpoint::Lost)),
+            _ => Err(Invalid::Field),
+        }
+    }
 }
 
 /// A superblock's record of its peer directory: the standby as seen from the primary, or the
@@ -192,7 +250,14 @@ impl Superblock {
             ready: None,
             codec: None,
             other: None,
+            checkpoint: None,
         }
+    }
+
+    /// Stores a checkpoint, and raises the format version so that no build ignores it.
+    pub(crate) fn set_checkpoint(&mut self, checkpoint: Checkpoint) {
+        self.version = self.version.max(WITH_CHECKPOINT);
+        self.checkpoint = Some(checkpoint);
     }
 
     /// Encodes the superblock as one of the two slots (copies) in its file.
@@ -219,6 +284,10 @@ impl Superblock {
                 other.encode(&mut page);
             }
         }
+        if let Some(checkpoint) = self.checkpoint {
+            debug_assert!(self.version >= WITH_CHECKPOINT, "version {} has no checkpoint", self.version);
+            checkpoint.encode(&mut page);
+        }
         let crc = crc32(&page[4..LEN]);
         LE::write_u32(&mut page[..4], crc);
         page
@@ -240,6 +309,11 @@ impl Superblock {
         let (other, rest) = match OtherDirectory::decode(page)? {
             Some(_) if version == 1 => return Err(Invalid::Field),
             Some(other) => (Some(other), LEN_WITH_STANDBY),
+            None => (None, rest),
+        };
+        let (checkpoint, rest) = match Checkpoint::decode(page)? {
+            Some(_) if version < WITH_CHECKPOINT => return Err(Invalid::Field),
+            Some(checkpoint) => (Some(checkpoint), LEN_WITH_CHECKPOINT),
             None => (None, rest),
         };
         let codec = u16::try_from(codec).map_err(|_| Invalid::Field)?;
@@ -266,6 +340,7 @@ impl Superblock {
             ready: (ready != 0).then(|| (SegmentId::new(ready), Lsn::new(ready_first))),
             codec: NonZeroU16::new(codec),
             other,
+            checkpoint,
         })
     }
 }
@@ -276,7 +351,14 @@ mod tests {
 
     #[test]
     fn any_bit_flip_is_detected() {
-        for version in 1..=VERSION {
+        let beyond_end = Checkpoint::BeyondEnd { lsn: Lsn::new(1 << 39), end: Lsn::new(4096) };
+        for (version, checkpoint) in [
+            (1, None),
+            (VERSION, None),
+            (WITH_CHECKPOINT, Some(Checkpoint::At(Lsn::new(1 << 39)))),
+            (WITH_CHECKPOINT, Some(beyond_end)),
+            (WITH_CHECKPOINT, Some(Checkpoint::Lost)),
+        ] {
             let sb = Superblock {
                 version,
                 uuid: LogUuid([3; 16]),
@@ -293,6 +375,7 @@ mod tests {
                     sequence: 8,
                     path: PathText::of(Path::new("/mnt/standby")).unwrap(),
                 }),
+                checkpoint,
             };
             let page = sb.encode();
             assert_eq!(Superblock::decode(&page), Ok(sb));

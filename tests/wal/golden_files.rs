@@ -188,6 +188,7 @@ fn write<const N: usize>(version: u32, content: [Vec<GoldenBlock>; N]) -> BTreeM
         owner: Some(42),
         ready: Some((SegmentId::new(N as u64), Lsn::new(8192 * (N as u64 - 1)))),
         other: None,
+        checkpoint: None,
         codec: if version == 1 { None } else { NonZeroU16::new(300) },
     };
     files.insert(FILE_NAME.into(), [superblock.encode(), superblock.encode()].concat());

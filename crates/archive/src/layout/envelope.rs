@@ -12,6 +12,10 @@ pub(crate) const LAYOUT: u32 = 2;
 /// The layout of a manifest whose log may have shrunk segments. Other objects do not need it.
 pub(crate) const WITH_SHRINKING: u32 = 3;
 
+/// The layout of a manifest whose superblock may hold a checkpoint. An older release would take that
+/// superblock for corrupt.
+pub(crate) const WITH_CHECKPOINT: u32 = 4;
+
 const MAGIC: &str = "seawall archive ";
 
 /// Puts the version line before `body`, which consists of whole lines, and a checksum line after
@@ -36,7 +40,7 @@ pub(crate) fn decode<T>(
     // The checksum is checked before the version. Later archive formats keep the same checksum
     // line, so a flipped bit in the version is not taken for an upgrade.
     let (found, body) = open(bytes).ok_or_else(corrupt)?;
-    if found > WITH_SHRINKING {
+    if found > WITH_CHECKPOINT {
         return Err(Error::NewerLayout { name: name.to_owned() });
     }
     let mut lines = Lines(body);

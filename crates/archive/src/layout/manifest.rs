@@ -11,7 +11,7 @@ use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::archived_file_names::FileRef;
-use super::envelope::{self, LAYOUT, Lines, WITH_SHRINKING};
+use super::envelope::{self, LAYOUT, Lines, WITH_CHECKPOINT, WITH_SHRINKING};
 use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;
@@ -225,9 +225,13 @@ impl Manifest {
         let tail = self.tail.map(|Tail { start, end, fingerprint, last_digest }| {
             format!("tail {} {} {fingerprint} {last_digest}\n", start.get(), end.get())
         });
-        let may_be_shrunk = self.contents.superblock.version >= seawall::format::WITH_SHRINKING;
+        let layout = match self.contents.superblock.version {
+            seawall::format::WITH_CHECKPOINT.. => WITH_CHECKPOINT,
+            seawall::format::WITH_SHRINKING => WITH_SHRINKING,
+            _ => LAYOUT,
+        };
         envelope::encode_as(
-            if may_be_shrunk { WITH_SHRINKING } else { LAYOUT },
+            layout,
             &format!(
                 "point {}\narchive {:032x}\nkind {kind}\ntimeline {started} {} {seen_while_alive} {seen_on_return}\n{}{}{}",
                 self.point.name(),

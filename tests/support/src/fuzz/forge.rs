@@ -140,6 +140,7 @@ impl Forge {
                 ready: None,
                 codec: None,
                 other: None,
+                checkpoint: None,
             };
             slots.extend(input.or_any(sb.encode().to_vec(), |_| vec![0; PAGE]));
         }
