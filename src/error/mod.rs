@@ -7,6 +7,7 @@ pub(crate) mod note;
 mod os_error_codes;
 mod remedy;
 mod repair_problem;
+mod replay_problem;
 mod shell_quoting;
 mod standby_problem;
 
@@ -29,6 +30,7 @@ pub use os_error_codes::is_shortage;
 #[doc(hidden)]
 pub use remedy::Remedy;
 pub use repair_problem::RepairProblem;
+pub use replay_problem::ReplayProblem;
 #[doc(hidden)]
 pub use shell_quoting::quoted;
 pub use standby_problem::StandbyProblem;
@@ -335,6 +337,15 @@ pub enum Error {
         /// Offset of the record or chunk in the file.
         offset: u64,
     },
+
+    /// The log cannot supply all the records after a checkpoint. Nothing was changed.
+    #[error("cannot replay {dir}: {problem}", dir = dir.display())]
+    Replay {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The reason.
+        problem: ReplayProblem,
+    },
 }
 
 /// Prints the full message, because `unwrap` and an error returned from `main` both use `Debug`.
@@ -441,6 +452,8 @@ impl Error {
                 io::ErrorKind::InvalidInput
             }
             Error::Released { .. } | Error::NotFound { .. } => io::ErrorKind::NotFound,
+            // Not `NotFound`, which an application may take for "there is no log yet".
+            Error::Replay { .. } => io::ErrorKind::InvalidData,
             Error::Locked { .. } => io::ErrorKind::ResourceBusy,
             _ => self.io_kind().unwrap_or(io::ErrorKind::Other),
         }

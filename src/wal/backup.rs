@@ -11,8 +11,9 @@
 //! **Invariants.** The data being copied does not change in the original during the copy. Blocks
 //! below D are never rewritten, and a captured segment is not recycled; it is unlinked only if its
 //! file can be kept open. No segment is released between reading D and listing the segments, so the
-//! listed segments reach up to D. Opening refuses a directory that has segments but no superblock,
-//! so an interrupted backup is never mistaken for a log.
+//! listed segments reach up to D. No checkpoint is stored then either, so the backup's is below D.
+//! Opening refuses a directory that has segments but no superblock, so an interrupted backup is
+//! never mistaken for a log.
 //!
 //! A failed backup is removed. An interrupted backup is recognized by the temporary name of its
 //! superblock, which is the first file created and the last one renamed or removed. The next backup
@@ -44,7 +45,7 @@ use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND};
-use crate::wal::segment::{Segment, SegmentReader, SuperblockFile, UNFINISHED};
+use crate::wal::segment::{CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, create_mark};
 
 /// A summary of a completed backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -537,7 +538,7 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     if UnfinishedBackup::has_left(&found) {
         side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
         remove_those(&**disk, &found, |name| {
-            parse_file_name(name).is_some() || [RESTORED, REWOUND].contains(&name)
+            parse_file_name(name).is_some() || [RESTORED, REWOUND, CHECKPOINTED].contains(&name)
         })?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
@@ -575,7 +576,8 @@ impl UnfinishedBackup {
     pub fn has_left(names: &[String]) -> bool {
         names.iter().any(|name| name == UNFINISHED)
             && names.iter().all(|name| {
-                parse_file_name(name).is_some() || [LOCK, UNFINISHED, RESTORED, REWOUND].contains(&&**name)
+                parse_file_name(name).is_some()
+                    || [LOCK, UNFINISHED, RESTORED, REWOUND, CHECKPOINTED].contains(&&**name)
             })
     }
 
@@ -635,6 +637,9 @@ impl UnfinishedBackup {
         self.opener.check()?;
         // This also syncs the directory entries of the segments.
         History::mark_rewound(&*self.disk)?;
+        if self.superblock.checkpoint.is_some() {
+            create_mark(&*self.disk, CHECKPOINTED)?;
+        }
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
         // From here on the directory may be a valid log even if a later step fails, so `drop` must
         // keep it.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod by_time;
+mod checkpoint;
 pub(crate) mod codec;
 pub(crate) mod commit;
 pub(crate) mod inner;
@@ -46,9 +47,9 @@ use crate::wal::segment::{Record, Segment, SegmentReader, Summary};
 ///
 /// Use a `Wal` to make changes durable before you apply them, and to replay them after a crash.
 /// Each record is addressed by its [`Lsn`]. Concurrent writers share fsyncs (group commit), a batch
-/// is atomic, and [`Wal::release`] frees the records that are no longer needed. For many
-/// independent logs in one, see [`GroupLog`](crate::groups::GroupLog) and
-/// [`Streams`](crate::streams::Streams).
+/// is atomic, [`Wal::checkpoint`] frees the records that your saved state includes, and
+/// [`Wal::replay`] returns the rest. For many independent logs in one, see
+/// [`GroupLog`](crate::groups::GroupLog) and [`Streams`](crate::streams::Streams).
 ///
 /// Open a log with [`Wal::open`] or [`Options::open`](crate::Options::open). Clones are handles to
 /// the same log and can be used from any thread; dropping the last handle closes the log.
@@ -343,13 +344,16 @@ impl Wal {
         Reader::new(Arc::clone(&self.log))
     }
 
-    /// The durable records, oldest first.
+    /// The durable records that the log still has, oldest first. To rebuild a state, use
+    /// [`Wal::replay`], which fails if records are missing.
     #[must_use]
     pub fn iter(&self) -> Iter {
         self.iter_from(self.first_lsn())
     }
 
-    /// The durable records, starting with the first one at or after `lsn`.
+    /// The durable records, starting with the first one at or after `lsn`. Any LSN is accepted,
+    /// even one that was released or is beyond the end. To rebuild a state, use
+    /// [`Wal::replay_after`], which fails if records are missing.
     #[must_use]
     pub fn iter_from(&self, lsn: Lsn) -> Iter {
         Iter::new(Arc::clone(&self.log), lsn)

@@ -223,7 +223,8 @@ impl Options {
     /// The default adapts to the workload: as many files as segments were started between two
     /// releases. It is at least 2, and at most 16, 1 GiB, or a quarter of the disk's free space.
     /// With a small fixed limit, a log that releases many segments at once would delete files only
-    /// to zero-fill new ones. Files that go unused for a minute are removed, down to 2.
+    /// to zero-fill new ones. By default the log also deletes large spare files when they go unused for
+    /// a minute, and when it is closed. With a fixed limit it keeps them.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);
@@ -626,12 +627,12 @@ impl Options {
         })
     }
 
-    fn spares(&self) -> RangeInclusive<usize> {
+    fn spares(&self) -> SpareLimits {
         match self.spare_segments {
-            Some(files) => files..=files,
+            Some(files) => SpareLimits::Fixed(files),
             None => {
                 let most = at_most(MAX_SPARES, MAX_SPARE_BYTES / self.segment_size.max(1));
-                MIN_SPARES..=most.max(MIN_SPARES)
+                SpareLimits::Adaptive { max: most.max(MIN_SPARES) }
             }
         }
     }
@@ -649,7 +650,36 @@ impl Options {
     }
 }
 
-/// The number of released files that are always kept for recycling by default.
+/// How many released files are kept for recycling.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SpareLimits {
+    /// The number that the application has set. These files also stay while the log is idle or
+    /// closed.
+    Fixed(usize),
+    /// From [`MIN_SPARES`] to `max`, depending on the workload.
+    Adaptive { max: usize },
+}
+
+impl SpareLimits {
+    pub(crate) fn is_fixed(self) -> bool {
+        matches!(self, SpareLimits::Fixed(_))
+    }
+
+    pub(crate) fn min(self) -> usize {
+        match self {
+            SpareLimits::Fixed(files) => files,
+            SpareLimits::Adaptive { .. } => MIN_SPARES,
+        }
+    }
+
+    pub(crate) fn max(self) -> usize {
+        match self {
+            SpareLimits::Fixed(max) | SpareLimits::Adaptive { max } => max,
+        }
+    }
+}
+
+/// The number of released files that a busy log keeps for recycling by default, at the least.
 const MIN_SPARES: usize = 2;
 
 /// The most released files that are kept by default, for a log that releases many segments at once.
@@ -685,8 +715,7 @@ pub(crate) struct Checked {
     pub(crate) max_promised_record: u32,
     /// Maximum body size of a block.
     pub(crate) max_body: u64,
-    /// The minimum and maximum number of released files to keep for recycling.
-    pub(crate) spares: RangeInclusive<usize>,
+    pub(crate) spares: SpareLimits,
     /// `compression`, without trials on ciphertext.
     pub(crate) block_compression: Compression,
     pub(crate) encoder: Encoder,

@@ -9,7 +9,8 @@ use crate::lsn::Lsn;
 use crate::wal::inner::{Log, durable_end};
 use crate::wal::segment::{Blocks, Record, RecordHead, Segment};
 
-/// The durable records of a log, oldest first. See [`Wal::iter`](crate::Wal::iter).
+/// The durable records of a log, oldest first. See [`Wal::iter`](crate::Wal::iter) and
+/// [`Wal::replay`](crate::Wal::replay).
 #[derive(Debug)]
 pub struct Iter {
     cursor: Cursor,
@@ -29,19 +30,20 @@ struct Cursor {
     log: Arc<Log>,
     /// Records below this LSN are skipped.
     from: Lsn,
-    /// Where the next block begins; at or below `from` until the first record is found.
-    block: Lsn,
+    /// The cursor stops at this block boundary, even if the log has grown since.
+    end: Lsn,
+    /// Where the next block begins; `None` until the block of `from` is found.
+    block: Option<Lsn>,
     /// The unread part of the current block: the LSN of the next record, and the end of the
     /// records.
     rest: Option<Range<Lsn>>,
 }
 
 impl Cursor {
+    /// A cursor at `from`, or at the start of the log if `from` was released.
     fn new(log: Arc<Log>, from: Lsn) -> Self {
-        // Take no locks in a forked child; the first call to `next` returns the error.
-        let found = log.opener.is_here().then(|| log.table().find(from)).flatten();
-        let block = found.map_or_else(|| log.first_lsn(), |s| s.first_lsn());
-        Cursor { log, from, block, rest: None }
+        let from = from.max(log.first_lsn());
+        Cursor { log, from, end: Lsn::MAX, block: None, rest: None }
     }
 
     /// The next record, or `None` at the durable LSN.
@@ -70,26 +72,38 @@ impl Cursor {
     /// Advances to the next block with records. Returns `false` at the durable LSN.
     fn next_block(&mut self) -> Result<bool> {
         loop {
-            let durable = self.log.durable_lsn();
-            if self.block >= durable {
+            let durable = self.log.durable_lsn().min(self.end);
+            let at = self.block.unwrap_or(self.from);
+            if at >= durable {
                 return Ok(false);
             }
-            let segment = self.log.table().find(self.block).ok_or_else(|| self.log.released(self.block))?;
+            let segment = self.log.table().find(at).ok_or_else(|| self.log.released(at))?;
             let limit = durable_end(&segment, durable);
-            if self.block >= limit {
+            if at >= limit {
                 // There may be unused LSNs between two segments.
-                match self.log.table().after(self.block) {
-                    Some(next) => self.block = next.first_lsn(),
-                    None => return Ok(false),
+                let Some(next) = self.log.table().after(at) else { return Ok(false) };
+                // After a concurrent release, `next` need not be the successor of `segment`.
+                if self.log.first_lsn() > at {
+                    return Err(self.log.released(at));
                 }
+                self.block = Some(next.first_lsn());
                 continue;
             }
-            let mut blocks = Blocks::new(&segment, self.block, limit);
+            let block = match self.block {
+                Some(block) => block,
+                None if at == segment.first_lsn() => at,
+                None => segment.seek_block(at)?,
+            };
+            let mut blocks = Blocks::new(&segment, block, limit);
             let Some(span) = blocks.next() else { return Ok(false) };
             let span = span?;
-            self.block = blocks.position();
+            self.block = Some(blocks.position());
             if span.records > 0 && span.end > self.from {
-                self.rest = Some(span.start..span.end);
+                let mut records = span.start..span.end;
+                if self.from > records.start {
+                    records.start = segment.seek_record(self.from, &records)?;
+                }
+                self.rest = Some(records);
                 return Ok(true);
             }
         }
@@ -148,6 +162,13 @@ impl Reader {
 impl Iter {
     pub(crate) fn new(log: Arc<Log>, from: Lsn) -> Self {
         Iter { cursor: Cursor::new(log, from), failed: false }
+    }
+
+    /// The records that begin within `lsns`, which must end at a durable block boundary. If any of
+    /// them is released before it is read, the iterator fails.
+    pub(crate) fn exactly(log: Arc<Log>, lsns: Range<Lsn>) -> Self {
+        let cursor = Cursor { log, from: lsns.start, end: lsns.end, block: None, rest: None };
+        Iter { cursor, failed: false }
     }
 }
 

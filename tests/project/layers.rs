@@ -27,8 +27,18 @@ const LAYERS: &[&[&str]] = &[
 ];
 
 /// Files that only add methods to `Wal`, and so count as the module `wal` itself.
-const PARTS_OF_WAL: &[&str] =
-    &["mod", "open", "backup", "by_time", "key_usage", "leftovers", "reserve", "restore_mark", "shrink"];
+const PARTS_OF_WAL: &[&str] = &[
+    "mod",
+    "open",
+    "backup",
+    "by_time",
+    "checkpoint",
+    "key_usage",
+    "leftovers",
+    "reserve",
+    "restore_mark",
+    "shrink",
+];
 
 /// The entry of `LAYERS` that a path from the crate root belongs to, and its level.
 fn layer_of(path: &str) -> Option<(&'static str, usize)> {

@@ -29,7 +29,7 @@
 //! | level | lock | held |
 //! |---|---|---|
 //! | 1 | the log's directory lock (`inner`) | to close the log, or to add or remove the standby |
-//! | 1 | [`Holds`] | during a release |
+//! | 1 | [`Holds`] | during a release or a checkpoint, and while a replay starts |
 //! | 2 | [`SegmentManager::pause_releases`] | during a release, or while a backup starts |
 //! | 2 | the commit path's write lock | by a flush leader, which may fail over or free space |
 //! | 3 | the replacement lock of [`SegmentTable`] | while a shrunk segment's LSNs change, without I/O |
@@ -70,6 +70,7 @@ mod table;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use crate::error::{Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
@@ -115,6 +116,8 @@ pub(crate) struct SegmentManager {
     /// Held during a release, or to keep releases from running: see
     /// [`SegmentManager::pause_releases`].
     release_lock: Mutex<()>,
+    /// Whether this process has made sure of the mark of a log with a checkpoint.
+    is_marked_checkpointed: AtomicBool,
 
     // Fixed at open, and shared with the rest of the log.
     dirs: Dirs,
@@ -166,17 +169,21 @@ pub(crate) struct Overhead {
 impl SegmentManager {
     pub(crate) fn new(parts: SegmentManagerParts) -> Self {
         let SegmentManagerParts { dirs, options, counters, .. } = parts;
-        let limits = options.spares.clone();
-        let recycler = Recycler::new(&dirs, &counters, limits, parts.recyclable, parts.obsolete);
+        let recycler = Recycler::new(&dirs, &counters, options.spares, parts.recyclable, parts.obsolete);
         if options.is_encrypted() {
             // Nothing records which of the existing files once held plain text.
             recycler.drain_pool();
             recycler.reuse_only_from(parts.next_id);
         }
         let table = SegmentTable::new(parts.segments, options.read_mode());
+        // A plain log that has no file to recycle starts with small segments again, which are ready
+        // sooner. The reserve of a higher layer depends on the size of the segments.
+        let starts_small =
+            recycler.pooled_files() == 0 && !options.spares.is_fixed() && parts.summarizer.is_none();
+        let sized_like = table.newest().filter(|newest| !starts_small || newest.end().is_none());
         SegmentManager {
             superblock: SharedSuperblock::new(parts.superblock),
-            preallocator: Preallocator::new(parts.newest, table.newest().as_deref()),
+            preallocator: Preallocator::new(parts.newest, sized_like.as_deref()),
             quarantine: Quarantine::new(parts.quarantined),
             reserve: Reserve::new(&dirs),
             standby: Standby::default(),
@@ -185,6 +192,7 @@ impl SegmentManager {
             durable_mark: DurableMark::new(),
             errors: BackgroundErrors::new(&counters, &options.observed),
             release_lock: Mutex::default(),
+            is_marked_checkpointed: AtomicBool::new(false),
             table,
             files: parts.files,
             recycler,
@@ -217,6 +225,11 @@ impl SegmentManager {
 
     pub(crate) fn owner(&self) -> Option<u64> {
         self.superblock.owner()
+    }
+
+    /// Whether a higher layer, such as the groups, owns the log.
+    pub(crate) fn has_higher_layer(&self) -> bool {
+        self.summarizer.is_some()
     }
 
     /// The current content of the superblock.

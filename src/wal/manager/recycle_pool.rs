@@ -1,20 +1,24 @@
 //! The policy that decides how many released files are kept for reuse.
 
 use std::collections::HashSet;
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use crate::io::file_cache::CachedFile;
 use crate::io::mapping::Watch;
 use crate::lsn::{Lsn, SegmentId};
+use crate::wal::options::SpareLimits;
 use crate::wal::segment::Segment;
 
 /// Above its minimum number of files, the recycle pool may hold at most the disk's free space
 /// divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
-/// A pool that has not changed for this long shrinks to its minimum.
+/// A log that is idle or closed may keep spare files of this total size. They take little space, and
+/// save a small log from creating a file at each start.
+pub(super) const SMALL_SPARES: u64 = 2 << 20;
+
+/// A pool that has not changed for this long frees its files.
 const IDLE_TIMEOUT: Duration = if cfg!(test) { Duration::from_secs(2) } else { Duration::from_secs(60) };
 
 /// A segment that is no longer part of the log.
@@ -96,14 +100,14 @@ impl RetiredFile {
 /// The released files that are kept for reuse.
 ///
 /// A recycled file needs no zero-fill. The pool therefore keeps as many files as the log starts
-/// segments between two releases, within the configured limits, and shrinks when it has been idle
-/// for a while. Snapshots or the application's database may need the space more, so above its
-/// minimum the pool takes only a fraction of the free space.
+/// segments between two releases, within the configured limits. Snapshots or the application's
+/// database may need the space more, so above its minimum the pool takes only a fraction of the free
+/// space. When it has been idle for a while, it keeps at most [`SMALL_SPARES`] bytes, unless the
+/// application has set its size.
 #[derive(Debug)]
 pub(super) struct RecyclePool {
     files: Vec<RetiredFile>,
-    /// The minimum and maximum number of files to keep.
-    limits: RangeInclusive<usize>,
+    limits: SpareLimits,
     /// The number of segments started since the last release.
     started: usize,
     /// The estimated number of segments started between two releases.
@@ -116,7 +120,7 @@ pub(super) struct RecyclePool {
 }
 
 impl RecyclePool {
-    pub(super) fn new(files: Vec<RetiredFile>, limits: RangeInclusive<usize>) -> Self {
+    pub(super) fn new(files: Vec<RetiredFile>, limits: SpareLimits) -> Self {
         RecyclePool { files, limits, started: 0, demand: 0, changed: Instant::now(), max_bytes: 0 }
     }
 
@@ -162,9 +166,19 @@ impl RecyclePool {
         Some(self.files.swap_remove(at))
     }
 
-    /// When the pool should shrink if it stays idle. `None` if it is already at its minimum.
+    /// When the pool should shrink if it stays idle. `None` if it would free nothing.
     pub(super) fn shrink_deadline(&self) -> Option<Instant> {
-        (self.files.len() > *self.limits.start()).then(|| self.changed + IDLE_TIMEOUT)
+        let is_large = self.files.len() > self.limits.min() || self.bytes() > SMALL_SPARES;
+        if is_large && !self.limits.is_fixed() { Some(self.changed + IDLE_TIMEOUT) } else { None }
+    }
+
+    /// Evicts files until at most the pool's minimum number remains, of at most `bytes` in total.
+    pub(super) fn shrink_to_bytes(&mut self, bytes: u64) -> Vec<RetiredFile> {
+        let mut evicted = self.shrink();
+        while self.bytes() > bytes {
+            evicted.extend(self.files.pop());
+        }
+        evicted
     }
 
     /// Evicts files until only the pool's minimum number remains.
@@ -181,7 +195,7 @@ impl RecyclePool {
     /// Evicts files until `wanted` remain, within the limits. The smallest go first, because a log
     /// whose segments have grown needs large files.
     fn evict_down_to(&mut self, wanted: usize) -> Vec<RetiredFile> {
-        let keep = wanted.clamp(*self.limits.start(), *self.limits.end());
+        let keep = wanted.clamp(self.limits.min(), self.limits.max());
         self.files.sort_by_key(|file| std::cmp::Reverse(file.bytes));
         self.files.split_off(self.files.len().min(keep))
     }
@@ -219,7 +233,7 @@ mod tests {
 
     #[test]
     fn the_pool_keeps_as_many_files_as_are_used_between_releases() {
-        let mut pool = RecyclePool::new(Vec::new(), 2..=8);
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Adaptive { max: 8 });
         assert_eq!((round(&mut pool, 1), pool.len()), (1, 1));
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
@@ -233,7 +247,7 @@ mod tests {
 
     #[test]
     fn above_its_minimum_the_pool_is_limited_by_free_space() {
-        let mut pool = RecyclePool::new(Vec::new(), 2..=8);
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Adaptive { max: 8 });
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
         assert_eq!((round_on(4 * 3, &mut pool, 5), pool.len()), (3, 3));
         assert_eq!((round_on(0, &mut pool, 5), pool.len()), (2, 2));
@@ -272,8 +286,25 @@ mod tests {
     }
 
     #[test]
+    fn an_idle_log_keeps_no_large_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let wal = crate::Options::new().segment_size(4 << 20).open(dir.path()).unwrap();
+        for _ in 0..4 {
+            wal.append(vec![1; 3 << 20]).unwrap();
+        }
+        wal.release(wal.durable_lsn()).unwrap();
+        assert!(wal.stats().spare_segments > 0);
+        let deadline = Instant::now() + Duration::from_secs(30);
+        // Only the prepared segment remains.
+        while wal.stats().spare_segments > 0 || wal.stats().spare_bytes > 4 << 20 {
+            assert!(Instant::now() < deadline, "{:?}", wal.stats());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    #[test]
     fn large_files_are_kept_and_reused_first() {
-        let mut pool = RecyclePool::new(Vec::new(), 2..=2);
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Fixed(2));
         pool.note_release(u64::MAX);
         let evicted: Vec<_> = [3, 1, 5, 4].map(|bytes| pool.add(file(bytes))).into_iter().flatten().collect();
         assert_eq!(evicted.iter().map(|file| file.bytes).collect::<Vec<_>>(), [1, 3]);
@@ -285,9 +316,9 @@ mod tests {
 
     #[test]
     fn a_fixed_pool_size_ignores_the_demand() {
-        let mut pool = RecyclePool::new(Vec::new(), 1..=1);
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Fixed(1));
         assert_eq!((round(&mut pool, 5), pool.len(), pool.shrink_deadline()), (1, 1, None));
-        let mut none = RecyclePool::new(Vec::new(), 0..=0);
+        let mut none = RecyclePool::new(Vec::new(), SpareLimits::Fixed(0));
         assert_eq!((round(&mut none, 5), none.len()), (0, 0));
     }
 }

@@ -9,7 +9,6 @@
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,6 +19,7 @@ use crate::io::{Dirs, Side};
 use crate::lsn::SegmentId;
 use crate::util::sync::Mutex;
 use crate::wal::observe::stats::Counters;
+use crate::wal::options::SpareLimits;
 use crate::wal::segment::{Segment, size_of};
 use crate::wal::stall_detector::CallTracker;
 
@@ -47,7 +47,7 @@ impl Recycler {
     pub(super) fn new(
         dirs: &Dirs,
         counters: &Arc<Counters>,
-        limits: RangeInclusive<usize>,
+        limits: SpareLimits,
         recyclable: Vec<String>,
         obsolete: Vec<String>,
     ) -> Self {
@@ -56,7 +56,7 @@ impl Recycler {
             dirs.pair().is_none_or(|pair| pair.side_of(&dirs.disk().path_of(name)) == Side::Primary)
         };
         let (mut pooled, on_standby): (Vec<_>, Vec<_>) = recyclable.into_iter().partition(is_on_primary);
-        let excess = pooled.split_off(pooled.len().min(*limits.end()));
+        let excess = pooled.split_off(pooled.len().min(limits.max()));
         let file = |name: String| {
             let bytes = size_of(dirs.disk(), &name);
             RetiredFile::unread(name, bytes)
@@ -134,13 +134,19 @@ impl Recycler {
         any
     }
 
+    /// Like [`Recycler::shrink_pool`], but leaves at most `bytes` in the pool.
+    pub(super) fn shrink_pool_to_bytes(&self, bytes: u64) {
+        let evicted = self.pool.lock().shrink_to_bytes(bytes);
+        self.obsolete.lock().extend(evicted);
+    }
+
     /// Schedules all pooled files for deletion.
     pub(super) fn drain_pool(&self) {
         let evicted = self.pool.lock().drain();
         self.obsolete.lock().extend(evicted);
     }
 
-    /// When the pool should shrink if it stays idle. `None` if it is already at its minimum.
+    /// When the pool should shrink if it stays idle. `None` if it would free nothing.
     pub(super) fn shrink_deadline(&self) -> Option<Instant> {
         self.pool.lock().shrink_deadline()
     }

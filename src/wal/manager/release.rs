@@ -4,13 +4,19 @@
 //! touched. A crash in between leaves files that the next open deletes, never a log whose oldest
 //! segment is missing. The newest segment with a durable block is never released, because it
 //! records where the log ends.
+//!
+//! A checkpoint is stored by the same update of the superblock as its release. No crash can
+//! therefore leave an older checkpoint whose records are gone.
+
+use std::sync::atomic::Ordering;
 
 use super::SegmentManager;
 use crate::error::Result;
-use crate::format::superblock::Superblock;
+use crate::format::superblock::{Checkpoint, Superblock};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
+use crate::wal::segment::{CHECKPOINTED, create_mark};
 
 impl SegmentManager {
     /// Blocks releases until the guard is dropped.
@@ -32,8 +38,24 @@ impl SegmentManager {
 
     /// Releases the segments that end at or below `lsn`, oldest first. Returns their number.
     pub(crate) fn release(&self, lsn: Lsn) -> Result<usize> {
+        self.release_with(lsn, None)
+    }
+
+    /// Durably stores the LSN of a durable record as the checkpoint, and releases the segments that
+    /// end at or below `release`.
+    pub(crate) fn checkpoint(&self, checkpoint: Lsn, release: Lsn) -> Result<()> {
+        debug_assert!(release <= checkpoint && checkpoint < self.progress.durable());
+        self.release_with(release, Some(checkpoint))?;
+        if !self.is_marked_checkpointed.load(Ordering::Relaxed) {
+            create_mark(&*self.dirs.active_disk(), CHECKPOINTED)?;
+            self.is_marked_checkpointed.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn release_with(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());
-        let released = self.release_segments(lsn);
+        let released = self.release_segments(lsn, checkpoint);
         self.monitor.report_resumed();
         let (ids, deleted) = released?;
         ids.iter().for_each(|id| self.options.observed.notify(|o| o.released(*id)));
@@ -53,16 +75,28 @@ impl SegmentManager {
 
     /// The part of a release that runs under locks. Returns the released segments, and the result
     /// of deleting the files that are not recycled.
-    fn release_segments(&self, lsn: Lsn) -> Result<(Vec<SegmentId>, Result<()>)> {
+    fn release_segments(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Result<(Vec<SegmentId>, Result<()>)> {
         let one_at_a_time = self.pause_releases();
         let mut superblock = self.superblock.lock();
+        let record_checkpoint = |sb: &mut Superblock| {
+            if let Some(checkpoint) = checkpoint {
+                sb.set_checkpoint(Checkpoint::At(checkpoint));
+                // Recovery must never take the checkpoint's record for a torn tail.
+                self.prove_durable(sb, self.progress.durable());
+            }
+        };
         let Some((count, oldest)) = self.table.releasable(lsn) else {
+            if checkpoint.is_some() {
+                self.superblock.check_not_replaced(&self.dirs)?;
+                self.update_superblock(&mut superblock, record_checkpoint)?;
+            }
             drop(superblock);
             return Ok((Vec::new(), self.retry_postponed_deletions()));
         };
         self.superblock.check_not_replaced(&self.dirs)?;
         let newest = self.table.newest_with_a_block().map(|(id, _)| id);
         let record_remaining = |sb: &mut Superblock| {
+            record_checkpoint(sb);
             sb.oldest = oldest;
             // If the remaining segments are lost too, only `sb.newest` shows that the log had
             // records.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::SegmentManager;
 use super::jobs::{Job, Work};
+use super::recycle_pool::SMALL_SPARES;
 use crate::error::Result;
 use crate::format::PAGE;
 use crate::format::superblock::Superblock;
@@ -201,9 +202,34 @@ impl SegmentManager {
             self.progress.set_urgent(false);
             self.errors.record(&superblock.update_inactive_copy());
         }
+        // An update with one sync permits no deletion, but such a new log has no spare files.
+        let may_delete = finished.is_ok() && !superblock.is_new();
         drop(superblock);
+        if may_delete && !self.options.spares.is_fixed() {
+            self.errors.record(&self.delete_spare_files());
+        }
         self.monitor.report_resumed();
         finished
+    }
+
+    /// Deletes the spare files of a closed log, except those that are small beside its segments.
+    /// The superblock must no longer record a prepared segment.
+    fn delete_spare_files(&self) -> Result<()> {
+        const FRACTION_OF_LOG: u64 = 4;
+        let live: u64 = self.table.all().iter().map(|segment| segment.file_bytes()).sum();
+        let mut allowed = SMALL_SPARES.max(live / FRACTION_OF_LOG);
+        for segment in self.preallocator.segments() {
+            match allowed.checked_sub(segment.file_bytes()) {
+                Some(rest) => allowed = rest,
+                // With a standby, a write that timed out may have put a block into the file. Only
+                // recovery knows in which order such files may go.
+                None if self.dirs.pair().is_some() => allowed = 0,
+                None => self.recycler.discard_unused(&segment),
+            }
+        }
+        self.preallocator.clear();
+        self.recycler.shrink_pool_to_bytes(allowed);
+        self.recycler.delete_obsolete(&self.monitor.background)
     }
 
     /// Whether these directories are this log's, even if they were renamed, or if a repair or a

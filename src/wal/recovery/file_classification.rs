@@ -16,7 +16,7 @@ use crate::format::segment::{Generation, looks_like_a_segment, parse_file_name, 
 use crate::format::superblock::FILE_NAME;
 use crate::format::{PAGE, TEMPORARY, UNDO, UNFINISHED_UNDO, failover_block};
 use crate::io::{Access, Disk, File, read_full_at};
-use crate::wal::segment::RESERVE_FILE;
+use crate::wal::segment::{CHECKPOINTED, RESERVE_FILE};
 
 /// The name of the log's lock file.
 pub(crate) const LOCK: &str = "lock";
@@ -62,7 +62,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Whether the log uses file names like `name`. Foreign files may have segment names too: see
 /// [`First::is_ours`].
 pub(crate) fn is_log_name(name: &str) -> bool {
-    [LOCK, FILE_NAME, RESERVE_FILE, RESTORED, LOST_DATA].contains(&name)
+    [LOCK, FILE_NAME, RESERVE_FILE, RESTORED, LOST_DATA, CHECKPOINTED].contains(&name)
         || parse_file_name(name).is_some()
         || is_temporary(name)
         || is_drop_mark(name)

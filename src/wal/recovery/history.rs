@@ -16,10 +16,9 @@
 //! directory before anyone sees the number. A crash in between leaves either `rewound` or a new
 //! random number, so a number that was in use before the loss never returns.
 
-use std::io::ErrorKind;
-
 use crate::error::{Error, Result};
 use crate::io::{Disk, names, sync_names};
+use crate::wal::segment::create_mark;
 
 /// The name of the file that makes the next open begin a new history.
 pub(crate) const REWOUND: &str = "rewound";
@@ -56,13 +55,13 @@ impl History {
 
     /// Durably starts history 0 in a directory that has no history file.
     pub(crate) fn start(primary: &dyn Disk) -> Result<()> {
-        create_empty(primary, &file_name(0))
+        create_mark(primary, &file_name(0))
     }
 
     /// Durably records that the log in `primary` is about to lose acknowledged records, or is a
     /// copy that may lack some.
     pub(crate) fn mark_rewound(primary: &dyn Disk) -> Result<()> {
-        create_empty(primary, REWOUND)
+        create_mark(primary, REWOUND)
     }
 
     /// Like [`History::mark_rewound`], if the directory has a history file.
@@ -96,14 +95,6 @@ impl History {
     pub(super) fn has_file(name: &str) -> bool {
         name == REWOUND || parse(name).is_some()
     }
-}
-
-fn create_empty(disk: &dyn Disk, name: &str) -> Result<()> {
-    match disk.create(name) {
-        Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
-        created => drop(created.map_err(Error::at("create", disk.path().join(name)))?),
-    }
-    sync_names(disk)
 }
 
 fn file_name(number: u64) -> String {

@@ -15,7 +15,7 @@ use crate::format::{Invalid, NEWEST_VERSION, failover_block, legacy};
 use crate::io::file_cache::{CachedFile, FileCache};
 use crate::io::{Access, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::wal::segment::segments_from;
+use crate::wal::segment::{CHECKPOINTED, segments_from};
 
 /// A file that is named like a segment which has not been released.
 pub(super) struct Candidate {
@@ -50,6 +50,8 @@ pub(super) struct Listing {
     /// The highest segment id that may be in use.
     pub(super) highest_id: SegmentId,
     pub(super) history: History,
+    /// Whether the directory has the mark of a log with a checkpoint.
+    pub(super) is_checkpointed: bool,
 }
 
 /// The classification of a file that is named like a retained segment.
@@ -79,6 +81,7 @@ impl Listing {
             foreign: Vec::new(),
             highest_id: SegmentId::default(),
             history: History::of(&names),
+            is_checkpointed: names.iter().any(|name| name == CHECKPOINTED),
         };
         for name in names {
             let Some((id, first_lsn)) = parse_file_name(&name) else {

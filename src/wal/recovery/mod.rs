@@ -35,6 +35,7 @@
 //! last valid block, and new blocks go to another file.
 
 mod broken_chain;
+mod checkpoint;
 mod file_classification;
 mod find_corruption;
 mod flipped_bit;
@@ -112,6 +113,8 @@ pub(crate) struct Opened {
     pub(crate) next_id: SegmentId,
     pub(crate) report: Recovery,
     pub(crate) history: History,
+    /// Whether the directory has the mark of a log with a checkpoint.
+    is_checkpointed: bool,
     /// The corruption that was accepted because the layer above can repair it.
     pub(crate) corrupt: Vec<CorruptBlock>,
     pub(crate) leftovers: Leftovers,
@@ -157,6 +160,9 @@ impl Opened {
         let primary = dirs.at(Side::Primary);
         if self.report.lost_standby.is_some() {
             self.history.rewind(&*primary)?;
+            with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
+                superblock.update(checkpoint::lose_with_standby)
+            })?;
         }
         self.history.settle(&*primary, random)?;
         let version = version_of(dirs, options, self.superblock.content());
@@ -184,7 +190,11 @@ impl Opened {
         // Record only a segment with a durable block, because the next open takes the superblock's
         // `newest` as proof that the segment has one.
         let newest = self.segments.last().filter(|s| !s.is_sealed_empty()).map(|s| s.id());
+        let checkpoint = self.judge_checkpoint();
         let change = |sb: &mut Superblock| {
+            if let Some(checkpoint) = checkpoint {
+                sb.set_checkpoint(checkpoint);
+            }
             sb.durable = sb.durable.max(durable);
             sb.newest = newest.or(sb.newest);
             sb.owner = sb.owner.or(options.owner);
@@ -192,6 +202,7 @@ impl Opened {
             sb.ready = None;
         };
         with_reserve_fallback(dirs, &mut self.superblock, |superblock| superblock.update(change))?;
+        self.settle_checkpoint_mark(&*primary)?;
         let excluded = std::mem::take(&mut self.excluded);
         if !excluded.is_empty() {
             remove_files(dirs.disk(), &excluded)?;
@@ -375,6 +386,7 @@ pub(crate) fn open(
         next_id,
         report,
         history: catalog.history.clone(),
+        is_checkpointed: catalog.is_checkpointed,
         corrupt: tail_scan.corrupt,
         ends: SealedSegment::all(&catalog),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },

@@ -15,6 +15,7 @@ use crate::io::{
 use crate::wal::options::WantedStandby;
 use crate::wal::segment::{FoundSuperblock, SuperblockFile, segments_from};
 
+use super::checkpoint::lose_with_standby;
 use super::file_classification::{LOCK, is_log_name, not_locked};
 use super::history::History;
 use super::restore_failover_block::restore_blocks;
@@ -200,6 +201,7 @@ pub fn forget_standby(dir: &Path) -> Result<()> {
         FoundSuperblock::Some(mut superblock) => {
             if superblock.content().other.is_some_and(|other| !other.is_unused) {
                 History::mark_rewound(&*disk)?;
+                superblock.update(lose_with_standby)?;
             }
             superblock.part()
         }

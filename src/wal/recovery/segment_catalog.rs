@@ -63,6 +63,8 @@ pub(crate) struct Catalog {
     /// The highest segment id that may be in use.
     pub(crate) highest_id: SegmentId,
     pub(super) history: History,
+    /// Whether the directory has the mark of a log with a checkpoint.
+    pub(super) is_checkpointed: bool,
     /// The directory, for messages.
     pub(super) dir: PathBuf,
 }
@@ -114,6 +116,7 @@ impl Catalog {
             foreign,
             highest_id,
             history,
+            is_checkpointed,
             ..
         } = listing;
         let mut catalog = Catalog {
@@ -126,6 +129,7 @@ impl Catalog {
             temporaries,
             foreign,
             history,
+            is_checkpointed,
             highest_id,
             dir: disk.path().to_owned(),
         };

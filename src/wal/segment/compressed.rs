@@ -99,6 +99,12 @@ impl Segment {
         Ok(found.map(|(h, _)| (RecordHead::of(lsn, &h), lsn.plus(h.padded_len()))))
     }
 
+    /// The first record of the piece that contains `lsn`, if that is in a compressed block.
+    pub(super) fn piece_start(&self, lsn: Lsn) -> Result<Option<Lsn>> {
+        let Some((_, pieces)) = self.pieces_at(lsn)? else { return Ok(None) };
+        Ok(pieces.iter().map(|piece| piece.lsn).rfind(|start| *start <= lsn))
+    }
+
     /// The header of the record at `lsn`, and the decompressed bytes from that header to the end of
     /// its piece (an independently compressed part of the block).
     fn compressed_record(&self, lsn: Lsn, limit: Lsn) -> Result<Option<(RecordHeader, Bytes)>> {

@@ -33,12 +33,14 @@ mod corrupt_record;
 mod footer_io;
 mod keys;
 mod mapped;
+mod marks;
 mod preallocate;
 mod read_unmapped;
 mod reader;
 mod record_types;
 mod reserve_file;
 mod salvage;
+mod seek;
 mod shrunk_file;
 mod source;
 mod superblock;
@@ -73,6 +75,7 @@ pub(crate) use footer_io::{
     SealInput, clear_footer, cleared_footer, corrected_footer, has_corrupt_footer, is_footer_space_pinned,
     load_footer, seal,
 };
+pub(crate) use marks::{CHECKPOINTED, create_mark};
 pub(crate) use preallocate::{Plan, Unprepared, prepare, size_of};
 pub(crate) use reader::Blocks;
 pub use reader::{SegmentReader, Summarizer};

@@ -1,0 +1,48 @@
+//! Decides at an open whether the log's checkpoint still describes its records.
+//!
+//! A crash never invalidates a checkpoint, but a repair, a restore or a lost standby can. Those
+//! tools leave the checkpoint as it is, and the next open judges the result before any LSN is
+//! reused. An invalid checkpoint stays in the superblock until the application sets a new one.
+
+use super::Opened;
+use crate::error::{Error, Result};
+use crate::format::superblock::{Checkpoint, Superblock};
+use crate::io::{Disk, sync_names};
+use crate::wal::segment::{CHECKPOINTED, create_mark};
+
+impl Opened {
+    /// The checkpoint that the superblock must hold from now on.
+    pub(super) fn judge_checkpoint(&self) -> Option<Checkpoint> {
+        let end = self.tip.end;
+        match self.superblock.content().checkpoint {
+            None if self.is_checkpointed && !self.report.created => Some(Checkpoint::Lost),
+            Some(Checkpoint::At(lsn)) if lsn >= end => Some(Checkpoint::BeyondEnd { lsn, end }),
+            stored => stored,
+        }
+    }
+
+    /// Makes the mark [`CHECKPOINTED`] agree with the superblock, which must be up to date.
+    pub(super) fn settle_checkpoint_mark(&self, primary: &dyn Disk) -> Result<()> {
+        let has_checkpoint = self.superblock.content().checkpoint.is_some();
+        if has_checkpoint && !self.is_checkpointed {
+            return match create_mark(primary, CHECKPOINTED) {
+                // A full disk must not prevent the open. The next checkpoint tries again.
+                Err(e) if e.is_full() => Ok(()),
+                created => created,
+            };
+        }
+        if !has_checkpoint && self.is_checkpointed {
+            // A deleted log has left its mark in the directory of this new one.
+            primary.remove(CHECKPOINTED).map_err(Error::at("remove", primary.path().join(CHECKPOINTED)))?;
+            sync_names(primary)?;
+        }
+        Ok(())
+    }
+}
+
+/// Records that a newer checkpoint may have been lost with the standby's superblock.
+pub(super) fn lose_with_standby(sb: &mut Superblock) {
+    if sb.checkpoint.is_some() {
+        sb.set_checkpoint(Checkpoint::Lost);
+    }
+}
