@@ -17,12 +17,14 @@ use seawall_test_support::process::{alone, drop_privileges, in_forked_child, set
 fn every_error_is_in_the_guide() {
     let log = include_str!("../../docs/reference/errors.md");
     let corruption = include_str!("../../docs/reference/errors-corruption.md");
+    let replay = include_str!("../../docs/recover/replay-refused.md");
     let raft = include_str!("../../docs/reference/errors-raft.md");
     let node = include_str!("../../docs/reference/errors-node.md");
     for (source, name, page) in [
         (include_str!("../../src/error/mod.rs"), "Error", log),
         (include_str!("../../src/error/corruption.rs"), "CorruptionReason", corruption),
         (include_str!("../../src/error/repair_problem.rs"), "RepairProblem", corruption),
+        (include_str!("../../src/error/replay_problem.rs"), "ReplayProblem", replay),
         (include_str!("../../src/raft/error.rs"), "Error", raft),
         (include_str!("../../src/raft/error.rs"), "Missing", raft),
         (include_str!("../../src/raft/drivers/driving/refusal.rs"), "Refusal", raft),
@@ -155,7 +157,7 @@ fn newer_format() {
         assert_eq!(
             refused(dir.path(), &options()),
             format!(
-                "DIR/{name}: format version 4 is not supported; this build reads up to 3. The file is \
+                "DIR/{name}: format version 5 is not supported; this build reads up to 4. The file is \
                  not damaged: open it with a newer release"
             )
         );
@@ -200,6 +202,18 @@ fn empty_file() {
         format!(
             "DIR/superblock at offset 0: both slots of the superblock are invalid (LSN 0 to 18446744073709551615). {rest}"
         )
+    );
+}
+
+#[test]
+fn missing_superblock() {
+    let dir = tempfile::tempdir().unwrap();
+    log(dir.path());
+    std::fs::remove_file(dir.path().join(FILE_NAME)).unwrap();
+    assert_eq!(
+        refused(dir.path(), &options()),
+        "the file DIR/superblock is missing. Nothing was changed: keep the directory as it is, and run \
+         `seawall repair DIR`, or restore the log from a backup (if it is a Raft member's, replace the member instead)"
     );
 }
 

@@ -123,6 +123,20 @@ fn released_group_logs_open_and_accept_appends() {
     }
 }
 
+/// A log whose checkpoint is its third record from the end.
+const CHECKPOINTED: &str = "v4-log-checkpoint";
+
+#[test]
+fn released_checkpoint_is_replayed() {
+    let dir = golden::copy_of(CHECKPOINTED);
+    let wal = options().open(dir.path()).unwrap();
+    let replayed: Vec<_> = wal.replay().unwrap().map(|record| record.unwrap().into_bytes()).collect();
+    assert_eq!(replayed, ["1.4;".repeat(601), "1.5;".repeat(751)]);
+    let superblock = &files_in(&golden::golden_file(CHECKPOINTED))["superblock"];
+    let slot = superblock.first_chunk().unwrap();
+    assert_eq!(&seawall::format::superblock::Superblock::decode(slot).unwrap().encode(), slot);
+}
+
 /// Undo directories written by a released version must stay usable too.
 #[test]
 fn released_repair_can_be_undone() {
@@ -185,9 +199,10 @@ fn write_golden_logs() {
     let group: Dump = |dir| open_and_dump_groups(dir).1;
     let logs = LOGS.map(|(history, write)| (golden::name("log", history), write, log)).into_iter();
     let groups = GROUPS.map(|(history, write)| (golden::name("groups", history), write, group));
-    // No new log has this version.
+    // No new log has these versions.
+    let checkpointed = (CHECKPOINTED.to_owned(), checkpointed as fn() -> Files, log);
     let shrunk = ("v3-groups-shrunk".to_owned(), shrunk_groups as fn() -> Files, group);
-    for (name, write, dump) in logs.chain(groups).chain([shrunk]) {
+    for (name, write, dump) in logs.chain(groups).chain([shrunk, checkpointed]) {
         if !golden::is_there(&name) {
             let files = write();
             let copy = tempfile::tempdir().unwrap();
@@ -461,6 +476,19 @@ fn groups_with_keys() -> Files {
                 assert!(log.purge().unwrap().keys_relocated > 0);
             }
             log.close().unwrap();
+        }
+    })
+}
+
+/// The first run raises the format version, so the segments of the second run have it too.
+fn checkpointed() -> Files {
+    in_a_directory(|dir| {
+        for run in 0..2 {
+            let wal =
+                on_one_thread().segment_size(32 << 10).block_align(512).spare_segments(0).open(dir).unwrap();
+            let lsns = append(&wal, run);
+            wal.checkpoint(lsns[lsns.len() - 3]).unwrap();
+            wal.close().unwrap();
         }
     })
 }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod basics;
+mod checkpoints;
 mod codec;
 mod compression;
 mod copy_on_write;
@@ -32,8 +33,10 @@ mod observers;
 mod read_buffers;
 mod recycling;
 mod repair;
+mod seeking;
 mod serialization;
 mod shared_log;
+mod spare_files;
 mod streams;
 mod streams_batches;
 mod streams_corruption;

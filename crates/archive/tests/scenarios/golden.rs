@@ -2,10 +2,12 @@
 //!
 //! `plain` is the same history in layouts 1 and 2: a record in each of the seconds 1 to 20, saved
 //! every five seconds; then a restore to second 17, and records in the seconds 101 to 106.
-//! `plain/log` is that restored log. `layout-3/shrunk` is from a log with shrunk segments.
+//! `plain/log` is that restored log. `layout-3/shrunk` is from a log with shrunk segments,
+//! and `layout-4/checkpoint` from one that keeps a checkpoint.
 
 use std::path::Path;
 
+use seawall::error::ReplayProblem;
 use seawall::groups::{GroupLog, GroupOptions};
 use seawall_archive::{Error, Moment, Plan, Store, status, verify};
 
@@ -72,6 +74,25 @@ fn layout_3_restores_every_second() {
         };
         assert_eq!(seconds_of(1), Vec::from_iter(1..=second));
         assert_eq!(seconds_of(2), Vec::from_iter(second - second % 12 + 1..=second));
+    }
+}
+
+/// The log has a record in each of the seconds 1 to 6, a checkpoint at the fourth, and one restore
+/// point at the end.
+#[test]
+fn layout_4_restores_the_checkpoint() {
+    let world = golden("layout-4/checkpoint");
+    let manifest = world.store.get(world.objects("catalog/points/").last().unwrap()).unwrap();
+    assert!(manifest.starts_with(b"seawall archive 4\n"));
+    assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
+    for second in 1..=6 {
+        let wal = world.restore_and_open(&format!("restored-{second}"), Moment::At(at(second)));
+        assert_eq!(seconds_in(&wal), all(1..=second));
+        match wal.replay() {
+            Ok(records) => assert_eq!(i64::try_from(records.count()).unwrap(), second - 4),
+            Err(seawall::Error::Replay { problem: ReplayProblem::BeyondEnd { .. }, .. }) if second < 4 => {}
+            Err(e) => panic!("{second}: {e}"),
+        }
     }
 }
 
@@ -143,7 +164,7 @@ fn a_fork_record_of_layout_1_is_restored_with_its_snapshots() {
 
 #[test]
 fn a_newer_layout_is_refused_as_newer() {
-    let text = "seawall archive 4\nanything\n";
+    let text = "seawall archive 5\nanything\n";
     let newer = format!("{text}checksum {:08x}\n", seawall::format::crc32(text.as_bytes()));
     // The last name is the version of this manifest from before its writer stopped.
     let last_manifest = golden("layout-2/plain").objects("catalog/points/").into_iter().nth_back(1).unwrap();
@@ -216,6 +237,19 @@ fn write_golden_shrunk_archive() {
         }
     }
     assert!(log.wal().segment_names().iter().any(|name| name.ends_with(".1.seg")));
+    let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
+    copy_tree(&world.dir("archive"), &out.join("archive"));
+}
+
+#[test]
+#[ignore = "run once, with SEAWALL_GOLDEN set to the directory to write"]
+fn write_golden_checkpoint_archive() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    let lsns: Vec<_> = (1..=6).map(|second| world.write(&wal, second)).collect();
+    wal.checkpoint(lsns[3]).unwrap();
+    archiver.save().unwrap();
     let out = std::path::PathBuf::from(std::env::var_os("SEAWALL_GOLDEN").unwrap());
     copy_tree(&world.dir("archive"), &out.join("archive"));
 }
