@@ -92,6 +92,11 @@ fn random_verify_tool() {
     random_inputs("verify_tool", 100);
 }
 
+#[test]
+fn random_replay_ops() {
+    random_inputs("replay_ops", 60);
+}
+
 #[cfg(feature = "raft")]
 #[test]
 fn random_raft_ops() {

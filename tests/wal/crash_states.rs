@@ -10,6 +10,7 @@ use seawall::io::{Failover, Pair};
 use seawall::{Compression, Wal};
 use seawall_test_support::common::skip_sync::SkippedSync;
 use seawall_test_support::common::{Oracle, open, options};
+use seawall_test_support::crash::checkpoints::WithCheckpoints;
 use seawall_test_support::crash::controls::{Breach, Broken, SkipSync};
 use seawall_test_support::crash::core::Core;
 use seawall_test_support::crash::minimise::{assert_made_small, judge, minimise, report};
@@ -76,6 +77,17 @@ fn w19_crash_during_disk_stall_or_failure() {
     search(&OnTwoDisks(Core::new()), &form, [1]);
     let early = OnTwoDisks(Core { early: true, ..Core::new() });
     search(&early, &form, [74]);
+}
+
+#[test]
+fn w31_replay_begins_after_the_checkpoint() {
+    search(&WithCheckpoints(Core { early: true, ..Core::new() }), &form(), [1]);
+}
+
+#[test]
+fn w31_checkpoints_on_two_disks() {
+    let form = Form { calls: sized(73, 1), ..form() };
+    search(&OnTwoDisks(WithCheckpoints(Core::new())), &form, [1]);
 }
 
 fn open_pair(primary: &SimDisk, standby: &SimDisk) -> seawall::Result<Wal> {

@@ -21,7 +21,8 @@ use seawall_test_support::crash::run::run;
 use seawall_test_support::crash::sweep::{Form, Tally};
 use seawall_test_support::crash::{Kind, Subject};
 
-const USAGE: &str = "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress] [--encrypt]";
+const USAGE: &str =
+    "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress] [--encrypt] [--checkpoints]";
 
 struct Args {
     states: u64,
@@ -31,6 +32,7 @@ struct Args {
     standby: bool,
     compress: bool,
     encrypt: bool,
+    checkpoints: bool,
 }
 
 fn args() -> Result<Args, String> {
@@ -42,6 +44,7 @@ fn args() -> Result<Args, String> {
         standby: false,
         compress: false,
         encrypt: false,
+        checkpoints: false,
     };
     let mut words = std::env::args().skip(1);
     let number = |words: &mut dyn Iterator<Item = String>| {
@@ -56,8 +59,12 @@ fn args() -> Result<Args, String> {
             "--standby" => args.standby = true,
             "--compress" => args.compress = true,
             "--encrypt" => args.encrypt = true,
+            "--checkpoints" => args.checkpoints = true,
             _ => return Err(format!("{USAGE}; not understood: {word}")),
         }
+    }
+    if args.raft && args.checkpoints {
+        return Err(format!("{USAGE}; only a plain log keeps a checkpoint"));
     }
     Ok(args)
 }
@@ -121,6 +128,9 @@ fn main() -> ExitCode {
         }
         if args.encrypt {
             core.options = core.options.encryption(seawall_test_support::encryption::with_keys(&[1]));
+        }
+        if args.checkpoints {
+            return sweep_on_disks(crash::checkpoints::WithCheckpoints(core), &Form::LONG, &args);
         }
         return sweep_on_disks(core, &Form::LONG, &args);
     }

@@ -9,6 +9,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["newest_segment::"])], &[
         edit("src/wal/recovery/mod.rs", "segment.file.sync_data()", "Ok::<(), std::io::Error>(())"),
     ]),
+    mutant("ReplayFromFirst", "a replay without a checkpoint begins wherever the log does",
+        &[at("wal", &["checkpoints::an_older"])], &[
+        edit("src/wal/checkpoint.rs", "first > Lsn::ZERO", "false"),
+    ]),
+    mutant("CheckpointWithRelease", "a checkpoint that releases segments is not stored",
+        &[at("wal", &["crash_states::w31_replay"])], &[
+        edit("src/wal/manager/release.rs", "record_checkpoint(sb)", "()"),
+    ]),
+    mutant("CheckpointBeyondEnd", "a checkpoint beyond the end becomes valid when its LSN is reused",
+        &[at("wal", &["checkpoints::a_checkpoint_beyond"])], &[
+        edit("src/wal/recovery/checkpoint.rs", "lsn >= end", "false"),
+    ]),
+    mutant("CheckpointLost", "a rebuilt superblock passes for one that never had a checkpoint",
+        &[at("wal", &["checkpoints::a_rebuilt"])], &[
+        edit("src/wal/recovery/checkpoint.rs", "self.is_checkpointed && !self.report.created", "false"),
+    ]),
     mutant("PublishEarly", "the durable LSN is published before the sync", &[MODEL], &[
         edit("src/wal/commit/flush.rs",
             "self.sync(block, file)", "self.progress.publish(block.after.end); self.sync(block, file)"),

@@ -48,7 +48,7 @@ impl From<common::Wrong> for Wrong {
 
 impl Known {
     /// Classifies the error of a failed step.
-    fn failed(&mut self, error: &Error) -> Step {
+    pub(super) fn failed(&mut self, error: &Error) -> Step {
         let first = matches!(error, Error::Poisoned { .. }) && !self.poisoned;
         self.poisoned |= first;
         if first { Step::InDoubt } else { Step::Refused }

@@ -14,6 +14,7 @@
 //! One run yields a crash state for each of its calls, because the disk records its state before
 //! every call.
 
+pub mod checkpoints;
 pub mod controls;
 pub mod core;
 pub mod minimise;

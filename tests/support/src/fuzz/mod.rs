@@ -29,6 +29,7 @@ pub mod read_back;
 pub mod real_log;
 #[cfg(feature = "raft")]
 pub mod repair_mutated;
+pub mod replay_ops;
 pub mod seeds;
 pub mod verify_tool;
 
@@ -43,6 +44,7 @@ pub const TARGETS: &[Target] = &[
     #[cfg(feature = "encryption")]
     ("encrypted", encrypted::run),
     ("verify_tool", verify_tool::run),
+    ("replay_ops", replay_ops::run),
     #[cfg(feature = "raft")]
     ("raft_ops", raft_ops::run),
     #[cfg(feature = "raft")]

@@ -46,6 +46,8 @@ pub fn outcome(target: &str, input: &[u8]) -> Option<String> {
         "encrypted" => Some(format!("{} {} {}", cursor.below(5), cursor.below(4) > 0, input.len() > 60)),
         // The first steps, and the length of the sequence.
         "raft_ops" => Some(format!("{} {} {}", cursor.below(16), cursor.u8() % 3, input.len() / 80)),
+        // The options, and the length of the sequence.
+        "replay_ops" => Some(format!("{} {} {}", cursor.index(3), cursor.below(2), input.len() / 80)),
         "raft_arbitrary" => Some(format!("{} {}", input.first()? % 4, input.len() / 60)),
         // The layer, whether there is a source, the log, and the first kind of damage.
         "repair_mutated" => Some(format!("{:?}", [2, 2, 2, 12].map(|choices| cursor.below(choices)))),
