@@ -1,4 +1,4 @@
-//! A tour of the log API: append, read, submit, iterate, reopen and release.
+//! A tour of the log API: append, read, submit, reopen, replay and checkpoint.
 //!
 //! `cargo run -p hello_log`
 
@@ -36,16 +36,20 @@ fn main() -> Result<(), Box<dyn Error>> {
     drop(wal);
     let wal = Options::new().open(dir.path())?;
     println!("after reopening: {}", wal.recovery());
+
+    // A replay returns every record after the checkpoint, or an error. This log has no checkpoint yet.
     let mut found = Vec::new();
-    for record in wal.iter() {
+    for record in wal.replay()? {
         let record = record?;
         println!("  {:>6}  {}", record.lsn().get(), String::from_utf8_lossy(record.payload()));
         found.push(record.payload().to_vec());
     }
     assert_eq!(found, [&b"hello"[..], b"debit Alice 5", b"credit Bob 5"]);
 
-    // Release the records that are no longer needed. Space is reclaimed in whole segments.
-    wal.release(credit)?;
+    // Once your own files hold these records, tell the log. No replay returns them again, and their
+    // space is reclaimed in whole segments.
+    wal.checkpoint(credit)?;
+    assert_eq!(wal.replay()?.count(), 0);
     println!("{} bytes of files for {} records", wal.stats().disk_bytes, found.len());
     wal.close()?;
     Ok(())

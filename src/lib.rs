@@ -10,25 +10,26 @@
 //! # fn main() -> seawall::Result<()> {
 //! # let dir = tempfile::tempdir().unwrap();
 //! # let dir = dir.path();
-//! # fn save_checkpoint(_: seawall::Lsn) {}
+//! # fn apply(_: &[u8]) {}
+//! # fn save_state_durably() {}
 //! use seawall::Wal;
 //!
 //! let wal = Wal::open(dir)?;
+//! for record in wal.replay()? {
+//!     apply(record?.payload()); // every record after the checkpoint, or an error
+//! }
+//!
 //! let lsn = wal.append(b"hello")?; // durable when it returns
-//! assert_eq!(wal.read(lsn)?.payload(), b"hello");
+//! apply(wal.read(lsn)?.payload());
+//!
+//! save_state_durably();
+//! wal.checkpoint(lsn)?; // frees the log up to this record; the next replay begins after it
 //!
 //! let mut batch = wal.batch(); // atomic
 //! batch.push(b"one");
 //! batch.push(b"two");
 //! let ticket = wal.submit(batch)?; // readable now; durable when the ticket completes
 //! ticket.wait()?; // or .await it
-//!
-//! for record in wal.iter() {
-//!     println!("{:?}", record?.payload());
-//! }
-//!
-//! save_checkpoint(lsn); // your own state, durably, with the LSN from which a replay starts
-//! wal.release(lsn)?; // frees the segments before it
 //! # Ok(())
 //! # }
 //! ```
