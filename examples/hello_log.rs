@@ -37,7 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let wal = Options::new().open(dir.path())?;
     println!("after reopening: {}", wal.recovery());
 
-    // A replay returns every record after the checkpoint, or an error. This log has no checkpoint yet.
+    // A replay returns every record after the checkpoint, or an error. This log has no checkpoint
+    // yet.
     let mut found = Vec::new();
     for record in wal.replay()? {
         let record = record?;

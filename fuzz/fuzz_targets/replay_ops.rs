@@ -1,5 +1,5 @@
-//! Checkpoints, releases, restarts, backups and repairs of a plain log. A replay returns exactly the
-//! records after its checkpoint, or an error that has a reason.
+//! Checkpoints, releases, restarts, backups and repairs of a plain log. A replay returns exactly
+//! the records after its checkpoint, or an error that has a reason.
 #![no_main]
 
 seawall_fuzz::seeded_target! {

@@ -40,7 +40,7 @@ pub struct Corruption {
     remedy: Remedy,
 }
 
-/// What a directory without a superblock file still holds.
+/// The remaining contents of a directory that has no superblock file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissingSuperblock {
     /// Other files of the log.

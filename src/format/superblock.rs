@@ -101,7 +101,7 @@ pub struct Superblock {
     pub checkpoint: Option<Checkpoint>,
 }
 
-/// What a log knows about the last [`Wal::checkpoint`](crate::Wal::checkpoint).
+/// The stored state of the last [`Wal::checkpoint`](crate::Wal::checkpoint).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
     /// The application has saved the record at this LSN, and all earlier ones.

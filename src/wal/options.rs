@@ -223,8 +223,8 @@ impl Options {
     /// The default adapts to the workload: as many files as segments were started between two
     /// releases. It is at least 2, and at most 16, 1 GiB, or a quarter of the disk's free space.
     /// With a small fixed limit, a log that releases many segments at once would delete files only
-    /// to zero-fill new ones. By default the log also deletes large spare files when they go unused for
-    /// a minute, and when it is closed. With a fixed limit it keeps them.
+    /// to zero-fill new ones. By default the log also deletes large spare files when they go unused
+    /// for a minute, and when it is closed. With a fixed limit it keeps them.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);

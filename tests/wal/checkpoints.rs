@@ -241,7 +241,7 @@ fn a_rebuilt_superblock_has_lost_the_checkpoint() {
     rebuild_superblock(&disk);
     let wal = open(&disk);
     assert_eq!(problem(wal.replay()), ReplayProblem::CheckpointLost);
-    // What the message advises.
+    // Follow the message's advice.
     assert_eq!(lsns(Ok(wal.iter())), all);
     wal.checkpoint(all[1]).unwrap();
     assert_eq!(lsns(open(&disk.kill()).replay()), all[2..]);

@@ -81,8 +81,8 @@ pub(super) enum Unrecorded {
 }
 
 impl Preallocator {
-    /// `last` is the segment that the log's end refers to. `newest` is the last one in the table, or
-    /// `None` if the next segment is to have the initial size.
+    /// `last` is the segment that the log's end refers to. `newest` is the last one in the table,
+    /// or `None` if the next segment is to have the initial size.
     pub(super) fn new(last: Option<SegmentId>, newest: Option<&Segment>) -> Self {
         let chain = Chain {
             last,

@@ -14,8 +14,8 @@ use crate::wal::segment::Segment;
 /// divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
-/// A log that is idle or closed may keep spare files of this total size. They take little space, and
-/// save a small log from creating a file at each start.
+/// A log that is idle or closed may keep spare files of this total size. They take little space,
+/// and save a small log from creating a file at each start.
 pub(super) const SMALL_SPARES: u64 = 2 << 20;
 
 /// A pool that has not changed for this long frees its files.
@@ -101,9 +101,9 @@ impl RetiredFile {
 ///
 /// A recycled file needs no zero-fill. The pool therefore keeps as many files as the log starts
 /// segments between two releases, within the configured limits. Snapshots or the application's
-/// database may need the space more, so above its minimum the pool takes only a fraction of the free
-/// space. When it has been idle for a while, it keeps at most [`SMALL_SPARES`] bytes, unless the
-/// application has set its size.
+/// database may need the space more, so above its minimum the pool takes only a fraction of the
+/// free space. When it has been idle for a while, it keeps at most [`SMALL_SPARES`] bytes, unless
+/// the application has set its size.
 #[derive(Debug)]
 pub(super) struct RecyclePool {
     files: Vec<RetiredFile>,

@@ -356,11 +356,10 @@ pub(crate) fn open(
     if dirs.pair().is_some() {
         restore_blocks(disk, &sb)?;
     }
-    let cores = Cores::available(options.threads);
     let scan_options = ScanOptions {
         policy: options.tail_policy,
         read_mode: options.read_mode(),
-        cores,
+        cores: Cores::available(options.threads),
         newest_only: false,
         is_replaceable: layer.and_then(Summarizer::replaceable),
     };

@@ -12,8 +12,8 @@ pub(crate) const LAYOUT: u32 = 2;
 /// The layout of a manifest whose log may have shrunk segments. Other objects do not need it.
 pub(crate) const WITH_SHRINKING: u32 = 3;
 
-/// The layout of a manifest whose superblock may hold a checkpoint. An older release would take that
-/// superblock for corrupt.
+/// The layout of a manifest whose superblock may hold a checkpoint. An older release would take
+/// that superblock for corrupt.
 pub(crate) const WITH_CHECKPOINT: u32 = 4;
 
 const MAGIC: &str = "seawall archive ";

@@ -149,7 +149,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.newest_time.fetch_max(now, Ordering::Relaxed).max(now)", "now"),
     ]),
     mutant("RewoundMark", "a restored or repaired log keeps the ids of its streams", &[STREAMS], &[
-        edit("src/wal/recovery/history.rs", "create_empty(primary, REWOUND)", "sync_names(primary)"),
+        edit("src/wal/recovery/history.rs", "create_mark(primary, REWOUND)", "sync_names(primary)"),
     ]),
     mutant("NoQuarantine", "a read error that goes away costs a record",
         &[at("wal", &["streams_corruption::a_bad_sector"])], &[
