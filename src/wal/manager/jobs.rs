@@ -201,6 +201,7 @@ impl Jobs {
         }
         let shrink_deadline = recycler.shrink_deadline();
         if shrink_deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            recycler.shrink_pool();
             recycler.shrink_pool_to_bytes(SMALL_SPARES);
             queue.jobs.push_back(Job::DeleteObsolete);
             return true;

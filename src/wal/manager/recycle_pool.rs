@@ -172,9 +172,12 @@ impl RecyclePool {
         if is_large && !self.limits.is_fixed() { Some(self.changed + IDLE_TIMEOUT) } else { None }
     }
 
-    /// Evicts files until at most the pool's minimum number remains, of at most `bytes` in total.
+    /// Evicts files until at most `bytes` remain. The oldest go first: a gap between the remaining
+    /// files and the log would make the rebuild of a lost superblock ambiguous.
     pub(super) fn shrink_to_bytes(&mut self, bytes: u64) -> Vec<RetiredFile> {
-        let mut evicted = self.shrink();
+        // A file's name begins with its segment id, at a fixed width.
+        self.files.sort_by(|one, other| other.name.cmp(&one.name));
+        let mut evicted = Vec::new();
         while self.bytes() > bytes {
             evicted.extend(self.files.pop());
         }

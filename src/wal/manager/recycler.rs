@@ -134,7 +134,7 @@ impl Recycler {
         any
     }
 
-    /// Like [`Recycler::shrink_pool`], but leaves at most `bytes` in the pool.
+    /// Schedules pooled files for deletion, until at most `bytes` remain in the pool.
     pub(super) fn shrink_pool_to_bytes(&self, bytes: u64) {
         let evicted = self.pool.lock().shrink_to_bytes(bytes);
         self.obsolete.lock().extend(evicted);
