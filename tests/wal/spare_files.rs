@@ -13,7 +13,7 @@ fn options() -> Options {
 
 /// Fills four segments, and releases all but the last. Returns the LSN of the last record.
 fn fill_and_release(wal: &Wal) -> Lsn {
-    let last = (0..4).map(|_| wal.append(vec![7; 3 << 20]).unwrap()).last().unwrap();
+    let last = (0..4).map(|_| wal.append(vec![7; 3 << 20]).unwrap()).max().unwrap();
     wal.release(last).unwrap();
     assert!(wal.stats().spare_bytes > SEGMENT, "{:?}", wal.stats());
     last
