@@ -22,6 +22,8 @@ pub enum Property {
     OneLeaderPerTerm,
     /// `init` founds no group that a host has, and says whether it has founded one.
     FoundedOnce,
+    /// When `init` succeeds, a majority of the voters has the group durably, and could lead it.
+    DurableFounding,
     /// A vote or an acknowledgement is durable before it is sent.
     DurableMessages,
     /// A leader commits only what a majority of the voters has durably.

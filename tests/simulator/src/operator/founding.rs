@@ -10,9 +10,9 @@ use seawall::raft::lost_quorum::Survey;
 use seawall_replica::Error;
 use tokio::time::sleep;
 
-use super::runbooks;
 use super::server::Server;
 use super::world::World;
+use super::{Action, runbooks};
 use crate::oracle::Incarnation;
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
@@ -44,14 +44,41 @@ impl Drop for Witness {
     }
 }
 
-/// Whether a power failure would leave entries of the group on a server's present volume.
-fn has_entries(world: &World, server: &Server, group: &Incarnation) -> bool {
+/// The last index of the group that a power failure would leave on a server's present volume.
+fn durable_index(world: &World, server: &Server, group: &Incarnation) -> u64 {
     let volume = server.volume();
     let disk: Arc<dyn Disk> = Arc::new(volume.disk.crash(CrashStyle::LoseAll));
     let is_current = volume.incarnations.get(&group.group) == Some(&group.number);
     drop(volume);
-    let has_entries = |survey: Survey| survey.replica(group.group).is_some_and(|it| it.state.last_index > 0);
-    is_current && Survey::of(&disk, &world.scenario.offline_options(server.id)).is_ok_and(has_entries)
+    if !is_current {
+        return 0;
+    }
+    let Ok(survey) = Survey::of(&disk, &world.scenario.offline_options(server.id)) else { return 0 };
+    survey.replica(group.group).map_or(0, |replica| replica.state.last_index)
+}
+
+fn has_entries(world: &World, server: &Server, group: &Incarnation) -> bool {
+    durable_index(world, server, group) > 0
+}
+
+/// Checks, at the moment of a call's success, that no single host has the only replica that could
+/// be elected. A replica may lead only if its log has reached the registry.
+pub(super) fn check_success(world: &World, group: &Incarnation) {
+    let has_registry = |id: &u64| durable_index(world, world.server(*id), group) >= FIRST_ENTRIES;
+    let holders: Vec<u64> = group.founders.iter().copied().filter(has_registry).collect();
+    if 2 * holders.len() <= group.founders.len() {
+        let what =
+            format!("`init` of {group} succeeds, but only {holders:?} of {:?} have it", group.founders);
+        fail(Property::DurableFounding, what);
+    }
+}
+
+/// Whether no fault so far can have taken entries from a founder.
+fn have_founders_kept_their_data(world: &World) -> bool {
+    let takes_entries = |action: Action| {
+        action.starts_empty_replicas() && !matches!(action, Action::CreateGroup | Action::RepeatInit)
+    };
+    !world.has_begun(takes_entries) && world.servers.iter().all(|server| !server.volume().has_bit_rot)
 }
 
 pub(super) fn awaits_init(world: &World, group: &Incarnation) -> bool {
@@ -117,6 +144,9 @@ async fn call_init(
         group.placement().init_calls == 0 && Incarnation::first_of(group.group).number == group.number;
     if has_no_founder && matches!(result, Ok(false)) && !group.is_retired() {
         fail(Property::FoundedOnce, format!("each call of `init` says that another has founded {group}"));
+    }
+    if result.is_ok() && awaits_init(world, group) && have_founders_kept_their_data(world) {
+        check_success(world, group);
     }
     group.placement().has_init_finished |= matches!(result, Ok(true));
     if let Err(e) = &result

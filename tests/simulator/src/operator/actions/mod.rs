@@ -162,6 +162,8 @@ pub enum Action {
     DrillFullFollower,
     /// Founds a partition while a host is down.
     DrillNewPartition,
+    /// Breaks one voter at any moment of a partition's founding, or just after it.
+    DrillBrokenFounder,
     /// Breaks a member while it receives a snapshot, and then lets another member need one.
     DrillStalledReceiver,
     /// Corrupts an entry that a member needs at its start, and that its peers have compacted.
@@ -326,6 +328,7 @@ impl Action {
             Action::CrossAddress => step.cross_address().await,
             Action::DrillReplacement => step.drill_replacement().await,
             Action::DrillNewPartition => step.drill_new_partition().await,
+            Action::DrillBrokenFounder => step.drill_broken_founder().await,
             Action::DrillLostQuorum => step.drill_lost_quorum().await,
             Action::DrillMistakenRecovery => step.drill_mistaken_recovery().await,
             Action::DrillRestore => step.drill_restore().await,

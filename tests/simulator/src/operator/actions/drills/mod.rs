@@ -4,6 +4,7 @@
 //! require the one that the guide describes. It also sets up its own preconditions, which random
 //! steps seldom meet.
 
+mod broken_founder;
 mod corruption;
 mod former_only_voter;
 mod full_follower;

@@ -7,19 +7,24 @@ use tokio::time::sleep;
 use super::super::Step;
 use crate::environment::network::Death;
 use crate::kernel;
+use crate::operator::founding::check_success;
 use crate::operator::recovery::{POLL, SOON, converge};
 use crate::operator::server::Server;
+use crate::operator::world::World;
 use crate::oracle::Incarnation;
 use crate::report::{Property, fail, note};
 
 /// Repeats the call until it succeeds. Returns `None` if an earlier call may have founded it.
-async fn init_new(caller: &Server, group: &'static Incarnation) -> Option<bool> {
+pub(super) async fn init_new(world: &World, caller: &Server, group: &'static Incarnation) -> Option<bool> {
     let process = caller.process().expect("only one host is down");
     let deadline = kernel::now() + SOON;
     let mut is_in_doubt = false;
     loop {
         let result = process.call(process.init_new_partition(group)).await.flatten()?;
         note(format_args!("{} founds {group}: {result:?}", caller.site));
+        if result.is_ok() {
+            check_success(world, group);
+        }
         match result {
             Ok(false) if is_in_doubt => return None,
             Ok(is_founded) => return Some(is_founded),
@@ -52,7 +57,8 @@ impl Step {
         let healthy: BTreeSet<u64> = (1..=scenario.hosts).filter(|id| *id != down.id).collect();
         let first = world.server(self.random.choose(healthy.iter().copied())?);
         let second = world.server(self.random.choose(healthy.iter().copied())?);
-        if let (Some(first), Some(second)) = tokio::join!(init_new(first, group), init_new(second, group))
+        if let (Some(first), Some(second)) =
+            tokio::join!(init_new(world, first, group), init_new(world, second, group))
             && first == second
         {
             fail(Property::FoundedOnce, format!("both calls that found {group} return {first}"));
