@@ -29,7 +29,7 @@ pub(crate) struct DisownedReplica {
     pub(crate) is_empty: bool,
     /// See [`fork_term`](crate::util::fork::fork_term).
     pub(crate) fork_term: Option<u64>,
-    pub(crate) progress: HistoryPoint,
+    pub(crate) point: HistoryPoint,
     /// Without a cluster id in the question, the answer may be of another group with this id.
     pub(crate) has_cluster_id: bool,
 }
@@ -43,8 +43,8 @@ impl DisownedReplica {
         match evidence {
             ForkEvidence::Term { term, .. } if !are_of_one_fork(term, own) => Containment::Refuted,
             ForkEvidence::Count(forks) if forks != fork_of(own) => Containment::Refuted,
-            ForkEvidence::Term { progress, .. } if self.has_cluster_id => {
-                if progress.committed < self.progress.committed || progress.members < self.progress.members {
+            ForkEvidence::Term { point, .. } if self.has_cluster_id => {
+                if point.committed < self.point.committed || point.members < self.point.members {
                     return Containment::Outdated;
                 }
                 Containment::Proven
@@ -60,14 +60,14 @@ mod tests {
 
     const RECOVERED: u64 = (1 << 32) + 0x1234_5678;
     const RECOVERED_ELSEWHERE: u64 = (1 << 32) + 0x7654_3210;
-    const PROGRESS: HistoryPoint = HistoryPoint { committed: 20, members: 10 };
+    const POINT: HistoryPoint = HistoryPoint { committed: 20, members: 10 };
 
     fn term(term: u64) -> ForkEvidence {
-        ForkEvidence::Term { term, progress: PROGRESS }
+        ForkEvidence::Term { term, point: POINT }
     }
 
     fn replica(fork_term: Option<u64>) -> DisownedReplica {
-        DisownedReplica { is_empty: false, fork_term, progress: PROGRESS, has_cluster_id: true }
+        DisownedReplica { is_empty: false, fork_term, point: POINT, has_cluster_id: true }
     }
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
         for (committed, members, expected) in
             [(19, 10, Containment::Outdated), (99, 9, Containment::Outdated), (99, 30, Containment::Proven)]
         {
-            let evidence = ForkEvidence::Term { term: 0, progress: HistoryPoint { committed, members } };
+            let evidence = ForkEvidence::Term { term: 0, point: HistoryPoint { committed, members } };
             assert_eq!(replica(Some(0)).containment(evidence), expected, "{evidence:?}");
         }
     }

@@ -109,7 +109,7 @@ impl Suspect {
         let replica = stored.as_ref().map(|stored| DisownedReplica {
             is_empty: stored.last_index == 0 && !is_rebuilt,
             fork_term: Some(stored.last_term),
-            progress: HistoryPoint { committed: stored.commit, members: stored.conf_state_index },
+            point: HistoryPoint { committed: stored.commit, members: stored.conf_state_index },
             has_cluster_id: cluster_id.is_some(),
         });
         let conf = stored.map(|stored| stored.conf_state).unwrap_or_default();

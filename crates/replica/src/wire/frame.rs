@@ -442,7 +442,7 @@ mod tests {
     }
 
     fn evidence_of(term: u64) -> ForkEvidence {
-        ForkEvidence::Term { term, progress: HistoryPoint { committed: 12, members: 5 } }
+        ForkEvidence::Term { term, point: HistoryPoint { committed: 12, members: 5 } }
     }
 
     fn disowning(evidence: ForkEvidence) -> Frame {

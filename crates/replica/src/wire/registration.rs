@@ -31,12 +31,12 @@ pub(crate) enum ForkEvidence {
     None,
     /// The [`fork_of`] the sender's last entry, which an earlier release sends in protocol 5.
     Count(u64),
-    /// The sender's [`fork_term`](crate::util::fork::fork_term), and its progress in that fork.
-    Term { term: u64, progress: HistoryPoint },
+    /// The sender's [`fork_term`](crate::util::fork::fork_term), and its point in that fork.
+    Term { term: u64, point: HistoryPoint },
 }
 
 impl ForkEvidence {
-    /// The term and the progress come last, where earlier releases ignore them. Hosts without
+    /// The term and the point come last, where earlier releases ignore them. Hosts without
     /// `require_init` need them too, and never negotiate more than protocol 4.
     fn encode(self, protocol: Protocol, to: &mut Vec<u8>) {
         match self {
@@ -45,22 +45,22 @@ impl ForkEvidence {
                 to.push(7);
                 put_u64(to, forks);
             }
-            ForkEvidence::Term { term, progress } => {
+            ForkEvidence::Term { term, point } => {
                 let has_count = fork_of(term) > 0 && protocol.includes(Protocol::V5);
                 let head = if has_count { ForkEvidence::Count(fork_of(term)) } else { ForkEvidence::None };
                 head.encode(protocol, to);
                 put_u64(to, term);
-                put_u64(to, progress.committed);
-                put_u64(to, progress.members);
+                put_u64(to, point.committed);
+                put_u64(to, point.members);
             }
         }
     }
 
-    /// Reads the term and the progress that may follow this evidence.
+    /// Reads the term and the point that may follow this evidence.
     fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
         match [from.u64(), from.u64(), from.u64()] {
             [Some(term), Some(committed), Some(members)] => {
-                ForkEvidence::Term { term, progress: HistoryPoint { committed, members } }
+                ForkEvidence::Term { term, point: HistoryPoint { committed, members } }
             }
             _ => self,
         }

@@ -57,7 +57,7 @@ pub(crate) struct RaftFacts {
 }
 
 impl RaftFacts {
-    pub(super) fn progress(self) -> HistoryPoint {
+    pub(super) fn history_point(self) -> HistoryPoint {
         HistoryPoint { committed: self.applied, members: self.members_index }
     }
 }

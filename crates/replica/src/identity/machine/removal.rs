@@ -106,7 +106,7 @@ impl Identity {
         let replica = DisownedReplica {
             is_empty: step.is_log_empty(),
             fork_term: step.raft.fork_term,
-            progress: step.raft.progress(),
+            point: step.raft.history_point(),
             has_cluster_id: self.stamp().cluster_id.is_some(),
         };
         let containment = replica.containment(evidence);
@@ -180,7 +180,7 @@ impl Identity {
         let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
         if is_credible && !self.is_peer(asker.member) {
             let evidence = match step.raft.fork_term {
-                Some(term) => ForkEvidence::Term { term, progress: step.raft.progress() },
+                Some(term) => ForkEvidence::Term { term, point: step.raft.history_point() },
                 None => ForkEvidence::None,
             };
             step.push(Action::Answer { to: asker, message: Registration::NotAMember(evidence) });
