@@ -6,6 +6,9 @@ mod operate_cluster_new_address {}
 #[doc = include_str!("../../../docs/operate/cluster-tls.md")]
 mod operate_cluster_tls {}
 
+#[doc = include_str!("../../../docs/service/creating-partitions.md")]
+mod service_creating_partitions {}
+
 #[doc = include_str!("../../../docs/service/host.md")]
 mod service_host {}
 

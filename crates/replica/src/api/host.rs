@@ -70,7 +70,9 @@ impl Host {
     }
 
     /// Founds a group with these voters, unless a host knows it. Returns whether this call has
-    /// founded it, in which case every voter has it by then. Any host may make the call.
+    /// founded it, in which case every voter has it by then. With either result, a majority has
+    /// stored the group, so that no single host is needed to elect its leader. Any host may make
+    /// the call.
     ///
     /// The hosts need [`require_init`](crate::HostOptions::require_init). Each voter must run an
     /// empty replica ([`Host::open`]), or [`Partitions`](crate::Partitions) for this id. Every host
@@ -392,8 +394,8 @@ fn storage_of(
         (Some(storage), _) => storage,
         (None, IfMissing::Fail) => {
             return Err(Error::invalid(format!(
-                "the log of member {own} has no group {group}: is it the right directory? `Host::create` starts a new \
-                 group, `Host::join` a new member"
+                "the log of member {own} has no group {group}: is it the right directory? For a new \
+                 group or a new member, start the host with `HostOptions::require_init`"
             )));
         }
         (None, IfMissing::Join) => {
@@ -410,8 +412,8 @@ fn storage_of(
             }
             if !voters.contains(&own) {
                 return Err(Error::invalid(format!(
-                    "member {own} is not among the first members of group {group}: use `Host::join` for a member that \
-                     is added later"
+                    "member {own} is not among the first members of group {group}: start a \
+                     member that is added later with `HostOptions::require_init` and `Host::open`"
                 )));
             }
             log.create_group(group, ConfState::from((voters, Vec::new())))?

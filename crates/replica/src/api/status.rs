@@ -112,8 +112,7 @@ impl Status {
         network: &Network,
         cluster_id: Option<ClusterId>,
     ) -> Status {
-        let Report { node, is_quiescent, awaited, protocol, unregistered, silent, since, lags, diverged } =
-            report;
+        let Report { ref node, is_quiescent, awaited, protocol, since, ref lags, ref diverged, .. } = report;
         let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
             let peer = node.peers.iter().find(|peer| peer.id == id);
@@ -140,7 +139,7 @@ impl Status {
             } else if let Some(awaited) = awaited {
                 why_replica_waits(awaited).to_owned()
             } else {
-                why_no_leader(&node, &members, &unregistered, &silent, since.elapsed())
+                why_no_leader(&report, &members)
             }
         });
         let mut status = Status {
@@ -155,7 +154,7 @@ impl Status {
             members,
             troubles: Vec::new(),
             trouble_reasons: Vec::new(),
-            node,
+            node: report.node,
             cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,
             is_quiescent,
@@ -204,17 +203,13 @@ fn why_rebuild_waits(set_aside: &[String]) -> String {
     )
 }
 
-fn why_no_leader(
-    node: &NodeStatus,
-    members: &[MemberStatus],
-    unregistered: &[u64],
-    silent: &[u64],
-    leaderless: Duration,
-) -> String {
+fn why_no_leader(report: &Report, members: &[MemberStatus]) -> String {
+    let Report { node, unregistered, silent, .. } = report;
     let is_lost = |member: &&MemberStatus| member.votes && unregistered.contains(&member.id);
     let lost: Vec<_> = members.iter().filter(is_lost).map(|member| member.id).collect();
     let voters = members.iter().filter(|member| member.votes).count();
     let unreachable = members.iter().filter(|member| member.votes && member.trouble.is_some()).count();
+    let lacks_majority = !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters;
     if node.membership == Membership::None && node.forgotten.is_none() {
         "this member is not in the group: it waits to be added".to_owned()
     } else if node.stuck {
@@ -225,6 +220,12 @@ fn why_no_leader(
             .to_owned()
     } else if node.corrupt.iter().any(|entry| entry.is_lost) {
         "no member has an intact copy of an entry that may be committed".to_owned()
+    } else if lacks_majority && !report.is_any_replaced {
+        format!(
+            "the voters {lost:?} have not received the group yet, as when they were down at its founding, and \
+             cannot vote before a leader has registered them. Start the other voters. If those are gone for \
+             good, run `seawall recover` without {lost:?} in `--voters`: see docs/recover/lost-quorum.md"
+        )
     } else if 2 * (voters - lost.len()) <= voters {
         format!(
             "the voters {lost:?} have lost their data, and the others are no majority. Start them on their own \
@@ -232,9 +233,11 @@ fn why_no_leader(
              statuses), or else use `seawall recover`, with only the others in `--voters`. But if they have \
              deleted the group on purpose, delete it here too"
         )
-    } else if !lost.is_empty() && 2 * (voters - lost.len()).saturating_sub(unreachable) <= voters {
+    } else if lacks_majority {
         format!(
-            "the voters {lost:?} have lost their data, and {unreachable} more cannot be reached from here"
+            "the voters {lost:?} have lost their data, and {unreachable} more cannot be reached from here. Start \
+             those. If they are gone for good, run `seawall recover` without {lost:?} in `--voters`: see \
+             docs/recover/lost-quorum.md"
         )
     } else if 2 * (voters - unreachable) <= voters {
         format!("{unreachable} of {voters} voters cannot be reached from here")
@@ -248,7 +251,7 @@ fn why_no_leader(
             "entry {} is corrupt here, and no peer has sent a copy yet. Start the members that are down",
             entry.index
         )
-    } else if leaderless > LONG_ELECTION {
+    } else if report.since.elapsed() > LONG_ELECTION {
         why_elections_fail(node.id, members, silent)
     } else {
         "an election is under way".to_owned()

@@ -60,6 +60,7 @@ mod machine;
 mod model;
 mod record;
 mod recovery_entries;
+mod reservation;
 mod stored_file;
 mod truncation_mark;
 
@@ -72,9 +73,10 @@ pub(crate) use self::identity_file::IdentityFile;
 pub(crate) use self::incarnations::Incarnations;
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::machine::{
-    Action, Awaited, Boot, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer, PeerFacts,
-    RaftFacts, SenderLog, Stamps,
+    Action, Awaited, Boot, FIRST_ENTRIES, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer,
+    PeerFacts, RaftFacts, SenderLog, Stamps, is_superseded,
 };
 pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing, mix};
 pub(crate) use self::recovery_entries::last_of_majority;
+pub(crate) use self::reservation::ReservationKey;
 pub(crate) use self::stored_file::{FileFormat, StoredFile, is_corrupt, read_unless_corrupt, store};

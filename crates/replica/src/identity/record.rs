@@ -45,8 +45,8 @@ pub(crate) enum Standing {
     /// a sole voter continues by itself.
     RolledBack,
     /// The replica was empty when `Host::init` reserved it, and a group's first registry may name
-    /// it. It therefore keeps its id at a restart. Only a reservation with the same `key` may use
-    /// that id again.
+    /// it. It therefore keeps its id at a restart. Only a founding whose `key` shares the replica
+    /// with this one may use that id again.
     Founding { key: u64 },
     /// The replica has led a second group with this id, or a recovery has left it behind, and it
     /// has met this `leader` of the other. It fails at every start.

@@ -15,7 +15,7 @@ use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::InitQuestion;
 use crate::util::deadline::after;
 use crate::wire::cluster_id::ClusterId;
-use crate::wire::init::{InitAnswer, InitRequest};
+use crate::wire::init::{InitAnswer, InitRequest, InitScope};
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::ReplicaId;
 
@@ -32,7 +32,7 @@ pub(super) async fn coordinate(host: &InitResponder, founding: &InitCall, call: 
             true => ClusterId::for_call(call),
             false => ClusterId::random(),
         };
-        write(host, founding.group, FirstEntries { cluster_id, voters, replicas }).await
+        host.stalls().watch(write(host, founding.group, FirstEntries { cluster_id, voters, replicas })).await
     };
     steps.await.break_value().unwrap_or(InitAnswer::Founded)
 }
@@ -54,6 +54,14 @@ async fn inspect(host: &InitResponder, founding: &InitCall) -> ControlFlow<InitA
     }
 }
 
+fn key_of_voters(founding: &InitCall) -> u64 {
+    let mut listed: Vec<u8> = founding.voters.iter().flat_map(|voter| voter.to_le_bytes()).collect();
+    if founding.scope == InitScope::Majority {
+        listed.extend(b"majority");
+    }
+    crc32fast::hash(&listed).into()
+}
+
 async fn reserve(
     host: &InitResponder,
     founding: &InitCall,
@@ -61,14 +69,20 @@ async fn reserve(
 ) -> ControlFlow<InitAnswer, BTreeMap<u64, ReplicaId>> {
     let context = host.network().context();
     let group = founding.group;
-    let listed: Vec<u8> = founding.voters.iter().flat_map(|voter| voter.to_le_bytes()).collect();
-    let own = match host.reserve(group, context.id, crc32fast::hash(&listed).into()).await {
+    let own_key = key_of_voters(founding);
+    let own = match host.reserve(group, context.id, own_key).await {
         Some(InitAnswer::Reserved(replica)) => replica,
         refusal => return Break(refusal.unwrap_or(InitAnswer::Busy)),
     };
     let mut replicas = BTreeMap::from([(context.id, own)]);
-    // The coordinator's id differs for other voters, and in another directory.
-    let mut question = InitQuestion::new(host.network(), group, InitRequest::Reserve { key: own.number() });
+    let key = match founding.scope {
+        // The coordinator's id differs for other voters, and in another directory.
+        InitScope::AllHosts => own.number(),
+        // Every coordinator has this key, so any of them can take over.
+        InitScope::Majority => own_key,
+    };
+    let mut question = InitQuestion::new(host.network(), group, InitRequest::Reserve { key });
+    let mut stall = None;
     let deadline = after(context.settings.ticks(STEP_TICKS));
     let mut awaited = voters.clone();
     awaited.remove(&context.id);
@@ -77,7 +91,8 @@ async fn reserve(
             if replicas.len() >= founding.needed_voters() {
                 break;
             }
-            return Break(InitAnswer::Failed(Obstacle::of_unanswered(host.network(), silent).to_string()));
+            let silence = InitAnswer::Failed(Obstacle::of_unanswered(host.network(), silent).to_string());
+            return Break(stall.unwrap_or(silence));
         }
         awaited.iter().for_each(|voter| question.send_to(*voter));
         let resend_at = after(context.settings.ticks(INIT_RESEND_TICKS));
@@ -94,10 +109,14 @@ async fn reserve(
                     replicas.insert(voter, replica);
                     awaited.remove(&voter);
                 }
-                InitAnswer::Failed(_) if is_spare => _ = awaited.remove(&voter),
+                InitAnswer::Failed(_) | InitAnswer::Stalled { .. } if is_spare => _ = awaited.remove(&voter),
+                InitAnswer::Stalled { .. } => stall = Some(answer),
                 InitAnswer::Exists(_) | InitAnswer::Busy | InitAnswer::Failed(_) => return Break(answer),
                 _ => {}
             }
+        }
+        if replicas.len() >= founding.needed_voters() {
+            awaited.retain(|voter| host.network().error(*voter).is_none());
         }
     }
     Continue(replicas)
@@ -125,7 +144,10 @@ async fn write(host: &InitResponder, group: u64, entries: FirstEntries) -> Contr
                 Err(e) => failed(&e),
             }
         }
-        Err(_) => failed(&"its replica has stopped, or is no longer empty"),
+        Err(_) => match host.inspect(group) {
+            exists @ InitAnswer::Exists(_) => Break(exists),
+            _ => failed(&"its replica has stopped, or is no longer empty"),
+        },
     };
     route.send(EventKind::Founder(FounderCall::Resume)).await;
     drop(lock);

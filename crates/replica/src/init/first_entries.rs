@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use seawall::raft::raft::eraftpb::{ConfState, Entry, EntryType, HardState};
-use seawall::raft::{Error as StoreError, RaftLog};
+use seawall::raft::{Error as StoreError, RaftLog, Recovered};
 
+use crate::identity::FIRST_ENTRIES;
 use crate::util::random::random_id;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
@@ -13,8 +14,12 @@ use crate::wire::protobuf::encode_registry_change;
 use crate::wire::registry::{HistoryId, RegistryChange};
 use crate::wire::stamp::ReplicaId;
 
-/// The cluster id, and the registry.
-pub(crate) const FIRST_ENTRIES: u64 = 2;
+/// Whether a stored replica has committed nothing after the first entries. It then has no commands,
+/// because a leader appends none before it has committed an entry of its own.
+pub(super) fn is_tentative(state: &Recovered) -> bool {
+    // The state of a stream may be ahead of its log.
+    state.commit.max(state.conf_state_index) <= FIRST_ENTRIES
+}
 
 /// The contents of a new group.
 pub(super) struct FirstEntries {

@@ -1,9 +1,10 @@
-//! Watches how far a founding has come, by asking the hosts again at every tick.
+//! Watches how far a founding has come, by asking the hosts again and again.
 
 use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
+use super::INIT_RESEND_TICKS;
 use crate::network::{InitQuestion, Network};
 use crate::util::deadline::after;
 use crate::wire::init::{InitAnswer, InitRequest, KnownGroup};
@@ -11,12 +12,17 @@ use crate::wire::init::{InitAnswer, InitRequest, KnownGroup};
 /// By host, the latest answer of those that have the group.
 pub(super) type Holders = BTreeMap<u64, KnownGroup>;
 
+/// After each so many rounds, a round lasts one tick longer. Hosts that found hundreds of groups at
+/// once would otherwise be slowed down by the questions about them.
+const ROUNDS_PER_TICK_OF_BACKOFF: u64 = 3;
+
 pub(super) struct GroupPoll<'a> {
     network: &'a Network,
     hosts: Vec<u64>,
     /// One question for all rounds, because an answer may take longer than a round.
     question: InitQuestion<'a>,
     holders: Holders,
+    rounds: u64,
 }
 
 impl<'a> GroupPoll<'a> {
@@ -30,6 +36,7 @@ impl<'a> GroupPoll<'a> {
             hosts: hosts.into_iter().collect(),
             question: InitQuestion::new(network, group, InitRequest::Inspect),
             holders: Holders::new(),
+            rounds: 0,
         }
     }
 
@@ -40,15 +47,25 @@ impl<'a> GroupPoll<'a> {
     /// Returns whether the condition has come to hold before the deadline.
     pub(super) async fn wait_for(&mut self, deadline: Instant, condition: impl Fn(&Holders) -> bool) -> bool {
         while Instant::now() < deadline {
-            self.hosts.iter().for_each(|host| self.question.send_to(*host));
-            let next_round = deadline.min(after(self.network.context().settings.tick));
-            while let Some((host, answer)) = self.question.next_answer(next_round).await {
-                if let InitAnswer::Exists(known) = answer {
-                    self.holders.insert(host, known);
-                }
-                if condition(&self.holders) {
-                    return true;
-                }
+            let ticks = INIT_RESEND_TICKS.min(1 + self.rounds / ROUNDS_PER_TICK_OF_BACKOFF);
+            let next_round = deadline.min(after(self.network.context().settings.ticks(ticks)));
+            self.rounds += 1;
+            if self.ask_once(next_round, &condition).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Like [`GroupPoll::wait_for`], without repeating the question.
+    pub(super) async fn ask_once(&mut self, deadline: Instant, condition: impl Fn(&Holders) -> bool) -> bool {
+        self.hosts.iter().for_each(|host| self.question.send_to(*host));
+        while let Some((host, answer)) = self.question.next_answer(deadline).await {
+            if let InitAnswer::Exists(known) = answer {
+                self.holders.insert(host, known);
+            }
+            if condition(&self.holders) {
+                return true;
             }
         }
         false

@@ -11,47 +11,71 @@
 //! Those entries hold the cluster id, and a registry of the reserved replicas. The rest is ordinary
 //! Raft: the empty replicas elect the coordinator, which sends them a snapshot.
 //!
+//! The founding is *tentative* until the leader has committed an entry of its own, which shows that
+//! a majority has the first entries. A call succeeds only after that, whichever call has founded
+//! the group.
+//!
 //! [`Partitions::init_new`](crate::Partitions::init_new) asks only the voters, and reserves a
-//! majority at least. The leader registers the others when they return.
+//! majority at least. The leader registers the others when they return. If the coordinator cannot
+//! be reached, or says that its disk has stalled, the next voter *takes over*: it reserves the same
+//! empty replicas, and writes first entries of its own.
 //!
 //! Invariants:
 //!
-//! 1. One atomic write founds the group. A crash before it leaves only reservations, which the next
-//!    attempt uses or replaces. After it, the group needs no further call.
-//! 2. A reserved replica keeps its id at a restart, so the registry stays true.
-//! 3. A reservation for other voters, or by another directory of the coordinator, changes that id.
-//!    So a replica counts for at most one founding.
-//! 4. A coordinator answers `Busy` from before it inspects until after it has written. Of two that
-//!    reach each other, at least one therefore sees the other.
-//! 5. A voter gives a reserved replica to another coordinator only if the first is neither busy nor
-//!    has the group, or has been retired. So of two foundings that share a voter, one is written.
-//! 6. A call returns false only if the cluster id shows another call, or if the coordinator has
+//! 1. One atomic write makes a founding. A crash before it leaves only reservations, which the next
+//!    attempt uses or replaces. After it, the coordinator finishes the founding by itself.
+//! 2. A reserved replica keeps its id at a restart and at a takeover, so the registry stays true.
+//! 3. Any other reservation changes that id. So a replica counts for one founding, or for several
+//!    by a majority of the same voters.
+//! 4. A coordinator answers `Busy` or `Stalled` from before it inspects until after it has written.
+//!    Of two that reach each other, at least one therefore sees the other.
+//! 5. A voter changes a reserved id for another coordinator only if the first is neither busy nor
+//!    has the group, or has been retired. So of two foundings that share a voter, one is written,
+//!    unless one takes over from the other.
+//! 6. A call returns false only if the cluster id shows another call, or if the coordinators have
 //!    answered each of its requests without founding the group.
+//!
+//! # Why a takeover is safe
+//!
+//! The first coordinator may have written its entries, and may return at any moment. Safety does
+//! not depend on whether it is really dead, or on any timeout:
+//!
+//! * A replica stores at most one founding. Only an empty replica writes first entries or takes a
+//!   first snapshot, and afterwards it obeys no request with another cluster id.
+//! * Both foundings have the same voters, and a leader commits only what a majority has stored. Two
+//!   majorities share a voter, so at most one founding stops being tentative. Only that one accepts
+//!   commands, and only for that one does a call succeed.
+//! * `Partitions` deletes a tentative replica only if a majority of the voters has stored one other
+//!   founding. Nothing is deleted before some founding has a majority, and that founding then never
+//!   loses a replica in this way. The host joins the group with a new, empty replica.
+//!
+//! With three voters, the third decides between two foundings, and a third founding would find no
+//! majority of empty replicas. With more, coordinators that compete can split the voters so that no
+//! founding gets a majority. The calls then fail, and nothing has been acknowledged.
 
+mod caller;
 mod coordinator;
 mod error;
 mod first_entries;
 mod group_poll;
-mod reservation;
 mod responder;
+mod stall_watch;
+mod superseded;
 mod survey;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use self::error::Unfinished;
-pub(crate) use self::first_entries::FIRST_ENTRIES;
-use self::group_poll::{GroupPoll, Holders};
+use self::caller::InitCaller;
+#[cfg(feature = "admin")]
+pub(crate) use self::responder::is_deleted_partition;
 pub(crate) use self::responder::serve;
+pub(crate) use self::superseded::TentativeReplica;
 use self::survey::{Survey, SurveyResult};
 use crate::error::Error;
-use crate::network::{InitQuestion, Network};
+use crate::network::Network;
 use crate::util::deadline::after;
-use crate::util::random::random_id;
-use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
-use crate::wire::protocol::Protocol;
+use crate::wire::init::{InitScope, KnownGroup};
 
 /// The ticks after which a request that changes something is sent again.
 const INIT_RESEND_TICKS: u64 = 10;
@@ -77,22 +101,15 @@ impl InitCall {
 pub(crate) async fn init(network: &Network, founding: &InitCall, timeout: Duration) -> Result<bool, Error> {
     let group = founding.group;
     let deadline = after(timeout);
-    let undecided = |why: Unfinished| Error::Undecided { group, why: why.to_string() };
     check_arguments(network, founding)?;
-    let is_founded = match Survey::of_caller(network, founding).run(deadline).await {
-        SurveyResult::Unknown { ready } => {
-            ask_voters(network, founding, &ready, deadline).await.map_err(undecided)?
-        }
-        SurveyResult::Exists(KnownGroup { awaits_first_leader: false, .. }) => return Ok(false),
-        SurveyResult::Exists(_) => false,
+    let ready = match Survey::of_caller(network, founding).run(deadline).await {
+        SurveyResult::Unknown { ready } => ready,
+        SurveyResult::Exists(KnownGroup { is_tentative: false, .. }) => return Ok(false),
+        SurveyResult::Exists(_) => BTreeSet::new(),
         SurveyResult::Blocked(obstacle) => return Err(obstacle.into_error(group)),
     };
-    if is_founded {
-        await_replicas(network, founding, deadline).await.map_err(undecided)?;
-    } else {
-        await_first_leader(network, group, deadline).await.map_err(undecided)?;
-    }
-    Ok(is_founded)
+    let outcome = InitCaller::new(network, founding, deadline).run(ready).await;
+    outcome.map_err(|why| Error::Undecided { group, why: why.to_string() })
 }
 
 fn check_arguments(network: &Network, InitCall { group, voters, .. }: &InitCall) -> Result<(), Error> {
@@ -108,101 +125,4 @@ fn check_arguments(network: &Network, InitCall { group, voters, .. }: &InitCall)
         return Err(Error::invalid(format!("group {group} needs at least one voter")));
     }
     Ok(())
-}
-
-fn poll_all_hosts(network: &Network, group: u64) -> GroupPoll<'_> {
-    GroupPoll::new(network, group, network.peer_ids().into_iter().chain([network.context().id]))
-}
-
-/// Asks the first of the ready voters to coordinate. If that one cannot, as on a full disk, and the
-/// founding can do without it, the next one is asked. Returns whether the group is this call's.
-async fn ask_voters(
-    network: &Network,
-    founding: &InitCall,
-    ready: &BTreeSet<u64>,
-    deadline: Instant,
-) -> Result<bool, Unfinished> {
-    let spare = ready.len().saturating_sub(founding.needed_voters());
-    let mut first_failure = None;
-    for coordinator in ready.iter().take(1 + spare) {
-        match ask_coordinator(network, founding, *coordinator, deadline).await {
-            Ok(true) => return Ok(true),
-            Err(failure @ Unfinished::Failed(_)) => _ = first_failure.get_or_insert(failure),
-            // The coordinator that has failed may have founded the group all the same.
-            outcome => return first_failure.map_or(outcome, Err),
-        }
-    }
-    Err(first_failure.unwrap_or(Unfinished::UnknownFounder))
-}
-
-async fn ask_coordinator(
-    network: &Network,
-    founding: &InitCall,
-    coordinator: u64,
-    deadline: Instant,
-) -> Result<bool, Unfinished> {
-    let settings = &network.context().settings;
-    let request =
-        InitRequest::Found { voters: founding.voters.iter().copied().collect(), scope: founding.scope };
-    let mut question = InitQuestion::new(network, founding.group, request);
-    let mut poll = poll_all_hosts(network, founding.group);
-    let any_cluster_id = |holders: &Holders| holders.values().find_map(|known| known.cluster_id);
-    let mut why = Unfinished::NoAnswer { coordinator };
-    // The requests that may have founded the group.
-    let mut unanswered: u64 = 0;
-    let mut does_id_show_call = true;
-    while Instant::now() < deadline {
-        let protocol = network.versions(coordinator).map(|its| its.protocol);
-        does_id_show_call &= protocol.is_some_and(|protocol| protocol.includes(Protocol::V6));
-        question.send_to(coordinator);
-        unanswered += 1;
-        let mut resend_at = deadline.min(after(settings.ticks(INIT_RESEND_TICKS)));
-        while let Some((_, answer)) = question.next_answer(resend_at).await {
-            unanswered = unanswered.saturating_sub(1);
-            match answer {
-                InitAnswer::Founded => return Ok(true),
-                InitAnswer::Failed(why) => return Err(Unfinished::Failed(why)),
-                InitAnswer::Exists(KnownGroup { cluster_id: Some(id), .. }) if does_id_show_call => {
-                    return Ok(id.is_of_call(question.number()));
-                }
-                InitAnswer::Exists(_) if unanswered == 0 => return Ok(false),
-                InitAnswer::Busy => {
-                    why = Unfinished::Busy;
-                    // That may be this call's earlier request. Two coordinators must not retry in
-                    // step.
-                    resend_at = deadline.min(after(settings.ticks(1 + random_id() % 3)));
-                }
-                _ => {}
-            }
-        }
-        // The coordinator may have founded the group, for any caller, and then stopped.
-        let next_round = deadline.min(after(settings.tick));
-        poll.wait_for(next_round, |holders| any_cluster_id(holders).is_some()).await;
-        match any_cluster_id(poll.holders()) {
-            Some(id) if does_id_show_call => return Ok(id.is_of_call(question.number())),
-            _ if poll.holders().is_empty() => {}
-            _ if unanswered == 0 => return Ok(false),
-            _ => why = Unfinished::UnknownFounder,
-        }
-    }
-    Err(why)
-}
-
-/// Waits until the voters have the group, so that any one of them may fail afterwards.
-async fn await_replicas(network: &Network, founding: &InitCall, deadline: Instant) -> Result<(), Unfinished> {
-    let mut poll = GroupPoll::new(network, founding.group, founding.voters.iter().copied());
-    if poll.wait_for(deadline, |holders| holders.len() >= founding.needed_voters()).await {
-        return Ok(());
-    }
-    let lacking = founding.voters.iter().copied().filter(|id| !poll.holders().contains_key(id)).collect();
-    Err(Unfinished::NotReceived { lacking })
-}
-
-/// Waits for the end of another call's founding, which never comes if its voters are lost.
-async fn await_first_leader(network: &Network, group: u64, deadline: Instant) -> Result<(), Unfinished> {
-    let mut poll = poll_all_hosts(network, group);
-    if poll.wait_for(deadline, |holders| holders.values().any(|known| !known.awaits_first_leader)).await {
-        return Ok(());
-    }
-    Err(Unfinished::NoFirstLeader { holders: poll.holders().keys().copied().collect() })
 }

@@ -9,10 +9,12 @@ use seawall::raft::RaftLog;
 use tokio::sync::oneshot;
 
 use super::coordinator::coordinate;
-use super::reservation::ReservationKey;
+use super::first_entries::is_tentative;
+use super::stall_watch::StallWatch;
 use super::survey::{Survey, SurveyResult};
-use super::{FIRST_ENTRIES, INIT_RESEND_TICKS, InitCall};
-use crate::identity::Standing;
+use super::{INIT_RESEND_TICKS, InitCall};
+use crate::context::Context;
+use crate::identity::{ReservationKey, Standing};
 use crate::mailbox::route::{EventKind, FounderCall};
 use crate::network::{IncomingInit, Network, subscribe_to_inits};
 use crate::util::deadline::after;
@@ -28,6 +30,7 @@ pub(super) struct InitResponder {
     coordinated: Mutex<HashSet<u64>>,
     /// By group, the reservation that is being made.
     reserving: Mutex<HashMap<u64, ReservationKey>>,
+    stalls: StallWatch,
 }
 
 /// Answers requests for as long as the host runs.
@@ -39,12 +42,19 @@ pub(crate) fn serve(network: &Arc<Network>, log: RaftLog, locks: Arc<GroupLocks>
         locks,
         coordinated: Mutex::default(),
         reserving: Mutex::default(),
+        stalls: StallWatch::new(),
     });
     network.context().tasks.spawn(async move {
         while let Some(incoming) = requests.recv().await {
             responder.network.context().tasks.spawn(Arc::clone(&responder).answer(incoming));
         }
     });
+}
+
+/// A partition's id is never used again, unless its replica was abandoned unused.
+pub(crate) fn is_deleted_partition(context: &Context, log: &RaftLog, group: u64) -> bool {
+    let record = context.incarnations.record(group);
+    context.invitations.covers(group) && log.group(group).is_none() && record.is_some_and(|it| !it.is_removed)
 }
 
 impl InitResponder {
@@ -60,13 +70,32 @@ impl InitResponder {
         &self.locks
     }
 
+    pub(super) fn stalls(&self) -> &StallWatch {
+        &self.stalls
+    }
+
+    /// The log shows a stall after the first entries are written, when no step is pending any more.
+    fn has_stalled(&self) -> bool {
+        let limit = self.network.context().settings.ticks(2 * INIT_RESEND_TICKS);
+        let oldest_write = self.log.wal().health().oldest_write;
+        self.stalls.is_stuck(limit) || oldest_write.is_some_and(|age| age >= limit)
+    }
+
     async fn answer(self: Arc<Self>, incoming: IncomingInit) {
         let group = incoming.group;
         let is_busy = || self.coordinated.lock().contains(&group);
+        let stalled = InitAnswer::Stalled { host: self.network.context().id };
         let answer = match &incoming.request {
-            // In this order, because a coordinator writes its entries before it stops being busy.
-            InitRequest::Inspect if is_busy() => InitAnswer::Busy,
-            InitRequest::Inspect => self.inspect(group),
+            InitRequest::Inspect => {
+                // In this order, because a coordinator writes before it stops being busy.
+                let answer = if is_busy() { InitAnswer::Busy } else { self.inspect(group) };
+                let is_unfinished = matches!(
+                    answer,
+                    InitAnswer::Busy | InitAnswer::Exists(KnownGroup { is_tentative: true, .. })
+                );
+                if is_unfinished && self.has_stalled() { stalled } else { answer }
+            }
+            InitRequest::Reserve { .. } | InitRequest::Found { .. } if self.has_stalled() => stalled,
             InitRequest::Reserve { .. } if is_busy() => InitAnswer::Busy,
             InitRequest::Reserve { key } => match self.reserve(group, incoming.sender, *key).await {
                 Some(answer) => answer,
@@ -88,10 +117,11 @@ impl InitResponder {
         let is_partition = context.invitations.covers(group);
         let record = context.incarnations.record(group);
         let Some(storage) = self.log.group(group) else {
-            // A partition's id is never used again, unless its replica was abandoned unused.
             return match record {
                 _ if !is_partition => InitAnswer::Absent,
-                Some(record) if !record.is_removed => InitAnswer::Exists(KnownGroup::default()),
+                _ if is_deleted_partition(context, &self.log, group) => {
+                    InitAnswer::Exists(KnownGroup::default())
+                }
                 Some(record) if record.has_met_group() => InitAnswer::Remembered,
                 _ => InitAnswer::Empty,
             };
@@ -103,7 +133,7 @@ impl InitResponder {
             let has_registry = record.is_some_and(|record| record.standing != Standing::New);
             InitAnswer::Exists(KnownGroup {
                 cluster_id: self.network.route(group).and_then(|route| route.stamp().cluster_id),
-                awaits_first_leader: has_registry && state.last_index == FIRST_ENTRIES,
+                is_tentative: has_registry && is_tentative(&state),
             })
         } else if record.is_some_and(|record| record.has_met_group()) || context.inventory.is_rebuilt(group) {
             InitAnswer::Remembered
@@ -123,7 +153,7 @@ impl InitResponder {
             Entry::Occupied(_) => return Some(InitAnswer::Busy),
             Entry::Vacant(free) => _ = free.insert(key),
         }
-        let answer = match self.objection_of_holder(group, coordinator).await {
+        let answer = match self.objection_of_holder(group, coordinator, key).await {
             Some(objection) => objection,
             None => self.reserve_replica(group, key).await,
         };
@@ -133,10 +163,19 @@ impl InitResponder {
 
     /// Asks the other coordinator for which the replica is reserved, if there is one. The two may
     /// not list each other, and each may have a majority without this voter.
-    async fn objection_of_holder(&self, group: u64, coordinator: u64) -> Option<InitAnswer> {
+    async fn objection_of_holder(
+        &self,
+        group: u64,
+        coordinator: u64,
+        wanted: ReservationKey,
+    ) -> Option<InitAnswer> {
         let context = self.network.context();
         let Standing::Founding { key } = context.incarnations.record(group)?.standing else { return None };
         let held = ReservationKey::from_stored(key);
+        // A takeover leaves the holder its replica, and so needs no consent.
+        if held.shares_replica_with(wanted) {
+            return None;
+        }
         let mut others = self.network.peer_ids().into_iter().filter(|host| *host != coordinator);
         let holder = others.find(|host| held.is_held_by(*host))?;
         // Shorter than the coordinator's step, so that its error names the holder.
@@ -158,19 +197,20 @@ impl InitResponder {
             InitAnswer::Remembered => return failed(&"it has met a group with this id"),
             _ => {}
         }
-        if let Err(e) = context.invitations.request_empty_replica(group).await {
+        if let Err(e) = self.stalls.watch(context.invitations.request_empty_replica(group)).await {
             return failed(&e);
         }
         let (reply, reserved) = oneshot::channel();
         if let Some(route) = self.network.route(group) {
-            route.send(EventKind::Founder(FounderCall::Reserve { key: key.stored(), reply })).await;
+            route.send(EventKind::Founder(FounderCall::Reserve { key, reply })).await;
         } else {
             drop(reply);
         }
         match reserved.await {
-            Ok(replica) => {
-                context.sync_identity().await.map_or_else(|e| failed(&e), |()| InitAnswer::Reserved(replica))
-            }
+            Ok(replica) => match self.stalls.watch(context.sync_identity()).await {
+                Ok(()) => InitAnswer::Reserved(replica),
+                Err(e) => failed(&e),
+            },
             Err(_) => match self.inspect(group) {
                 exists @ InitAnswer::Exists(_) => exists,
                 _ => failed(&"its replica does not run"),

@@ -49,6 +49,8 @@ pub(super) enum Obstacle {
     LacksOption { host: u64 },
     #[error("host {host} is founding the group in another `init`")]
     Busy { host: u64 },
+    #[error("the disk of host {host} has stalled. Repeat the call when it responds, or replace that host")]
+    Stalled { host: u64 },
     #[error(
         "host {host} has met a group with this id, of which no host has any data. If you need that group, \
          bring back its directories. If not, delete it on host {host} and open it again, or give a partition \
@@ -66,6 +68,7 @@ impl Obstacle {
     pub(super) fn into_answer(self, own: u64) -> InitAnswer {
         match self {
             Obstacle::Busy { .. } => InitAnswer::Busy,
+            Obstacle::Stalled { host } => InitAnswer::Stalled { host },
             obstacle => InitAnswer::Failed(format!("for host {own}, {obstacle}")),
         }
     }
@@ -95,7 +98,7 @@ impl Obstacle {
 pub(super) struct Survey<'a> {
     network: &'a Network,
     group: u64,
-    /// The number of ready voters from which hosts that cannot be reached are left out.
+    /// The number of ready voters from which hosts that are unreachable or stalled are left out.
     quorum: Option<usize>,
     /// The voters that have agreed.
     ready: BTreeSet<u64>,
@@ -174,7 +177,7 @@ impl<'a> Survey<'a> {
                 }
             }
             self.awaited.retain(|host, role| *role == HostRole::Voter || !has_left(self.network, *host));
-            self.excuse_unreachable_minority();
+            self.excuse_broken_minority();
             let Some(&first) = self.awaited.keys().next() else {
                 return match self.remembering {
                     Some(host) => SurveyResult::Blocked(Obstacle::Remembers { host }),
@@ -187,11 +190,12 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Safety rests on the majority alone. The others are awaited while they can be reached, so
+    /// Safety rests on the majority alone. The others are awaited unless they are broken, so
     /// that a healthy cluster begins with all its replicas, and its callers choose one coordinator.
-    fn excuse_unreachable_minority(&mut self) {
+    fn excuse_broken_minority(&mut self) {
         if self.quorum.is_some_and(|quorum| self.ready.len() >= quorum) {
-            self.awaited.retain(|host, _| self.network.error(*host).is_none());
+            let is_stalled = |host: &u64| matches!(self.answers.get(host), Some(InitAnswer::Stalled { .. }));
+            self.awaited.retain(|host, _| self.network.error(*host).is_none() && !is_stalled(host));
         }
     }
 
@@ -221,7 +225,12 @@ impl<'a> Survey<'a> {
 
     fn obstacle(&self, host: u64) -> Obstacle {
         match self.answers.get(&host) {
+            // Its last answer is outdated.
+            Some(InitAnswer::Busy) if self.network.error(host).is_some() => {
+                Obstacle::of_unanswered(self.network, host)
+            }
             Some(InitAnswer::Busy) => Obstacle::Busy { host },
+            Some(InitAnswer::Stalled { .. }) => Obstacle::Stalled { host },
             Some(_) => Obstacle::NotStarted { host },
             None => Obstacle::of_unanswered(self.network, host),
         }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::identity::{Awaited, FrameKind, SenderLog};
+use crate::identity::{Awaited, FrameKind, ReservationKey, SenderLog};
 use crate::wire::admin_request::{Request, Responder};
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
@@ -120,7 +120,7 @@ pub(crate) enum EventKind {
 /// The steps of [`init`](crate::init) on a replica. One that is no longer unused drops the reply.
 pub(crate) enum FounderCall {
     /// Replies with the replica's id, which is not durable yet.
-    Reserve { key: u64, reply: oneshot::Sender<ReplicaId> },
+    Reserve { key: ReservationKey, reply: oneshot::Sender<ReplicaId> },
     /// Stops the Raft node of the replica with this id from writing, and replies with its term.
     Pause { replica: ReplicaId, reply: oneshot::Sender<u64> },
     /// Starts the paused node again from its log.
@@ -152,6 +152,8 @@ pub(crate) struct Report {
     pub(crate) protocol: Protocol,
     /// The members that have lately answered with a replica that is not registered.
     pub(crate) unregistered: Vec<u64>,
+    /// Whether the registry names another replica for one of them, whose data is then lost.
+    pub(crate) is_any_replaced: bool,
     /// The members whose registered replica has not answered lately.
     pub(crate) silent: Vec<u64>,
     /// When the leader last changed.

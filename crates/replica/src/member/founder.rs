@@ -1,10 +1,11 @@
 //! A member's part in the founding of its group: see [`init`](crate::init).
 
+use seawall::raft::OutgoingSnapshot;
+use seawall::raft::raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::Member;
-use crate::identity::IdentityEvent;
-use crate::init::FIRST_ENTRIES;
+use crate::identity::{FIRST_ENTRIES, IdentityEvent};
 use crate::mailbox::route::FounderCall;
 
 /// Whether the coordinator may write the group's first entries behind the Raft node's back. Unless
@@ -71,6 +72,32 @@ impl Member {
         {
             reply.send(self.node.term()).ok();
         }
+    }
+
+    /// Starts the node of an empty replica again, which discards the snapshots that are arriving.
+    pub(super) fn forget_leader(&mut self) {
+        // The start would block the driver until the write is durable. That write is of a term or
+        // a vote, so no snapshot has been requested yet.
+        if self.node.in_flight() == 0 {
+            self.restart_at = Some(self.now);
+            self.restart_node();
+        }
+    }
+
+    /// The message that announces a snapshot. That of a stream names the start of the log, and its
+    /// receiver cannot lead before the later entries have arrived. A first snapshot therefore names
+    /// the index of its state, or the group would depend on this host until then.
+    pub(super) fn snapshot_message(&self, snapshot: &OutgoingSnapshot) -> Box<Message> {
+        let mut message = Box::new(snapshot.message().clone());
+        if self.is_tentative() && message.commit == FIRST_ENTRIES {
+            // The first entries have one term, and no messages.
+            message.mut_snapshot().mut_metadata().index = FIRST_ENTRIES;
+        }
+        message
+    }
+
+    pub(super) fn is_tentative(&self) -> bool {
+        self.identity.is_tentative(self.queue.applied())
     }
 
     /// Whether this replica has written its group's first entries, which no other has yet.

@@ -130,6 +130,7 @@ impl Member {
                 // If the node cannot campaign now, it waits for its election timeout.
                 self.node.campaign().ok();
             }
+            Action::ForgetLeader => self.forget_leader(),
             Action::CampaignIfFirst => self.campaign_if_first(),
             Action::AskPeers => {
                 let mut outsiders = self.network.peer_ids();

@@ -543,12 +543,16 @@ impl Member {
         let peers = self.liveness.loads(self.now).map(|(id, load)| (id, load.lag));
         let own = Some((node.id, self.mailbox.lag()))
             .filter(|(_, lag)| *lag > self.context().settings.slow_backlog() / 4);
+        let unregistered: Vec<u64> = self.liveness.unregistered(self.now).collect();
+        let is_any_replaced =
+            unregistered.iter().any(|id| self.identity.credentials().registered(*id).is_some());
         Report {
             node,
             is_quiescent: self.is_quiescent(),
             awaited: self.identity.awaited(self.raft_facts()),
             protocol: self.metadata.protocol(),
-            unregistered: self.liveness.unregistered(self.now).collect(),
+            unregistered,
+            is_any_replaced,
             silent: self.liveness.silent(self.now).collect(),
             since: self.leadership.since(),
             lags: peers.chain(own).collect(),
@@ -602,7 +606,9 @@ impl Member {
     fn append_forwarded(&mut self, from: u64, entry: Vec<u8>) {
         // An entry that the appliers cannot decode must not get into the log.
         let Some(header) = CommandHeader::of(&entry) else { return };
+        let is_tentative = self.is_tentative();
         let appended = match self.leadership.own_mut() {
+            Some(_) if is_tentative => Err(Rejection::Busy),
             Some(leader) => {
                 let forwarded = Some(ForwardedCommand { follower: from, header });
                 leader.append(&mut self.node, self.queue.applier(), entry, forwarded)

@@ -77,7 +77,9 @@ impl Member {
         self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
         let has_digest = self.digests.is_some();
         self.as_leader(|leader, group| leader.maintain(group, has_digest));
-        if let Some(leader) = self.node.leader() {
+        if let Some(leader) = self.node.leader()
+            && !self.is_tentative()
+        {
             self.send_commands(leader);
         }
     }
@@ -290,6 +292,7 @@ impl Member {
                 route: self.route.clone(),
                 group: out.group,
                 stamp: self.outbox.stamp_for(snapshot.to()),
+                message: self.snapshot_message(&snapshot),
                 seat: self.leadership.own_mut().and_then(|leader| leader.take_seat(snapshot.to())),
             };
             send_snapshot(&self.network, origin, snapshot);

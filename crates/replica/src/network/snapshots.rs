@@ -4,6 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use seawall::raft::raft::eraftpb::Message;
 use seawall::raft::{OutgoingSnapshot, SnapshotData};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -33,6 +34,8 @@ pub(crate) struct SnapshotOrigin {
     pub(crate) route: Route,
     pub(crate) group: u64,
     pub(crate) stamp: Stamp,
+    /// The Raft message that is sent ahead of the data.
+    pub(crate) message: Box<Message>,
     /// The seat that the group has waited for, if any.
     pub(crate) seat: Option<Seat>,
 }
@@ -40,7 +43,7 @@ pub(crate) struct SnapshotOrigin {
 /// Sends a snapshot in the background when its turn comes, and reports the result to the group's
 /// driver. If it has to wait for a seat, the driver gets that instead.
 pub(crate) fn send_snapshot(network: &Arc<Network>, origin: SnapshotOrigin, snapshot: OutgoingSnapshot) {
-    let SnapshotOrigin { route, group, stamp, seat } = origin;
+    let SnapshotOrigin { route, group, stamp, message, seat } = origin;
     let this = Arc::clone(network);
     let to = snapshot.to();
     let Some(seat) = seat.or_else(|| network.snapshots().free_seat(to)) else {
@@ -52,7 +55,7 @@ pub(crate) fn send_snapshot(network: &Arc<Network>, origin: SnapshotOrigin, snap
     network.context().tasks.spawn(async move {
         let context = this.context();
         let turn = this.snapshots().turn(seat).await;
-        let sent = send(&this, group, stamp, snapshot).await;
+        let sent = send(&this, group, stamp, message, snapshot).await;
         drop(turn);
         match &sent {
             Ok(()) => context.metrics.snapshots_sent.increment(1),
@@ -88,6 +91,7 @@ async fn send(
     network: &Network,
     group: u64,
     stamp: Stamp,
+    message: Box<Message>,
     snapshot: OutgoingSnapshot,
 ) -> Result<(), TransferError> {
     let peer = network.peer(snapshot.to()).ok_or(TransferError::NoAddress)?;
@@ -97,7 +101,7 @@ async fn send(
     }
     let length = snapshot.len();
     let has_end_frame = length == SnapshotData::UNKNOWN_LENGTH;
-    let body = Body::Snapshot { length, message: Box::new(snapshot.message().clone()) };
+    let body = Body::Snapshot { length, message };
     // A view may take longer for its first bytes than the receiver would wait.
     let (snapshot, early_chunk) = match has_end_frame {
         true => read_chunk(network, snapshot).await.map(|(snapshot, chunk)| (snapshot, Some(chunk)))?,

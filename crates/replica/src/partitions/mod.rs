@@ -137,9 +137,11 @@ impl<M: StateMachine> Partitions<M> {
     }
 
     /// Founds a partition whose id the application knows to be new. Unlike [`Host::init`], the call
-    /// asks only the voters, and succeeds while a minority of them is down or cannot store it.
-    /// Returns whether this call has founded the partition, in which case a majority of the voters
-    /// has it by then. Any host may make the call, and several may at once.
+    /// asks only the voters, and succeeds while a minority of them is down, has a stalled disk, or
+    /// cannot store it. Any host may make the call, and several may at once.
+    ///
+    /// Returns whether this call has founded the partition. With either result, a majority of the
+    /// voters has stored it. If all voters took part, any one of them may then fail.
     ///
     /// The other voters join when they return, and vote once the partition's leader has registered
     /// them. Until then they cannot tell the new partition from one that they have lost, so they
@@ -155,8 +157,9 @@ impl<M: StateMachine> Partitions<M> {
     /// 3. Clients use the partition only once it has the mark. Before that, the loss of one voter's
     ///    directory while another is down can lead to a second group with this id.
     ///
-    /// If a host stops while it coordinates the founding, the partition waits until that host
-    /// returns or is retired.
+    /// If the voter that coordinates the founding stops or stalls, another one takes over. The
+    /// first may have started a replica that never gets a leader. When it returns, a new replica
+    /// takes the place of that one, so call [`Partitions::get`] again after [`Error::Stopped`].
     ///
     /// # Errors
     /// [`Error::Invalid`] if the group is outside the range; otherwise as [`Host::init`].

@@ -5,7 +5,8 @@
 //! * One operation at a time works on a group. It runs in a task of its own, so that a caller's
 //!   cancellation cannot leave a running replica out of the set.
 //! * A replica with entries is deleted only on the application's call, or after a removal that its
-//!   own log shows, or whose group has proven that it has those entries.
+//!   own log shows, or whose group has proven that it has those entries. The exception is a
+//!   replica without commands whose founding was [superseded](crate::init).
 //! * The reason of a deletion is in the replica's record before the log loses the group.
 //! * Tasks that wait hold weak references, so that dropping all handles stops the host.
 
@@ -33,6 +34,7 @@ use crate::context::invitations::GroupRequest;
 use crate::context::telemetry::event;
 use crate::error::Error;
 use crate::identity::{ReplicaRecord, Standing};
+use crate::init::TentativeReplica;
 use crate::mailbox::Mailbox;
 use crate::reason::{FailureReason, TroubleReason};
 
@@ -446,6 +448,7 @@ impl<M: StateMachine> Supervisor<M> {
             let Some(this) = this.upgrade() else { return };
             let host = this.host.runtime();
             this.adopt_unsupervised();
+            this.look_for_superseded();
             for suspect in this.suspects.due(host, round) {
                 // A running replica that is empty waits for its first snapshot, or is abandoned.
                 if suspect.has_failed() || !this.is_empty(suspect.group()) {
@@ -454,6 +457,46 @@ impl<M: StateMachine> Supervisor<M> {
                 }
             }
         }
+    }
+
+    fn tentative_replica(&self, group: u64) -> Option<TentativeReplica> {
+        TentativeReplica::of(self.host.runtime().network(), &self.host.log()?, group)
+    }
+
+    /// Finds the replicas of foundings that another voter has taken over. They have no leader.
+    fn look_for_superseded(self: &Arc<Self>) {
+        for mailbox in self.host.runtime().mailboxes() {
+            let group = mailbox.group();
+            let has_leader = mailbox.view().borrow().leader.is_some();
+            if self.groups.contains(&group)
+                && !has_leader
+                && let Some(replica) = self.tentative_replica(group)
+            {
+                self.context().tasks.spawn(Self::delete_if_superseded(Arc::downgrade(self), group, replica));
+            }
+        }
+    }
+
+    /// The deletion counts as a removal, so that the host joins the group at its leader's request.
+    async fn delete_if_superseded(this: Weak<Self>, group: u64, replica: TentativeReplica) {
+        let Some(network) = this.upgrade().map(|this| Arc::clone(this.host.runtime().network())) else {
+            return;
+        };
+        if !replica.is_superseded(network).await {
+            return;
+        }
+        let Some(this) = this.upgrade() else { return };
+        let delete = move |this: Arc<Self>| async move {
+            if this.tentative_replica(group) != Some(replica) {
+                return Ok(());
+            }
+            // After an error, the next round repeats the deletion.
+            Arc::clone(&this).delete_replica(group, DeletionCause::Removal).await.inspect_err(|e| {
+                let trouble = format_args!("cannot delete the replica of a superseded founding: {e}");
+                this.context().troubles.record(TroubleReason::Partition, trouble);
+            })
+        };
+        drop(this.run(group, delete));
     }
 
     /// Supervises the replicas that the application has started in the range with another type of

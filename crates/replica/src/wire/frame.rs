@@ -431,7 +431,7 @@ mod tests {
 
     fn frames_of_protocol_6() -> [Frame; 4] {
         let request = InitRequest::Found { voters: vec![1, 2, 3], scope: InitScope::Majority };
-        let known = KnownGroup { cluster_id: ClusterId::new(9), awaits_first_leader: true };
+        let known = KnownGroup { cluster_id: ClusterId::new(9), is_tentative: true };
         let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
         [
             frame(InitMessage::Request { number: 8, request }),

@@ -19,8 +19,9 @@ pub(crate) enum InitScope {
 pub(crate) struct KnownGroup {
     /// `None` if the group has none, or its replica does not run.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// The replica has only the entries that `init` writes.
-    pub(crate) awaits_first_leader: bool,
+    /// The replica has committed nothing after the entries that `init` writes, so it has no sign
+    /// that a majority has them.
+    pub(crate) is_tentative: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,15 @@ pub(crate) enum InitAnswer {
     Reserved(ReplicaId),
     Founded,
     Failed(String),
+    /// The storage of this host makes no progress, so a founding need not wait for it. It is sent
+    /// as `Failed` with a fixed text, which is how earlier releases treat it.
+    Stalled {
+        host: u64,
+    },
 }
+
+const BEFORE_STALLED_HOST: &str = "the disk of host ";
+const AFTER_STALLED_HOST: &str = " has stalled";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InitMessage {
@@ -121,7 +130,7 @@ impl InitAnswer {
                 to.push(4);
                 if protocol.includes(Protocol::V6) {
                     ClusterId::encode(known.cluster_id, to);
-                    to.push(u8::from(known.awaits_first_leader));
+                    to.push(u8::from(known.is_tentative));
                 }
             }
             InitAnswer::Reserved(replica) => {
@@ -133,7 +142,20 @@ impl InitAnswer {
                 to.push(7);
                 put_text(to, why);
             }
+            InitAnswer::Stalled { host } => {
+                to.push(7);
+                put_text(to, &format!("{BEFORE_STALLED_HOST}{host}{AFTER_STALLED_HOST}"));
+            }
             InitAnswer::Remembered => to.push(8),
+        }
+    }
+
+    fn of_failure(why: String) -> InitAnswer {
+        let host =
+            why.strip_prefix(BEFORE_STALLED_HOST).and_then(|rest| rest.strip_suffix(AFTER_STALLED_HOST));
+        match host.map(str::parse) {
+            Some(Ok(host)) => InitAnswer::Stalled { host },
+            _ => InitAnswer::Failed(why),
         }
     }
 
@@ -144,12 +166,12 @@ impl InitAnswer {
             3 => InitAnswer::Busy,
             4 if protocol.includes(Protocol::V6) => InitAnswer::Exists(KnownGroup {
                 cluster_id: ClusterId::decode(from)?,
-                awaits_first_leader: from.bool()?,
+                is_tentative: from.bool()?,
             }),
             4 => InitAnswer::Exists(KnownGroup::default()),
             5 => InitAnswer::Reserved(ReplicaId::new(from.u64()?)?),
             6 => InitAnswer::Founded,
-            7 => InitAnswer::Failed(from.text()?),
+            7 => InitAnswer::of_failure(from.text()?),
             8 => InitAnswer::Remembered,
             _ => return None,
         })

@@ -1,10 +1,13 @@
 //! Founding with `HostOptions::require_init` and `Host::init`.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Error, Host, HostOptions, Partitions};
+use seawall::raft::RaftLog;
+use seawall_replica::{Error, Host, HostOptions, Partitions, StreamState};
+use tokio::sync::RwLock;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, GROUP, How, Journal, Note, host_among, once, status_says, status_when};
@@ -346,10 +349,15 @@ async fn a_new_partition_is_founded_while_a_minority_is_down() {
     }
 }
 
+fn slow_down(cluster: &Cluster, hosts: u64) {
+    (1..=hosts)
+        .for_each(|id| cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(20)));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
-    let mut have_waited = BTreeSet::new();
-    for millis in (20..500).step_by(60) {
+    let mut superseded = 0;
+    for millis in (20..800).step_by(90) {
         let cluster = planned(3);
         let disk = SimDisk::new();
         let coordinator = partitioned(&cluster, 1, &disk).await;
@@ -357,24 +365,128 @@ async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
         let (_third, third, _syncing) = partitioned(&cluster, 3, &SimDisk::new()).await;
         // This connects the hosts.
         assert!(second.init_new(GROUP + 1, 1..=3).await.unwrap());
-        (1..=3)
-            .for_each(|id| cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(20)));
+        slow_down(&cluster, 3);
         drop(tokio::time::timeout(Duration::from_millis(millis), second.init_new(GROUP, 1..=3)).await);
+        let mut first_id = None;
+        if let Some(replica) = coordinator.1.get(GROUP) {
+            first_id = replica.status().await.unwrap().cluster_id;
+        }
         drop(coordinator);
         let disk = disk.crash(CrashStyle::KeepAll);
 
         sleep(Duration::from_millis(200)).await;
-        let result = third.init_new(GROUP, 1..=3).await;
-        have_waited.insert(result.is_err_and(|e| e.to_string().contains("host 1 does not answer")));
-        let (_first, first, _syncing) = partitioned(&cluster, 1, &disk).await;
-        sleep(Duration::from_secs(3)).await;
-        third.init_new(GROUP, 1..=3).await.unwrap();
-        sleep(Duration::from_secs(3)).await;
+        third.init_new(GROUP, 1..=3).await.unwrap_or_else(|e| panic!("after {millis} ms: {e}"));
         once(third.get(GROUP).unwrap(), 1).await.unwrap();
+        let final_id = third.get(GROUP).unwrap().status().await.unwrap().cluster_id;
+        superseded += usize::from(first_id.is_some() && first_id != final_id);
+
+        let (_first, first, _syncing) = partitioned(&cluster, 1, &disk).await;
+        assert!(!first.init_new(GROUP, 1..=3).await.unwrap());
+        sleep(Duration::from_secs(8)).await;
         let journal = first.get(GROUP).unwrap().read(|journal| journal.0.clone()).await;
         assert_eq!(journal.unwrap(), [1], "after {millis} ms");
     }
-    assert_eq!(have_waited.len(), 2);
+    assert!(superseded > 0);
+}
+
+/// A stream's snapshot may leave its receiver's log short of the state that it brings.
+#[tokio::test(start_paused = true)]
+async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
+    let cluster = planned(3);
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        let (host, syncing) =
+            host_among(&cluster.mesh, id, &SimDisk::new(), (cluster.options)(id), &cluster.addresses).await;
+        hosts.push((Partitions::start(&host, GROUP.., |_| StreamState::new()).await.unwrap(), host, syncing));
+    }
+    let caller = hosts[2].0.clone();
+    let logs = [&hosts[1].1, &hosts[2].1].map(|host| host.log().unwrap());
+    let last_index = |log: &RaftLog| log.group(GROUP).map_or(0, |storage| storage.recovered().last_index);
+    slow_down(&cluster, 3);
+    let received = async {
+        while logs.iter().all(|log| last_index(log) == 0) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        result = caller.init_new(GROUP, 1..=3) => panic!("{result:?}"),
+        () = received => {}
+    }
+    // The second entry is the registry, without which a replica does not campaign.
+    assert_eq!(logs.iter().map(last_index).max(), Some(2));
+    drop(hosts.remove(0));
+    caller.init_new(GROUP, 1..=3).await.unwrap();
+    assert_eq!(caller.get(GROUP).unwrap().within(LONG).stream().append(&["first"]).await.unwrap(), 0..1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_host_may_be_lost_once_any_call_has_succeeded() {
+    for lost in 0..3 {
+        let cluster = planned(3);
+        let mut hosts = Vec::new();
+        for id in 1..=3 {
+            hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
+        }
+        slow_down(&cluster, 3);
+        let late_call = async {
+            sleep(Duration::from_millis(100)).await;
+            hosts[0].1.init_new(GROUP, 1..=3).await
+        };
+        let result = tokio::select! {
+            result = hosts[1].1.init_new(GROUP, 1..=3) => result,
+            result = late_call => result,
+        };
+        result.unwrap();
+        drop(hosts.remove(lost));
+        let replica = hosts[0].1.get(GROUP).unwrap();
+        replica.within(LONG).propose(Note(1, 0)).await.unwrap();
+    }
+}
+
+/// Real time, because a paused clock does not advance while a thread blocks.
+#[tokio::test]
+async fn a_partition_is_founded_while_its_first_voter_is_stalled() {
+    let cluster = planned(3);
+    let gate = Arc::new(RwLock::new(()));
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        let options = (cluster.options)(id).timeout(LONG);
+        let (host, syncing) =
+            host_among(&cluster.mesh, id, &SimDisk::new(), options, &cluster.addresses).await;
+        let gate = Arc::clone(&gate);
+        let factory = move |_| {
+            if id == 1 {
+                drop(gate.blocking_read());
+            }
+            Journal::default()
+        };
+        hosts.push((Partitions::start(&host, GROUP.., factory).await.unwrap(), host, syncing));
+    }
+    let stall = gate.write().await;
+    for group in [GROUP, GROUP + 1] {
+        assert!(hosts[2].0.init_new(group, 1..=3).await.unwrap());
+        once(hosts[2].0.get(group).unwrap(), 1).await.unwrap();
+    }
+    drop(stall);
+    hosts[0].0.watch().wait_for(|replicas| replicas.contains_key(&GROUP)).await.unwrap();
+    assert_eq!(hosts[0].0.get(GROUP).unwrap().read(|journal| journal.0.clone()).await.unwrap(), [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_has_missed_the_founding_is_not_said_to_have_lost_data() {
+    let cluster = planned(3);
+    let (_first, first, _syncing) = partitioned(&cluster, 1, &SimDisk::new()).await;
+    let second = partitioned(&cluster, 2, &SimDisk::new()).await;
+    assert!(first.init_new(GROUP, 1..=3).await.unwrap());
+    let leader = first.get(GROUP).unwrap();
+    once(leader.clone(), 1).await.unwrap();
+    drop(second);
+    let (_third, third, _syncing) = partitioned(&cluster, 3, &SimDisk::new()).await;
+    sleep(LONG).await;
+    let status = status_says(&leader, "the voters [3] have not received the group yet").await;
+    assert!(status.to_string().contains("`seawall recover` without [3]"), "{status}");
+    let status = third.get(GROUP).unwrap().status().await.unwrap();
+    assert!(!status.to_string().contains("has lost"), "{status}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -28,6 +28,8 @@ pub(crate) enum Action {
     ResetPeer(u64),
     /// Move Raft to a term that no copy of the group has used, and campaign.
     SkipTerms,
+    /// Make Raft forget its leader, and drop any snapshot that it is still receiving.
+    ForgetLeader,
     /// Campaign without waiting for the election timeout.
     CampaignIfFirst,
     /// Ask the peers whether this member is still in the group. Also ask one of the other listed

@@ -3,6 +3,7 @@
 use super::timer::IdentityTimer;
 use crate::identity::credentials::MessageClass;
 use crate::identity::record::ReplicaRecord;
+use crate::identity::reservation::ReservationKey;
 use crate::util::fork::EntryId;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registration::{HistoryPoint, Registration};
@@ -151,7 +152,7 @@ pub(crate) enum IdentityEvent<'a> {
     Disowned,
     /// `Host::init` wants this replica, which must be unused, for a founding with this key.
     Reserve {
-        key: u64,
+        key: ReservationKey,
     },
     /// The last stored record is durable.
     RecordSynced,

@@ -21,6 +21,9 @@ impl Identity {
         {
             return;
         }
+        if kind.class() == MessageClass::Request && self.may_be_of_other_founding(sender.stamp, step) {
+            return;
+        }
         if kind == FrameKind::VoteRequest {
             self.hear_candidate(step);
         }

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `frames` | which frames reach Raft |
 //! | `forks` | which requests must not cross a forced recovery |
+//! | `founding` | which of several foundings of its group a replica takes part in |
 //! | `operator` | what a replica leaves to `init` and `recover` |
 //! | `registration` | when a replica announces itself, and what it makes of the answers |
 //! | `registrar` | the leader's changes to the registry |
@@ -18,6 +19,7 @@
 pub(super) mod action;
 mod event;
 mod forks;
+mod founding;
 mod frames;
 mod only_voter;
 mod operator;
@@ -43,6 +45,7 @@ pub(crate) use self::action::Action;
 pub(crate) use self::event::{
     Boot, ForcedMembers, FrameKind, IdentityEvent, PeerFacts, RaftFacts, SenderLog,
 };
+pub(crate) use self::founding::{FIRST_ENTRIES, is_superseded};
 pub(crate) use self::operator::Awaited;
 pub(crate) use self::stamps::Stamps;
 pub(crate) use self::timer::IdentityTimer;

@@ -1,8 +1,8 @@
 //! The decisions that a replica leaves to an operator: founding its group, and recovering it.
 
-use super::{Identity, RaftFacts, StepContext};
+use super::{Identity, RaftFacts};
 use crate::identity::credentials::Electorate;
-use crate::identity::record::{ReplicaRecord, Standing};
+use crate::identity::record::Standing;
 
 /// The command that a replica waits for, unless a leader registers it first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,21 +25,6 @@ impl Identity {
         } else {
             None
         }
-    }
-
-    /// Gives the replica an id that no other founding knows, so that at most one can use it.
-    pub(super) fn reserve(&mut self, key: u64, step: &mut StepContext<'_>) {
-        let standing = Standing::Founding { key };
-        if !self.is_unused(step.raft) || self.record.standing == standing {
-            return;
-        }
-        let nonce = self.draw_random();
-        self.is_displaced = false;
-        self.store(
-            ReplicaRecord { nonce, standing, cluster_id: None, is_removed: false, ..self.record },
-            step,
-        );
-        self.publish(step);
     }
 
     /// Whether an operator has made this replica's history the group's, so that it yields to no
