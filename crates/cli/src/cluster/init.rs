@@ -53,40 +53,60 @@ pub(super) async fn run(
             }
         }
     }
+    if failure.is_none() && !options.dry_run {
+        let groups = [&outcome.founded[..], &outcome.existing].concat();
+        if let Some(Unserved { groups, why }) = await_leaders(clients, &groups, options.timeout()).await? {
+            // The error says what is true of them.
+            outcome.existing.retain(|group| format == Format::Json || !groups.contains(group));
+            failure = Some(Failure::Undone(printable(&why)));
+        }
+    }
     print(&outcome, &voters, options.dry_run, format);
-    if let Some(failure) = failure {
-        return Err(failure);
+    match failure {
+        Some(failure) => Err(failure),
+        None => Ok(Health::Good),
     }
-    if !options.dry_run {
-        await_leaders(clients, &[outcome.founded, outcome.existing].concat(), options.timeout()).await?;
-    }
-    Ok(Health::Good)
 }
 
-/// Fails unless each group serves. That a host knows a group does not show that it ever will.
-async fn await_leaders(clients: &[AdminClient], groups: &[u64], timeout: Duration) -> Result<(), Failure> {
+/// Groups that are founded, and have no leader.
+struct Unserved {
+    groups: Vec<u64>,
+    why: String,
+}
+
+fn why_deleted(group: u64) -> String {
+    format!("group {group} was founded and then deleted, and a partition's id cannot be used again")
+}
+
+fn have_all_answered(cluster: &Cluster) -> bool {
+    listed_hosts(cluster).iter().all(|host| cluster.hosts.contains_key(host))
+}
+
+/// Waits until each group serves. That a host knows a group does not show that it ever will.
+async fn await_leaders(
+    clients: &[AdminClient],
+    groups: &[u64],
+    timeout: Duration,
+) -> Result<Option<Unserved>, Failure> {
     let deadline = Instant::now() + timeout;
     let mut awaited = groups.to_vec();
     loop {
         let cluster = Cluster::ask(clients).await?;
-        let have_all_answered = listed_hosts(&cluster).iter().all(|host| cluster.hosts.contains_key(host));
+        let have_all_answered = have_all_answered(&cluster);
         awaited.retain(|id| match cluster.groups.get(id) {
-            Some(group) => group.leader.is_none(),
-            // It may run on hosts whose endpoints were not given.
-            None => have_all_answered,
+            Some(group) if group.waiting().count() < group.replicas.len() => group.leader.is_none(),
+            // It may run on hosts whose endpoints were not given. A replica that waits to be added
+            // cannot tell.
+            _ => have_all_answered,
         });
-        let Some(first) = awaited.first() else { return Ok(()) };
+        let Some(first) = awaited.first() else { return Ok(None) };
         let Some(group) = cluster.groups.get(first) else {
-            return Err(Failure::Undone(format!(
-                "group {first} was founded and then deleted, and a partition's id cannot be used again"
-            )));
+            return Ok(Some(Unserved { why: why_deleted(*first), groups: awaited }));
         };
         if Instant::now() >= deadline {
             let why = group.view.why_no_leader.as_deref().unwrap_or("see `seawall cluster status`");
-            let groups = list_groups(&awaited);
-            return Err(Failure::Undone(printable(&format!(
-                "{groups}: founded, but without a leader: {why}"
-            ))));
+            let why = format!("{}: founded, but without a leader: {why}", list_groups(&awaited));
+            return Ok(Some(Unserved { groups: awaited, why }));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -104,6 +124,16 @@ fn is_known(cluster: &Cluster, group: u64) -> bool {
         || replicas.any(|it| !it.voters.is_empty() || it.cluster_id.is_some())
 }
 
+/// Whether a host has deleted this partition. Earlier releases lack the call, and cannot tell.
+async fn is_deleted(cluster: &Cluster, group: u64, timeout: Duration) -> bool {
+    for host in cluster.hosts.values() {
+        if matches!(host.client.call(AdminCall::IsDeleted { group }, timeout).await, Ok(true)) {
+            return true;
+        }
+    }
+    false
+}
+
 /// Returns whether this command founds the group.
 async fn found(
     cluster: &Cluster,
@@ -117,7 +147,11 @@ async fn found(
     let agent =
         check(cluster, group, voters).map_err(|why| format!("group {group} is not founded: {why}"))?;
     if options.dry_run {
-        return Ok(true);
+        if !is_deleted(cluster, group, options.timeout()).await {
+            return Ok(true);
+        }
+        // As in a real run, the partition may live on with hosts that were not asked.
+        return if have_all_answered(cluster) { Err(why_deleted(group)) } else { Ok(false) };
     }
     let call = AdminCall::Init { group, voters: voters.to_vec() };
     agent.client.call(call, options.timeout()).await.map_err(|e| match e {

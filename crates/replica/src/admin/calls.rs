@@ -17,7 +17,7 @@ use crate::api::membership;
 use crate::api::running_host::RunningHost;
 use crate::context::telemetry::event;
 use crate::error::Error;
-use crate::init::{InitCall, init};
+use crate::init::{InitCall, init, is_deleted_partition};
 use crate::network::Source;
 use crate::reason::TroubleReason;
 use crate::util::deadline::after;
@@ -31,7 +31,10 @@ fn json(value: impl Serialize) -> Result<Value, Error> {
 
 pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Result<Value, Error> {
     let limit = request.timeout();
-    if !matches!(request.call(), AdminCall::Overview { .. } | AdminCall::Group { .. }) {
+    if !matches!(
+        request.call(),
+        AdminCall::Overview { .. } | AdminCall::Group { .. } | AdminCall::IsDeleted { .. }
+    ) {
         event!(info, "admin call", member = host.context().id, call = format!("{:?}", request.call()));
     }
     // A change may take long, and must not keep a host running whose handles are all dropped.
@@ -83,6 +86,9 @@ pub(super) async fn execute(host: Arc<RunningHost>, request: &CallRequest) -> Re
         AdminCall::CatchUp { group } => json(catch_up(host, group, limit).await?),
         AdminCall::Backup { ref name } => json(maintenance::back_up(host, name, limit).await?),
         AdminCall::RotateKey => json(maintenance::rotate_key(host, limit).await?),
+        AdminCall::IsDeleted { group } => {
+            json(is_deleted_partition(host.context(), &host.log(group)?, group))
+        }
         AdminCall::Delete { group } => {
             let unfinished =
                 |_| Error::Undecided { group, why: "the deletion is still under way".to_owned() };

@@ -106,6 +106,10 @@ pub enum AdminCall {
     Delete {
         group: u64,
     },
+    /// Returns whether the application has deleted this partition on the host, as a `bool`.
+    IsDeleted {
+        group: u64,
+    },
     /// Copies the log below the host's directory for backups, and returns a
     /// [`HostBackup`](super::HostBackup).
     Backup {
