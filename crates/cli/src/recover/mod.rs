@@ -3,6 +3,7 @@
 mod apply;
 mod args;
 mod choose_replica;
+mod empty_voters;
 mod print;
 mod replica_origins;
 mod restored_voters;
@@ -32,6 +33,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     for group in chosen(args, &surveys) {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
+    empty_voters::check(args, &surveys, &mut decisions)?;
     restored_voters::check(args, &surveys, &decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {

@@ -5,10 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 
 use seawall::format::crc32;
 use seawall::io::{Access, Disk, read_exact_at};
 use seawall::raft::lost_quorum::DirectoryFingerprint;
+
+use crate::failure::Failure;
+use crate::repair::log_and_undo_dirs::open;
 
 /// A longer file is corrupt.
 const MAX_FILE_BYTES: u64 = 256 << 20;
@@ -19,6 +23,8 @@ pub(super) enum Origin {
     Original,
     /// It votes for a restored replica that was recovered. So does any replica of another program.
     Restored,
+    /// `init` has reserved it. It votes for the group's originals, even while it is empty.
+    Reserved,
     /// It has lost data, or has met a leader since its restore, and votes for nobody.
     Unregistered,
 }
@@ -41,7 +47,18 @@ const INCARNATIONS: FileKind = FileKind { name: "incarnations", magic: b"seawall
 const FINGERPRINT: FileKind = FileKind { name: "fingerprint", magic: b"seawallF", newest_version: 1 };
 
 impl Origins {
-    pub(super) fn read(disk: &dyn Disk) -> io::Result<Origins> {
+    /// Those of each directory, in the same order.
+    pub(super) fn of_all(dirs: &[PathBuf]) -> Result<Vec<Origins>, Failure> {
+        let mut by_dir = Vec::new();
+        for dir in dirs {
+            let unreadable =
+                |e| Failure::Undone(format!("cannot read {}: {e}", dir.join("replica").display()));
+            by_dir.push(Origins::read(&*open(dir)?).map_err(unreadable)?);
+        }
+        Ok(by_dir)
+    }
+
+    fn read(disk: &dyn Disk) -> io::Result<Origins> {
         let identity = read_body(disk, &IDENTITY)?.unwrap_or_default();
         let incarnations = read_body(disk, &INCARNATIONS)?.unwrap_or_default();
         // A host that cannot trust these files counts all its replicas as restored.
@@ -116,6 +133,7 @@ fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> O
         let [_is_removed] = incarnations.bytes()?;
         let origin = match code {
             1 => Origin::Original,
+            6 => Origin::Reserved,
             3 | 4 | 5 | 7 => Origin::Unregistered,
             _ => Origin::Restored,
         };

@@ -8,18 +8,13 @@ use super::args::Args;
 use super::choose_replica::{Decision, Outcome};
 use super::replica_origins::{Origin, Origins};
 use crate::failure::Failure;
-use crate::repair::log_and_undo_dirs::open;
 
 pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>]) -> Result<(), Failure> {
     // A sole voter needs no vote, and is what the refusal advises.
     if !args.restored || args.voters.len() == 1 {
         return Ok(());
     }
-    let mut origins_by_dir = Vec::new();
-    for dir in &args.dirs {
-        let unreadable = |e| Failure::Undone(format!("cannot read {}: {e}", dir.join("replica").display()));
-        origins_by_dir.push(Origins::read(&*open(dir)?).map_err(unreadable)?);
-    }
+    let origins_by_dir = Origins::of_all(&args.dirs)?;
     for Decision { group, replicas, outcome, .. } in decisions {
         let Outcome::Recover { recovery, .. } = outcome else { continue };
         // A directory that lacks the group starts an empty replica, which votes for nobody.
@@ -31,7 +26,10 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>])
             }
         }
         // The directories that were not given count as restored, as the flag says.
-        let origin_of = |node: u64| origins.get(&node).copied().unwrap_or(Origin::Restored);
+        let origin_of = |node: u64| match origins.get(&node) {
+            None | Some(Origin::Reserved) => Origin::Restored,
+            Some(origin) => *origin,
+        };
         let node = recovery.node();
         let electors = if origin_of(node) == Origin::Original { Origin::Original } else { Origin::Restored };
         let mut refusing = recovery.after().voters.clone();
