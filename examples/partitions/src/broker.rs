@@ -81,14 +81,16 @@ impl Broker {
             self.apply_retention(topic).await?;
         }
         // This comes last, because it fails while most of a partition's first voters are down.
+        // One topic that fails must not hold up the others.
+        let mut creating = JoinSet::new();
         for topic in catalog.topics.values().filter(|topic| !topic.is_created() && topic.awaits(host)) {
-            self.create_partitions(topic).await?;
+            creating.spawn(self.clone().create_partitions(topic.clone()));
         }
-        Ok(())
+        creating.join_all().await.into_iter().collect()
     }
 
     /// The catalog shows that the ids are new, so a host that is down need not be asked.
-    async fn create_partitions(&self, topic: &Topic) -> Fallible<()> {
+    async fn create_partitions(self, topic: Topic) -> Fallible<()> {
         let mut creating = JoinSet::new();
         for partition in topic.partitions.clone() {
             let partitions = self.partitions.clone();

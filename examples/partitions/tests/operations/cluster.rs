@@ -186,6 +186,10 @@ impl Cluster {
         command
     }
 
+    pub fn endpoint(&self, id: u64) -> &str {
+        &self.addresses[&id].admin
+    }
+
     /// Runs a command, and prints it with the end of its output.
     pub fn run(&self, arguments: &str, expected: i32) -> String {
         let began = Instant::now();

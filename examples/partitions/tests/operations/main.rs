@@ -3,6 +3,7 @@
 #![cfg(unix)]
 
 mod cluster;
+mod founding;
 mod load;
 #[cfg(target_os = "linux")]
 mod tutorial;

@@ -1,0 +1,118 @@
+//! Hosts fail while a topic is created, or just after.
+
+use std::cell::OnceCell;
+use std::thread::{sleep, spawn};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::load::http;
+use crate::{create_topic, recover, start_new, start_three, wait_until};
+
+const TOPIC_PARTITIONS: u64 = 40;
+
+/// Appends to each partition of the topic through one host.
+fn append_to_all(cluster: &Cluster, host: u64, first_partition: u64) {
+    let address = &cluster.http()[host as usize - 1];
+    for partition in first_partition..first_partition + TOPIC_PARTITIONS {
+        let is_appended =
+            || http(address, &format!("POST /{partition}"), "hello").is_some_and(|it| it.0 == 200);
+        wait_until(cluster, &format!("partition {partition} serves"), is_appended);
+    }
+}
+
+/// Repeats the request until its answer is 200, and returns the topic's first partition at once.
+fn create_events(cluster: &Cluster, host: u64) -> u64 {
+    let address = &cluster.http()[host as usize - 1];
+    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
+    let answer = OnceCell::new();
+    wait_until(cluster, "the topic is created", || match http(address, &request, "") {
+        Some((200, topic)) => answer.set(topic).is_ok(),
+        _ => false,
+    });
+    serde_json::from_str::<Value>(answer.get().unwrap()).unwrap()["partitions"]["start"].as_u64().unwrap()
+}
+
+fn survives_a_kill_after_the_answer(victim: u64) {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    let survivor = victim % 3 + 1;
+    let first = create_events(&cluster, survivor);
+    cluster.kill(victim);
+    append_to_all(&cluster, survivor, first);
+}
+
+#[test]
+fn any_host_may_be_killed_as_soon_as_a_topic_is_created() {
+    (1..=3).for_each(survives_a_kill_after_the_answer);
+}
+
+#[test]
+fn one_replacement_suffices_for_a_host_that_is_lost_while_it_founds() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    let address = cluster.http()[1].clone();
+    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
+    let creating = spawn(move || http(&address, &request, ""));
+    // Host 1 coordinates, and has begun once host 2 has a replica of a new partition.
+    let has_begun = || http(&cluster.http()[1], "GET /metrics", "").unwrap().1.contains("group=\"2\"");
+    while !has_begun() && !creating.is_finished() {
+        sleep(Duration::from_millis(10));
+    }
+    cluster.kill(1);
+    drop(creating.join().unwrap());
+
+    let first = create_events(&cluster, 2);
+    append_to_all(&cluster, 3, first);
+    start_new(&mut cluster, 4);
+    cluster.run("replace 1 4", 3);
+    cluster.run("status --wait 120", 0);
+    assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, TOPIC_PARTITIONS + 2)).into());
+}
+
+#[test]
+fn a_recovery_does_not_count_a_host_that_has_missed_the_founding() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    cluster.kill(3);
+    wait_until(&cluster, "all groups have failed over", || cluster.status()["verdict"] == "degraded");
+    let news = create_topic(&cluster, 1, "news?partitions=1");
+    let address = cluster.http()[0].clone();
+    assert_eq!(http(&address, &format!("POST /{news}"), "hello").unwrap().0, 200);
+    (1..=2).for_each(|id| cluster.kill(id));
+
+    let refused = recover(&cluster, &[1, 3], "--all-groups --voters 1,3 --yes");
+    let text = String::from_utf8(refused.stdout).unwrap();
+    assert_eq!(refused.status.code(), Some(1), "{text}");
+    let advice = format!("--group {news} --voters 1");
+    assert!(text.contains(&format!("`{advice}`")), "{text}");
+    assert!(recover(&cluster, &[1, 3], &format!("{advice} --yes")).status.success());
+    cluster.start(1, 0);
+    cluster.start(3, 0);
+    let message = Some((200, "hello".to_owned()));
+    wait_until(&cluster, "the partition serves", || http(&address, &format!("GET /{news}/0"), "") == message);
+}
+
+#[test]
+fn init_says_only_what_is_so() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    assert_eq!(http(&cluster.http()[0], "DELETE /topics/default", "").unwrap().0, 200);
+    wait_until(&cluster, "the partition is deleted", || cluster.status()["groups"] == 1);
+    for command in ["init 1 --dry-run", "init 1"] {
+        let text = cluster.run(command, 2);
+        assert!(text.contains("was founded and then deleted") && !text.contains("founded already"), "{text}");
+    }
+
+    // Host 4 is now in the others' address lists, but no member of the metadata group.
+    start_new(&mut cluster, 4);
+    for id in 1..=3 {
+        cluster.stop(id);
+        cluster.start_among(id, 4, 0);
+    }
+    wait_until(&cluster, "the group has a leader", || cluster.status()["verdict"] == "degraded");
+    let mut init = cluster.command("admin", "init --timeout 20");
+    let output = init.env("SEAWALL_ENDPOINTS", cluster.endpoint(4)).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
