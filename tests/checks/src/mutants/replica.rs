@@ -1,6 +1,6 @@
 //! The mutants of `seawall-replica`.
 
-use super::suites::SIMULATOR;
+use super::suites::{SIMULATOR, at};
 use super::{Mutant, edit, mutant};
 
 #[rustfmt::skip]
@@ -84,5 +84,21 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("crates/replica/src/member/driver_clock.rs",
             "self.hosts.tick(«self.network.received_heartbeats()»)",
             "let mut received = self.network.received_heartbeats(); received.iter_mut().for_each(|(_, received)| received.host_heartbeats = self.now); received"),
+    ]),
+    mutant("EarlyFounding", "`init` succeeds when only the coordinator has the group",
+        &[at("replica", &["init::any_host_may_be_lost_once"])], &[
+        edit("crates/replica/src/init/caller.rs", "«»if holders.values().all(|known| known.is_tentative) {", "return Ok(())"),
+    ]),
+    mutant("UnreportedStall", "a stalled coordinator blocks the founding",
+        &[at("replica", &["init::a_partition_is_founded_while_its_first_voter_is_stalled"])], &[
+        edit("crates/replica/src/init/responder.rs", "self.stalls.is_stuck(limit)", "false"),
+    ]),
+    mutant("NoTakeover", "a dead coordinator blocks the founding",
+        &[at("replica", &["init::a_new_partition_is_founded_once_whenever"])], &[
+        edit("crates/replica/src/init/responder.rs", "held.shares_replica_with(wanted)", "false"),
+    ]),
+    mutant("KeepsSuperseded", "a coordinator that was taken over never joins the partition",
+        &[at("replica", &["init::a_new_partition_is_founded_once_whenever"])], &[
+        edit("crates/replica/src/partitions/supervisor.rs", "!replica.is_superseded(network).await", "true"),
     ]),
 ];

@@ -62,7 +62,8 @@ impl MutatedCopy {
         }
         if !targets.is_empty() {
             // The same packages for any selection, so that all share one build of the library.
-            let packages = ["seawall", "seawall-tests", "seawall-archive", "seawall-simulator"];
+            let packages =
+                ["seawall", "seawall-tests", "seawall-archive", "seawall-replica", "seawall-simulator"];
             let mut cargo = self.cargo("ordinary", "");
             cargo.args(packages.map(|name| format!("--package={name}"))).args(targets);
             if cfg!(unix) {
