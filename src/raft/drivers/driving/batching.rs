@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::group_write::{GroupWrite, Submission, submit_batch};
+use super::group_write::{GroupWrite, OnBackpressure, Submission, submit_batch};
 use super::parts;
 use super::pending_writes::SharedTicket;
 use crate::raft::Error;
@@ -57,7 +57,7 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
         let is_started_by_ticket = must_sync && flush == Flush::Now;
         let flush_on_submit = if must_sync && !is_started_by_ticket { flush } else { Flush::WithNext };
         let how = SubmitOptions::new().flush(flush_on_submit).part_of_refused(is_part);
-        match submit_batch(&mut batch, how, writes.iter().any(W::may_block)) {
+        match submit_batch(&mut batch, how, on_backpressure(&writes)) {
             Ok(Submission::NoBufferSpace { bytes }) => {
                 return writes.into_iter().for_each(|write| write.postpone(bytes, 0));
             }
@@ -89,6 +89,15 @@ fn submit<W: GroupWrite>(mut writes: Vec<W>, flush: Flush, is_part: bool) {
     for write in &mut writes {
         let group = write.storage().id();
         write.fail(Error::BatchConflict { group });
+    }
+}
+
+/// A batch blocks if any of its writes cannot be postponed.
+fn on_backpressure<W: GroupWrite>(writes: &[W]) -> OnBackpressure {
+    if writes.iter().any(|write| write.on_backpressure() == OnBackpressure::Block) {
+        OnBackpressure::Block
+    } else {
+        OnBackpressure::Postpone
     }
 }
 

@@ -28,8 +28,7 @@ pub(in crate::raft) trait GroupWrite {
     /// leader, and `GroupStorage::start_from` raises it to a durable state machine's position.
     fn must_sync(&self) -> bool;
 
-    /// Whether submitting may wait under backpressure.
-    fn may_block(&self) -> bool;
+    fn on_backpressure(&self) -> OnBackpressure;
 
     /// Stages the whole write.
     fn stage(&self, batch: &mut WriteBatch) -> Result<()>;
@@ -59,6 +58,14 @@ pub(in crate::raft) trait GroupWrite {
     fn postpone(self, bytes: u64, written: usize);
 }
 
+/// What a write does while the log has no buffer space for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::raft) enum OnBackpressure {
+    Block,
+    /// The write stays with its driver, whose waker is woken when it can proceed.
+    Postpone,
+}
+
 /// The log's answer to a batch that may not wait.
 pub(in crate::raft) enum Submission {
     Accepted(Ticket),
@@ -69,9 +76,12 @@ pub(in crate::raft) enum Submission {
 pub(super) fn submit_batch(
     batch: &mut WriteBatch,
     how: SubmitOptions,
-    may_block: bool,
+    on_backpressure: OnBackpressure,
 ) -> Result<Submission> {
-    let wait = if may_block { Wait::Blocking } else { Wait::Never };
+    let wait = match on_backpressure {
+        OnBackpressure::Block => Wait::Blocking,
+        OnBackpressure::Postpone => Wait::Never,
+    };
     Ok(match batch.submit(how.skip_queue(), wait)? {
         Some(ticket) => Submission::Accepted(ticket),
         None => Submission::NoBufferSpace { bytes: batch.size_in_log() },
@@ -82,14 +92,14 @@ pub(super) fn submit_batch(
 pub(in crate::raft) fn submit_for_group(
     storage: &GroupStorage,
     how: SubmitOptions,
-    may_block: bool,
+    on_backpressure: OnBackpressure,
     stage: impl Fn(&mut WriteBatch) -> Result<()>,
 ) -> Result<Submission> {
     loop {
         // A batch finds its group by id, which may belong to a new group by now.
         drop(storage.read()?);
         let mut batch = storage.log().batch();
-        match stage(&mut batch).and_then(|()| submit_batch(&mut batch, how, may_block)) {
+        match stage(&mut batch).and_then(|()| submit_batch(&mut batch, how, on_backpressure)) {
             // Another thread has saved a snapshot in between.
             Err(Error::BatchConflict { .. }) => {}
             submitted => return submitted,

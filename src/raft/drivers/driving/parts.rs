@@ -14,7 +14,7 @@
 use ::raft::eraftpb::{Entry, HardState};
 use ::raft::{Ready, Storage as _};
 
-use super::group_write::{GroupWrite, Submission, submit_for_group};
+use super::group_write::{GroupWrite, OnBackpressure, Submission, submit_for_group};
 use super::pending_writes::SharedTicket;
 use crate::raft::store::codec::entry::{TooLarge, check_size};
 use crate::raft::{Error, GroupStorage, Result, WriteBatch};
@@ -61,7 +61,7 @@ fn submit_parts<W: GroupWrite>(write: &mut W, refusal: Error, written: &mut usiz
     let parts = Parts {
         storage: write.storage().clone(),
         hard_state: write.hard_state(),
-        may_block: write.may_block(),
+        on_backpressure: write.on_backpressure(),
     };
     drop(parts.submit(|batch| write.stage_own(batch))?);
     write.own_submitted();
@@ -88,7 +88,7 @@ fn submit_parts<W: GroupWrite>(write: &mut W, refusal: Error, written: &mut usiz
     }
     if parts.storage.hard_state().commit < parts.hard_state.commit && !write.postpone_commit() {
         // Raft could not offer this commit index again without an entry, so the write must wait.
-        return parts.submit_with(true, |batch| parts.stage_hard_state(batch, u64::MAX));
+        return parts.submit_with(OnBackpressure::Block, |batch| parts.stage_hard_state(batch, u64::MAX));
     }
     Ok(ticket)
 }
@@ -114,7 +114,7 @@ fn rewrites_stored_entries(storage: &GroupStorage, ready: &Ready) -> bool {
 struct Parts {
     storage: GroupStorage,
     hard_state: HardState,
-    may_block: bool,
+    on_backpressure: OnBackpressure,
 }
 
 impl Parts {
@@ -142,12 +142,16 @@ impl Parts {
     }
 
     fn submit(&self, stage: impl Fn(&mut WriteBatch) -> Result<()>) -> Submitted {
-        self.submit_with(self.may_block, stage)
+        self.submit_with(self.on_backpressure, stage)
     }
 
-    fn submit_with(&self, may_block: bool, stage: impl Fn(&mut WriteBatch) -> Result<()>) -> Submitted {
+    fn submit_with(
+        &self,
+        on_backpressure: OnBackpressure,
+        stage: impl Fn(&mut WriteBatch) -> Result<()>,
+    ) -> Submitted {
         let how = SubmitOptions::new().flush(Flush::Now);
-        match submit_for_group(&self.storage, how, may_block, stage)? {
+        match submit_for_group(&self.storage, how, on_backpressure, stage)? {
             Submission::Accepted(ticket) => Ok(ticket),
             Submission::NoBufferSpace { bytes } => Err(Interrupted::NoBufferSpace(bytes)),
         }

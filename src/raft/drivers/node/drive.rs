@@ -18,7 +18,7 @@ use super::snapshot::install::Taken;
 use super::{Node, trace};
 use crate::Flush;
 use crate::raft::drivers::driving::batching::{CONFLICT_ATTEMPTS, submit_all};
-use crate::raft::drivers::driving::group_write::GroupWrite;
+use crate::raft::drivers::driving::group_write::{GroupWrite, OnBackpressure};
 use crate::raft::drivers::driving::pending_writes::{InFlight, SharedTicket, move_all};
 use crate::raft::drivers::driving::readys::{self, Advanced};
 use crate::raft::{Error, GroupStorage, SnapshotPolicy, WriteBatch};
@@ -154,8 +154,12 @@ impl GroupWrite for PendingWrite<'_> {
         self.must_sync
     }
 
-    fn may_block(&self) -> bool {
-        self.has_snapshot() || !self.node.persists.is_async(self.node.storage.shared())
+    fn on_backpressure(&self) -> OnBackpressure {
+        if self.has_snapshot() || !self.node.persists.is_async(self.node.storage.shared()) {
+            OnBackpressure::Block
+        } else {
+            OnBackpressure::Postpone
+        }
     }
 
     fn stage(&self, batch: &mut WriteBatch) -> Result<(), Error> {

@@ -48,7 +48,7 @@ use self::checkpoint_requests::CheckpointRequests;
 use self::clock::Clock;
 use self::outgoing::{Compaction, Outgoing};
 use self::snapshot_request::SnapshotRequest;
-use self::writer::{Pace, ReadyWriter};
+use self::writer::{Pace, Progress, ReadyWriter};
 use super::driving::batching;
 use super::driving::guards::MAX_INFLIGHT;
 use super::driving::pending_writes::size_in_log;
@@ -204,7 +204,10 @@ impl ReadyLoop {
     /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
     /// [`Error::SnapshotNotReceived`], [`Error::LostData`].
     pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.run(raw, |writer, raw| Ok(write_next(writer, raw, Pace::Wait) || writer.wait_for_oldest(raw)?))
+        self.run(raw, |writer, raw| match write_next(writer, raw, Pace::Wait) {
+            Progress::Made => Ok(Progress::Made),
+            Progress::None => writer.wait_for_oldest(raw),
+        })
     }
 
     /// Like [`ReadyLoop::next`], but returns `None` instead of waiting for the disk, so raft can
@@ -217,8 +220,9 @@ impl ReadyLoop {
     /// # Errors
     /// As [`ReadyLoop::next`].
     pub fn try_next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.run(raw, |writer, raw| {
-            Ok(writer.complete_oldest(raw)? || write_next(writer, raw, Pace::DoNotWait))
+        self.run(raw, |writer, raw| match writer.complete_oldest(raw)? {
+            Progress::Made => Ok(Progress::Made),
+            Progress::None => Ok(write_next(writer, raw, Pace::DoNotWait)),
         })
     }
 
@@ -303,7 +307,7 @@ impl ReadyLoop {
         if self.must_prepare(raw) {
             self.prepare(raw)?;
         }
-        while self.writer.complete_oldest(raw)? {}
+        while self.writer.complete_oldest(raw)? == Progress::Made {}
         Ok(())
     }
 
@@ -311,7 +315,7 @@ impl ReadyLoop {
     fn run(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
-        make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<bool>,
+        make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<Progress>,
     ) -> Result<Option<Work>> {
         match self.find_work(raw, make_progress) {
             Ok(has_work) => self.is_drained = !has_work,
@@ -325,12 +329,12 @@ impl ReadyLoop {
         Ok(self.writer.pop_work())
     }
 
-    /// Calls `make_progress` until there is work, or until it returns `false`. Returns whether
+    /// Calls `make_progress` until there is work, or until it makes none. Returns whether
     /// there is work.
     fn find_work(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
-        mut make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<bool>,
+        mut make_progress: impl FnMut(&mut ReadyWriter, &mut RawNode<SafeStorage>) -> Result<Progress>,
     ) -> Result<bool> {
         if self.must_prepare(raw) {
             self.prepare(raw)?;
@@ -343,7 +347,7 @@ impl ReadyLoop {
             if self.writer.may_pop_work() {
                 return Ok(true);
             }
-            if !make_progress(&mut self.writer, raw)? {
+            if make_progress(&mut self.writer, raw)? == Progress::None {
                 self.writer.end_turn();
                 return self.writer.check(raw).map(|()| false);
             }
@@ -468,10 +472,10 @@ impl ReadyLoop {
     }
 }
 
-/// Submits the group's next write in a batch of its own. Returns whether anything has changed.
+/// Submits the group's next write in a batch of its own.
 #[inline(always)]
-fn write_next(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> bool {
-    writer.look_for_write(raw) && writer.write_alone(raw, pace)
+fn write_next(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> Progress {
+    if writer.look_for_write(raw) { writer.write_alone(raw, pace) } else { Progress::None }
 }
 
 /// Applying.

@@ -28,7 +28,7 @@ use super::work::Work;
 use super::{incoming, joining, streamed};
 use crate::groups::{KeyScope, Position};
 use crate::raft::drivers::driving::batching;
-use crate::raft::drivers::driving::group_write::{GroupWrite, Submission, submit_for_group};
+use crate::raft::drivers::driving::group_write::{GroupWrite, OnBackpressure, Submission, submit_for_group};
 use crate::raft::drivers::driving::guards::{is_only_voter, may_advance_apply};
 use crate::raft::drivers::driving::input::InputGuard;
 use crate::raft::drivers::driving::install::{Install, Step};
@@ -38,7 +38,7 @@ use crate::raft::drivers::driving::pending_writes::{
 use crate::raft::drivers::driving::read_rounds::confirm_own_reads;
 use crate::raft::drivers::driving::readys::{self, Advanced, Readys};
 use crate::raft::{Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy, WriteBatch};
-use crate::{Flush, SubmitOptions, Ticket};
+use crate::{Flush, SubmitOptions};
 
 type Raw = RawNode<SafeStorage>;
 
@@ -47,6 +47,22 @@ type Raw = RawNode<SafeStorage>;
 pub(super) enum Pace {
     Wait,
     DoNotWait,
+}
+
+/// Whether a step has changed anything, so that the loop may have new work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// A write was taken, submitted or completed, or the writer has failed.
+    Made,
+    None,
+}
+
+/// The outcome of an attempt to write the bookkeeping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bookkeeping {
+    Submitted,
+    /// Some of it waits for buffer space.
+    Postponed,
 }
 
 /// Marks the write that announces a snapshot.
@@ -84,7 +100,7 @@ pub(super) struct Taken<'a> {
     writer: &'a mut ReadyWriter,
     raw: &'a mut Raw,
     content: Content,
-    may_block: bool,
+    on_backpressure: OnBackpressure,
 }
 
 #[allow(clippy::large_enum_variant)] // Short-lived: one value for each write.
@@ -210,9 +226,18 @@ impl ReadyWriter {
     #[inline]
     pub(super) fn store_members(&mut self) -> Result<()> {
         if !self.members.is_stored() {
-            self.write_bookkeeping(!self.persists.is_async(self.storage.shared()))?;
+            self.write_bookkeeping(self.on_backpressure())?;
         }
         Ok(())
+    }
+
+    /// A write can be postponed only if a waker will tell the application when to repeat it.
+    fn on_backpressure(&self) -> OnBackpressure {
+        if self.persists.is_async(self.storage.shared()) {
+            OnBackpressure::Postpone
+        } else {
+            OnBackpressure::Block
+        }
     }
 
     /// Whether there is work that may be handed out now.
@@ -262,48 +287,49 @@ impl ReadyWriter {
     }
 
     /// Like [`ReadyWriter::take`], but submits the write in a batch of its own.
-    pub(super) fn write_alone(&mut self, raw: &mut Raw, pace: Pace) -> bool {
+    pub(super) fn write_alone(&mut self, raw: &mut Raw, pace: Pace) -> Progress {
         let mut writes = Vec::with_capacity(1);
-        let has_changed = self.take(raw, pace, &mut 0, &mut writes);
+        let progress = self.take(raw, pace, &mut 0, &mut writes);
         batching::submit_all(writes, if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now });
-        has_changed
+        progress
     }
 
     /// Adds the write that [`ReadyWriter::look_for_write`] has found to `writes`, or submits it if
     /// it cannot share a batch. `ahead` has the bytes that other groups are about to submit.
-    /// Returns whether anything has changed, which includes a failure of the writer.
     pub(super) fn take<'a>(
         &'a mut self,
         raw: &'a mut Raw,
         pace: Pace,
         ahead: &mut u64,
         writes: &mut Vec<Taken<'a>>,
-    ) -> bool {
-        let may_block = pace == Pace::Wait || !self.persists.is_async(self.storage.shared());
-        let may_block = may_block || raw.snap().is_some() || may_elect_itself(raw);
-        let has_ready = !self.has_bookkeeping() || self.readys.has_ready(raw);
-        if has_ready && self.may_take(raw, may_block, ahead) {
-            self.take_ready(raw, may_block, writes);
-            return true;
+    ) -> Progress {
+        let must_block = pace == Pace::Wait || raw.snap().is_some() || may_elect_itself(raw);
+        let on_backpressure = if must_block { OnBackpressure::Block } else { self.on_backpressure() };
+        // There is something to write, so raft is asked only if it may be just the bookkeeping.
+        let has_only_bookkeeping = self.has_bookkeeping() && !self.readys.has_ready(raw);
+        if !has_only_bookkeeping && self.may_take(raw, on_backpressure, ahead) {
+            self.take_ready(raw, on_backpressure, writes);
+            return Progress::Made;
         }
         if !self.has_bookkeeping() {
-            return false;
+            return Progress::None;
         }
-        match self.write_bookkeeping(may_block) {
-            Ok(is_submitted) => return is_submitted,
+        match self.write_bookkeeping(on_backpressure) {
+            Ok(Bookkeeping::Postponed) => return Progress::None,
+            Ok(Bookkeeping::Submitted) => {}
             // A refused compaction is no reason to stop: the next checkpoint includes it.
             Err(e) if e.is_full() && self.positions.forget_checkpoint() => {}
             Err(e) => drop(self.fail(e)),
         }
-        true
+        Progress::Made
     }
 
     /// Whether raft's Ready, or its announcement, can be written now.
-    fn may_take(&mut self, raw: &mut Raw, may_block: bool, ahead: &mut u64) -> bool {
+    fn may_take(&mut self, raw: &mut Raw, on_backpressure: OnBackpressure, ahead: &mut u64) -> bool {
         let is_held_back = match raw.snap() {
             _ if !self.members.is_stored() => true,
             Some(pending) => self.must_hold_back(pending),
-            None => !self.claim_buffer_space(raw, may_block, ahead),
+            None => !self.claim_buffer_space(raw, on_backpressure, ahead),
         };
         if is_held_back {
             dedup_heartbeat_responses(&mut raw.raft.msgs);
@@ -318,9 +344,9 @@ impl ReadyWriter {
         is_restore_queued || matches!(self.install.next_step(pending), Step::Wait)
     }
 
-    fn claim_buffer_space(&mut self, raw: &Raw, may_block: bool, ahead: &mut u64) -> bool {
+    fn claim_buffer_space(&mut self, raw: &Raw, on_backpressure: OnBackpressure, ahead: &mut u64) -> bool {
         // A Ready that needs no sync can be advanced even if its write is refused.
-        if may_block || !self.readys.must_sync(&raw.raft) {
+        if on_backpressure == OnBackpressure::Block || !self.readys.must_sync(&raw.raft) {
             self.stop_waiting_for_space();
             return true;
         }
@@ -340,14 +366,19 @@ impl ReadyWriter {
     }
 
     /// Adds raft's Ready to `writes`, unless its snapshot needs another write first.
-    fn take_ready<'a>(&'a mut self, raw: &'a mut Raw, may_block: bool, writes: &mut Vec<Taken<'a>>) {
+    fn take_ready<'a>(
+        &'a mut self,
+        raw: &'a mut Raw,
+        on_backpressure: OnBackpressure,
+        writes: &mut Vec<Taken<'a>>,
+    ) {
         if raw.snap().is_some() {
             match self.prepare_install(raw) {
                 Ok(Prepared::TakeReady) => {}
                 Ok(Prepared::FinishedOlder) => return,
                 Ok(Prepared::Announce(metadata)) => {
                     let content = Content::Announcement(metadata);
-                    return writes.push(Taken { writer: self, raw, content, may_block });
+                    return writes.push(Taken { writer: self, raw, content, on_backpressure });
                 }
                 Err(e) => return drop(self.fail(e)),
             }
@@ -355,7 +386,9 @@ impl ReadyWriter {
         joining::drop_log_without_members(raw);
         let ready = self.readys.take(raw);
         match self.readys.check_taken(&ready).and_then(|()| self.check(raw)) {
-            Ok(()) => writes.push(Taken { writer: self, raw, content: Content::Ready(ready), may_block }),
+            Ok(()) => {
+                writes.push(Taken { writer: self, raw, content: Content::Ready(ready), on_backpressure })
+            }
             Err(e) => drop(self.fail(e)),
         }
     }
@@ -395,20 +428,18 @@ impl ReadyWriter {
         self.received.as_ref().filter(|received| received.file().at.index == snapshot.get_metadata().index)
     }
 
-    /// Submits a batch of the loop's own records. `None` if the log has no buffer space for it.
+    /// Submits a batch of the loop's own records.
     fn submit_own(
         &mut self,
-        may_block: bool,
+        on_backpressure: OnBackpressure,
         stage: impl Fn(&ReadyWriter, &mut WriteBatch) -> Result<()>,
-    ) -> Result<Option<Ticket>> {
+    ) -> Result<Submission> {
         let how = SubmitOptions::new().flush(Flush::WithNext);
-        match submit_for_group(&self.storage, how, may_block, |batch| stage(self, batch))? {
-            Submission::Accepted(ticket) => Ok(Some(ticket)),
-            Submission::NoBufferSpace { bytes } => {
-                self.persists.await_buffer_space(self.storage.shared().wal(), bytes);
-                Ok(None)
-            }
+        let submission = submit_for_group(&self.storage, how, on_backpressure, |batch| stage(self, batch))?;
+        if let Submission::NoBufferSpace { bytes } = submission {
+            self.persists.await_buffer_space(self.storage.shared().wal(), bytes);
         }
+        Ok(submission)
     }
 }
 
@@ -434,8 +465,7 @@ impl ReadyWriter {
             self.positions.compact_to = compact_to;
             self.positions.checkpoint = checkpoint;
         }
-        let may_block = !self.persists.is_async(self.storage.shared());
-        self.write_bookkeeping(may_block).map(drop).inspect_err(|_| self.positions = before)
+        self.write_bookkeeping(self.on_backpressure()).map(drop).inspect_err(|_| self.positions = before)
     }
 
     #[inline]
@@ -444,26 +474,25 @@ impl ReadyWriter {
     }
 
     pub(super) fn write_bookkeeping_now(&mut self) -> Result<()> {
-        self.write_bookkeeping(true).map(drop)
+        self.write_bookkeeping(OnBackpressure::Block).map(drop)
     }
 
-    /// Returns whether all of the bookkeeping is submitted.
-    fn write_bookkeeping(&mut self, may_block: bool) -> Result<bool> {
+    fn write_bookkeeping(&mut self, on_backpressure: OnBackpressure) -> Result<Bookkeeping> {
         // The keys have a batch of their own, which they may fill.
         if !self.keys.is_empty() {
-            if self.submit_own(may_block, |writer, batch| writer.keys.stage(batch))?.is_none() {
-                return Ok(false);
+            match self.submit_own(on_backpressure, |writer, batch| writer.keys.stage(batch))? {
+                Submission::Accepted(_) => self.keys.clear(),
+                Submission::NoBufferSpace { .. } => return Ok(Bookkeeping::Postponed),
             }
-            self.keys.clear();
         }
         if !self.has_bookkeeping() {
-            return Ok(true);
+            return Ok(Bookkeeping::Submitted);
         }
         let checkpoint = self.storage.checkpoint_index().min(self.applied);
         if !self.members.is_stored() {
             self.members.forget_up_to(checkpoint);
         }
-        let submitted = self.submit_own(may_block, |writer, batch| {
+        let submission = self.submit_own(on_backpressure, |writer, batch| {
             writer.positions.stage(batch, &writer.storage)?;
             if !writer.members.is_stored() {
                 // No later entry is applied, and so none is compacted, before they are stored.
@@ -471,7 +500,7 @@ impl ReadyWriter {
             }
             writer.members.stage(batch, &writer.storage, checkpoint)
         })?;
-        let Some(ticket) = submitted else { return Ok(false) };
+        let Submission::Accepted(ticket) = submission else { return Ok(Bookkeeping::Postponed) };
         if !self.members.is_stored() {
             // After a restart with the old members, the vote of a removed one could be needed.
             self.persists.push_for_next_turn(ticket);
@@ -480,7 +509,7 @@ impl ReadyWriter {
         if std::mem::take(&mut self.positions).compact_to > 0 {
             self.purge_without_threads()?;
         }
-        Ok(true)
+        Ok(Bookkeeping::Submitted)
     }
 
     pub(super) fn purge_without_threads(&self) -> Result<()> {
@@ -525,7 +554,7 @@ impl ReadyWriter {
             self.work.push_back(Work::Reads(reads));
         }
         if may_elect_itself(raw) && self.persists.any_log_change() {
-            while self.wait_for_oldest(raw)? {}
+            self.wait_for_all(raw)?;
         }
         Ok(())
     }
@@ -544,7 +573,7 @@ impl ReadyWriter {
 
     #[cold]
     fn finish_install(&mut self, raw: &mut Raw, snapshot: Snapshot) -> Result<()> {
-        while self.wait_for_oldest(raw)? {}
+        self.wait_for_all(raw)?;
         self.storage.shared().sweep_snapshots();
         let metadata = snapshot.get_metadata();
         self.members.note_snapshot(metadata.index, metadata.get_conf_state().clone());
@@ -568,19 +597,25 @@ impl ReadyWriter {
         }
     }
 
-    /// Waits for the oldest write and completes it. Returns whether there was one.
-    pub(super) fn wait_for_oldest(&mut self, raw: &mut Raw) -> Result<bool> {
+    /// Waits for the oldest write, if there is one, and completes it.
+    pub(super) fn wait_for_oldest(&mut self, raw: &mut Raw) -> Result<Progress> {
         self.persists.wait_oldest()?;
+        let progress = self.complete_oldest(raw)?;
         // Another thread may be looking at a ticket that it shares with this group.
-        Ok(self.complete_oldest(raw)? || self.persists.len() > 0)
+        Ok(if self.persists.len() > 0 { Progress::Made } else { progress })
     }
 
-    /// Completes the oldest write if it is durable. Returns whether it was.
+    fn wait_for_all(&mut self, raw: &mut Raw) -> Result<()> {
+        while self.wait_for_oldest(raw)? == Progress::Made {}
+        Ok(())
+    }
+
+    /// Completes the oldest write if it is durable.
     #[inline(always)]
-    pub(super) fn complete_oldest(&mut self, raw: &mut Raw) -> Result<bool> {
-        let Some(write) = self.persists.pop_durable()? else { return Ok(false) };
+    pub(super) fn complete_oldest(&mut self, raw: &mut Raw) -> Result<Progress> {
+        let Some(write) = self.persists.pop_durable()? else { return Ok(Progress::None) };
         self.complete(raw, write);
-        Ok(true)
+        Ok(Progress::Made)
     }
 
     /// Tells raft that a write is durable, and queues the work that has waited for it.
@@ -663,8 +698,8 @@ impl GroupWrite for Taken<'_> {
         !matches!(&self.content, Content::Ready(ready) if !ready.must_sync())
     }
 
-    fn may_block(&self) -> bool {
-        self.may_block
+    fn on_backpressure(&self) -> OnBackpressure {
+        self.on_backpressure
     }
 
     #[inline]
