@@ -238,7 +238,7 @@ impl<S: Storage> InputGuard<'_, S> {
     /// Guards `RaftLog::maybe_append` and `Unstable::truncate_and_append`.
     #[inline(always)]
     fn check_append(&self, m: &Message) -> Checked {
-        if (m.index == 0) != (m.log_term == 0) || m.log_term > m.term {
+        if !self.is_possible_position(m.index, m.log_term) || m.log_term > m.term {
             return self.refuse(m, "its previous index and term are inconsistent");
         }
         let mut index = m.index;
@@ -255,6 +255,17 @@ impl<S: Storage> InputGuard<'_, S> {
         }
         self.check_entries(&m.entries)?;
         self.check_committed_prefix(m)
+    }
+
+    /// Raft takes 0 for the term of an entry that it lacks, so that term would match anywhere. Only
+    /// the snapshot that a group begins with can have it.
+    #[inline(always)]
+    fn is_possible_position(&self, index: u64, term: u64) -> bool {
+        if term != 0 {
+            return index != 0;
+        }
+        let log = &self.raft.raft_log;
+        index <= log.committed && log.term(index).unwrap_or(0) == 0
     }
 
     /// Raft answers an append below its commit index without comparing anything
