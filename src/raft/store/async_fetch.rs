@@ -161,6 +161,11 @@ impl Fetcher {
         self.queue().answered.load(Ordering::Acquire) > 0
     }
 
+    /// Whether this group has a finished request.
+    pub(crate) fn has_answers_for(&self, group: u64) -> bool {
+        self.has_answers() && self.queue().state.lock().answers.contains_key(&group)
+    }
+
     /// The finished requests of this group.
     pub(crate) fn answers(&self, group: u64) -> Vec<(GetEntriesContext, Result<()>)> {
         if !self.has_answers() {

@@ -194,6 +194,15 @@ impl SafeStorage {
         self.group.fetches() && self.group.shared().fetcher().is_some_and(Fetcher::has_answers)
     }
 
+    /// Whether [`SafeStorage::take_fetched`] would return anything.
+    pub(in crate::raft) fn has_fetched(&self) -> bool {
+        let shared = self.group.shared();
+        if !self.may_have_fetched() || !shared.is_here() {
+            return false;
+        }
+        shared.fetcher().is_some_and(|fetcher| fetcher.has_answers_for(self.group.id()))
+    }
+
     /// Records the error, and returns `answer` to raft instead.
     fn record_error<T>(&self, error: Error, answer: ::raft::Result<T>) -> ::raft::Result<T> {
         self.error.get_or_init(|| error);

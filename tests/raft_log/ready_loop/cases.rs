@@ -192,6 +192,26 @@ fn with_a_waker_old_entries_are_read_in_the_background() {
     assert!(fetches > 0 || wakes.0.load(Ordering::SeqCst) > 0);
 }
 
+/// The manual's `select!` calls the loop only while it is not idle.
+#[test]
+fn a_loop_is_not_idle_after_a_background_read() {
+    let (mut voter, _hold) = voter_with_old_entries();
+    let mut learner = Member::new(2, &voter_and_learner());
+    let wakes = Arc::new(Wakes::default());
+    voter.ready_loop.set_waker(&mut voter.raw, &Waker::from(Arc::clone(&wakes)));
+    while learner.state.len() < 20 {
+        if !voter.ready_loop.is_idle(&voter.raw) {
+            voter.run_without_waiting();
+        } else if voter.outbox.is_empty() {
+            wakes.wait();
+        } else {
+            voter.send_to(&mut learner);
+            learner.run();
+            learner.send_to(&mut voter);
+        }
+    }
+}
+
 /// Handles a Ready without `ReadyLoop`, and returns its messages.
 fn handle_by_hand(raw: &mut RawNode<SafeStorage>, log: &RaftLog) -> Vec<Message> {
     let mut ready = raw.ready();

@@ -242,7 +242,13 @@ impl ReadyLoop {
             self.writer.storage().shared().check_opener()?;
             self.writer.set_waker(cx.waker());
             match self.try_next(raw) {
-                Ok(None) if !self.is_idle(raw) => Poll::Pending,
+                Ok(None) if !self.is_idle(raw) => {
+                    // A read that has just finished wakes only the waker of `set_waker`.
+                    if raw.store().has_fetched() {
+                        cx.waker().wake_by_ref();
+                    }
+                    Poll::Pending
+                }
                 done => Poll::Ready(done),
             }
         })
@@ -251,7 +257,8 @@ impl ReadyLoop {
 
     /// Whether the loop has no work and no write in flight, so that only another call of the
     /// `RawNode` or more input can give it some. A tick is work while the loop waits to repeat a
-    /// snapshot, or its request for a checkpoint.
+    /// snapshot, or its request for a checkpoint. A background read is work once it has finished,
+    /// which wakes the waker of [`ReadyLoop::set_waker`].
     #[must_use]
     pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
         let has_timer = self.requests.is_unanswered() || self.outgoing.has_transfers();
@@ -259,7 +266,7 @@ impl ReadyLoop {
             return false;
         }
         let has_error = self.writer.has_failed(raw) || self.writer.storage().bounds().is_none();
-        self.is_drained && self.writer.is_idle(raw) && !has_error
+        self.is_drained && self.writer.is_idle(raw) && !has_error && !raw.store().has_fetched()
     }
 
     /// Registers a waker that is woken whenever [`ReadyLoop::try_next`] may have new work. It stays

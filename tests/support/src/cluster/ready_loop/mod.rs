@@ -44,6 +44,7 @@ pub struct LoopDriver {
     wanted_first: u64,
     /// The number of restores when this member requested a snapshot, which it has not got yet.
     requested_at: Option<u64>,
+    has_waker: bool,
     has_failed: bool,
 }
 
@@ -78,6 +79,7 @@ impl LoopDriver {
             wanted_first: 0,
             requests: Requests::new(plan.checkpoint_every, snapshot_size),
             requested_at: None,
+            has_waker: false,
             has_failed: false,
         })
     }
@@ -288,7 +290,9 @@ impl LoopDriver {
 
     /// Checks what holds once the loop has no more work.
     fn check_drained(&mut self, pace: Pace) {
-        if pace == Pace::Wait && !self.is_idle() {
+        // A background read may finish at any moment.
+        let reads_in_background = self.has_waker;
+        if pace == Pace::Wait && !self.is_idle() && !reads_in_background {
             self.complain(Kind::BrokenPromise, "`next` has no work, but the loop is not idle".to_owned());
         }
         let raw = self.member.raw();
@@ -440,6 +444,7 @@ impl Driver for LoopDriver {
     fn set_waker(&mut self, waker: &std::task::Waker) {
         let Parts { raw, ready_loop, .. } = self.member.parts();
         ready_loop.set_waker(raw, waker);
+        self.has_waker = true;
     }
 
     fn drive(&mut self, pace: Pace) -> Handout {
