@@ -35,7 +35,10 @@ fn is_snapshot(message: &mut Message) -> bool {
 
 /// A leader that streams its snapshots, and the message of one for its new learner.
 fn sending_leader(state: &[u8]) -> (Member, Message) {
-    let mut leader = Member::new(1, &conf(&[1]));
+    begin_sending(Member::new(1, &conf(&[1])), state)
+}
+
+fn begin_sending(mut leader: Member, state: &[u8]) -> (Member, Message) {
     leader.storage().stream_snapshots();
     leader.state = state.to_vec();
     leader.lead();
@@ -152,6 +155,34 @@ fn a_stream_that_is_dropped_unread_is_lost_at_its_deadline() {
         leader.raw.raft.prs().get(2).unwrap().state == ProgressState::Probe
     });
     assert_eq!(lost_at, Some(201));
+}
+
+/// One sender serves all groups. Its queue holds either the data, or only the messages.
+#[test]
+fn a_stream_is_not_lost_while_it_waits_in_the_senders_queue() {
+    for is_data_queued in [false, true] {
+        let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
+        let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
+        let (mut leaders, messages): (Vec<_>, Vec<_>) =
+            (1..=30).map(|group| begin_sending(start(group), b"state")).unzip();
+        let take = |leader: &Member, message: &Message| {
+            leader.storage().take_snapshot(2, message.get_snapshot().get_metadata()).unwrap()
+        };
+        let mut queue: Vec<_> =
+            leaders.iter().zip(&messages).filter(|_| is_data_queued).map(|(l, m)| take(l, m)).collect();
+        while let Some(sending) = leaders.pop() {
+            let mut data = queue.pop().unwrap_or_else(|| take(&sending, &messages[leaders.len()]));
+            assert_eq!(data.read_rest().unwrap(), b"state");
+            drop(data);
+            for waiting in &mut leaders {
+                for _ in 0..15 {
+                    waiting.raw.tick();
+                    waiting.run();
+                }
+                assert_eq!(waiting.raw.raft.prs().get(2).unwrap().state, ProgressState::Snapshot);
+            }
+        }
+    }
 }
 
 #[test]

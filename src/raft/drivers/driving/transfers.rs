@@ -161,6 +161,16 @@ impl Transfers {
         within.map(|transfer| transfer.index).min()
     }
 
+    /// Restarts the deadline of each stream whose data still exists, and has not been read yet.
+    pub(in crate::raft) fn restart_unread(&mut self) {
+        for transfer in self.by_receiver.values_mut() {
+            let Some(Sent { progress, .. }) = &transfer.sent else { continue };
+            if Arc::strong_count(progress) > 1 && progress.bytes.load(Ordering::Relaxed) == 0 {
+                transfer.progressed_at = self.ticks;
+            }
+        }
+    }
+
     /// Lets some ticks pass on a leader, perhaps none. Drops the records of the members that have
     /// caught up or left, and returns the transfers that are lost.
     pub(in crate::raft) fn advance(

@@ -15,7 +15,7 @@ use crate::raft::{SafeStorage, SnapshotPolicy};
 const ELECTION_TIMEOUTS: u64 = 3;
 
 /// The election timeouts that a stream may take without progress. It may have to wait for a
-/// connection, or for other streams.
+/// connection.
 const STREAM_ELECTION_TIMEOUTS: u64 = 10;
 
 /// A snapshot may take one more election timeout for each of this many bytes.
@@ -42,6 +42,8 @@ pub(super) struct Compaction {
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     transfers: Transfers,
+    /// The value of `Senders::taken` that was last seen.
+    streams_taken: u64,
 }
 
 fn hold_limits(interval: u64) -> HoldLimits {
@@ -79,6 +81,7 @@ impl Outgoing {
         let to = message.to;
         let storage = raft.store().group();
         let providers = storage.shared().providers();
+        self.streams_taken = providers.senders().taken;
         let mut bytes = message.get_snapshot().data.len() as u64;
         let mut election_timeouts = ELECTION_TIMEOUTS;
         let mut progress = Arc::default();
@@ -126,6 +129,14 @@ impl Outgoing {
         let raft = &raw.raft;
         if raft.state != StateRole::Leader {
             return self.transfers.abandon_all();
+        }
+        if self.has_transfers() {
+            // A stream that nobody reads yet may be queued behind those of other groups.
+            let senders = raft.store().group().shared().providers().senders();
+            if senders.hold_data || senders.taken != self.streams_taken {
+                self.transfers.restart_unread();
+            }
+            self.streams_taken = senders.taken;
         }
         for lost in self.transfers.advance(ticks, raft.prs(), raft.raft_log.committed, hold_limits(interval))
         {

@@ -165,6 +165,8 @@ pub struct SnapshotData {
     read: u64,
     source: Source,
     progress: Arc<DataProgress>,
+    /// A clone of `Providers::sending`, once the application has taken the data.
+    _sending: Option<Arc<()>>,
 }
 
 /// The progress of a snapshot's data, as far as its sender can see.
@@ -204,7 +206,7 @@ impl SnapshotData {
     }
 
     fn of(len: u64, source: Source) -> Self {
-        SnapshotData { len, read: 0, source, progress: Arc::default() }
+        SnapshotData { len, read: 0, source, progress: Arc::default(), _sending: None }
     }
 
     /// The [length](SnapshotData::len) of data whose end has not been read yet.
@@ -323,6 +325,18 @@ pub(crate) struct Providers {
     /// For each group that streams its snapshots, the data that the sender has yet to take, by the
     /// receiver's id.
     streaming: Mutex<HashMap<u64, HashMap<u64, Waiting>>>,
+    /// The data of each stream that the application has taken holds a clone.
+    sending: Arc<()>,
+    taken: AtomicU64,
+}
+
+/// How busy the application's senders are with the streams of all groups of a log.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) struct Senders {
+    /// The number of streams that they have taken so far.
+    pub(in crate::raft) taken: u64,
+    /// Whether they have not dropped the data of all of those yet.
+    pub(in crate::raft) hold_data: bool,
 }
 
 /// The data of a snapshot whose message was built but not yet sent.
@@ -339,7 +353,14 @@ impl std::fmt::Debug for Providers {
 
 impl Providers {
     pub(crate) fn new(policy: SnapshotPolicy, provider: Option<Arc<dyn SnapshotProvider>>) -> Providers {
-        Providers { policy, provider, providers: RwLock::default(), streaming: Mutex::default() }
+        Providers {
+            policy,
+            provider,
+            providers: RwLock::default(),
+            streaming: Mutex::default(),
+            sending: Arc::default(),
+            taken: AtomicU64::new(0),
+        }
     }
 
     /// The snapshot policy for new groups.
@@ -390,6 +411,14 @@ impl Providers {
 
     pub(crate) fn take(&self, group: u64, to: u64, at: Position) -> Option<SnapshotData> {
         let waiting = self.streaming.lock().get_mut(&group)?.remove(&to)?;
-        (waiting.at == at).then_some(waiting.data)
+        if waiting.at != at {
+            return None;
+        }
+        self.taken.fetch_add(1, Ordering::Relaxed);
+        Some(SnapshotData { _sending: Some(Arc::clone(&self.sending)), ..waiting.data })
+    }
+
+    pub(in crate::raft) fn senders(&self) -> Senders {
+        Senders { taken: self.taken.load(Ordering::Relaxed), hold_data: Arc::strong_count(&self.sending) > 1 }
     }
 }
