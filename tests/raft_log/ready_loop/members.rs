@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raft::StateRole;
 use raft::eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
 use raft::eraftpb::ConfState;
 use seawall::io::sim::{CrashStyle, SimDisk};
@@ -9,7 +10,7 @@ use seawall::raft::{ChangeOutcome, ScanOrder, Work};
 use seawall_test_support::golden;
 use seawall_test_support::raft::conf;
 
-use super::member::Member;
+use super::member::{Member, settle};
 use super::{GROUP, options};
 
 /// Takes all work, without a checkpoint.
@@ -63,4 +64,39 @@ fn a_released_member_history_gives_the_outcomes() {
     let copy = golden::copy_of("v2-raft-members");
     let log = options(false).open(copy.path()).unwrap();
     assert_eq!(outcomes(&mut Member::on(1, &log, &conf(&[1]))), expected_outcomes());
+}
+
+/// Whoever learns of the removal may delete the removed member, whose vote the leader would need if
+/// it forgot that the removal is committed.
+#[test]
+fn a_leader_that_has_revealed_the_removal_of_its_only_peer_is_elected_after_a_power_failure() {
+    const REMOVAL: u64 = 2;
+    let start = |disk: &SimDisk| {
+        Member::on(1, &options(false).open_on(Arc::new(disk.clone())).unwrap(), &conf(&[1, 2]))
+    };
+    let disk = SimDisk::new();
+    let mut leader = start(&disk);
+    let mut follower = Member::new(2, &conf(&[1, 2]));
+    leader.campaign().unwrap();
+    settle(&mut [&mut leader, &mut follower]);
+    leader.propose_change(RemoveNode, 2);
+    leader.run();
+    leader.send_to(&mut follower);
+    follower.run();
+    follower.send_to(&mut leader);
+    let mut revelations = 0;
+    while let Some(work) = leader.ready_loop.next(&mut leader.raw).unwrap() {
+        let reveals = match &work {
+            Work::Send(messages) => messages.iter().any(|message| message.commit >= REMOVAL),
+            work => matches!(work, Work::Apply(_)),
+        };
+        if reveals {
+            revelations += 1;
+            let mut restarted = start(&disk.crash(CrashStyle::LoseAll));
+            restarted.run();
+            restarted.lead();
+            assert_eq!(restarted.raw.raft.state, StateRole::Leader, "after {work:?}");
+        }
+    }
+    assert_eq!(revelations, 2);
 }

@@ -17,6 +17,7 @@ use ::raft::eraftpb::{Entry, Message, Snapshot};
 use ::raft::util::entry_approximate_size;
 use ::raft::{Raft, RawNode, ReadState, Ready, StateRole, Storage};
 
+use super::guards::is_only_voter;
 use super::pending_writes::{InFlight, Persists, SharedTicket, move_all};
 use super::read_rounds::ReadRounds;
 use crate::raft::{Error, ReceivedSnapshot, Result, WriteBatch};
@@ -150,6 +151,17 @@ impl Readys {
     pub(in crate::raft) fn has_more_than_committed<S: Storage>(&self, raft: &Raft<S>) -> bool {
         let is_quiet = raft.msgs.is_empty() && raft.read_states.is_empty();
         !is_quiet || self.must_sync(raft) || Reported::of(raft) != self.last
+    }
+
+    /// Whether the commit index of a leader's next Ready may be the first to cover a change of the
+    /// members that other voters have helped to commit. A new leader assumes that its last entry is
+    /// a change.
+    #[inline]
+    pub(in crate::raft) fn commits_change<S: Storage>(&self, raft: &Raft<S>) -> bool {
+        let newly_committed = self.last.commit + 1..=raft.raft_log.committed;
+        newly_committed.contains(&raft.pending_conf_index)
+            && raft.state == StateRole::Leader
+            && !is_only_voter(raft)
     }
 
     /// The term of the last Ready that was advanced.

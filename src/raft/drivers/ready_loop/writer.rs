@@ -9,6 +9,9 @@
 //!   that has stored a change of the members must know that the previous one is committed.
 //! * A ConfState is submitted before its entry is handed out, so it precedes in the log whatever
 //!   the application writes about that entry.
+//! * A leader reveals that a change of the members is committed only once its commit index is
+//!   durable. A removed member may be deleted as soon as anyone knows, and a leader that had
+//!   forgotten the commit would wait for that member's vote forever.
 //! * Raft panics if it starts an election while a snapshot is being written, or if the only voter
 //!   does so while any entry is. The application may tick at any time, so in these two rare states
 //!   the writer waits for the disk before it returns.
@@ -65,9 +68,14 @@ enum Bookkeeping {
     Postponed,
 }
 
-/// Marks the write that announces a snapshot.
-#[derive(Debug)]
-struct Announced;
+/// Marks a write that more than its own messages wait for.
+#[derive(Debug, PartialEq, Eq)]
+enum Awaited {
+    /// The announcement of a snapshot, which the database gets afterwards.
+    Announcement,
+    /// The commit index of [`Readys::commits_change`]. All messages and entries wait for it.
+    CommitOfChange,
+}
 
 pub(super) struct ReadyWriter {
     storage: GroupStorage,
@@ -76,7 +84,7 @@ pub(super) struct ReadyWriter {
     /// The index of the last entry or snapshot that was handed out.
     applied: u64,
     readys: Readys,
-    persists: Persists<Announced>,
+    persists: Persists<Awaited>,
     members: Members,
     keys: Keys,
     positions: Positions,
@@ -345,8 +353,9 @@ impl ReadyWriter {
     }
 
     fn claim_buffer_space(&mut self, raw: &Raw, on_backpressure: OnBackpressure, ahead: &mut u64) -> bool {
+        let must_sync = self.readys.must_sync(&raw.raft) || self.readys.commits_change(&raw.raft);
         // A Ready that needs no sync can be advanced even if its write is refused.
-        if on_backpressure == OnBackpressure::Block || !self.readys.must_sync(&raw.raft) {
+        if on_backpressure == OnBackpressure::Block || !must_sync {
             self.stop_waiting_for_space();
             return true;
         }
@@ -530,8 +539,10 @@ impl ReadyWriter {
         if let Some(&SoftState { leader_id, raft_state }) = ready.ss() {
             self.work.push_back(Work::Leader(SoftState { leader_id, raft_state }));
         }
-        let ticket = ticket.filter(|_| ready.must_sync());
-        let Advanced { write, messages, reads, snapshot } =
+        let commits_change = self.readys.commits_change(&raw.raft);
+        let ticket = if ready.must_sync() || commits_change { ticket } else { None };
+        debug_assert!(ticket.is_some() || !commits_change);
+        let Advanced { mut write, mut messages, reads, snapshot } =
             self.readys.advance(raw, &mut ready, ticket, &self.persists);
         raw.advance_append_async(ready);
         debug_assert!(!self.readys.must_sync(&raw.raft));
@@ -539,7 +550,15 @@ impl ReadyWriter {
             self.storage.read().is_err()
                 || raw.raft.raft_log.unstable.offset == self.storage.recovered().last_index + 1
         );
-        self.queue_messages(messages);
+        if commits_change {
+            write.follow_up = Some(Awaited::CommitOfChange);
+        }
+        if commits_change || self.is_committing_change() {
+            messages.append(&mut write.messages);
+            write.messages = messages;
+        } else {
+            self.queue_messages(messages);
+        }
         // Only a write that waits for a sync, its own or an earlier one, needs the queue.
         if ticket.is_none() && self.persists.len() == 0 {
             self.complete(raw, write);
@@ -559,9 +578,14 @@ impl ReadyWriter {
         Ok(())
     }
 
+    #[inline]
+    fn is_committing_change(&self) -> bool {
+        self.persists.follow_ups().any(|awaited| *awaited == Awaited::CommitOfChange)
+    }
+
     #[inline(always)]
     fn queue_committed(&mut self, raw: &mut Raw) {
-        if !self.readys.has_committed() {
+        if !self.readys.has_committed() || self.is_committing_change() {
             return;
         }
         let committed = self.readys.take_committed(&raw.raft);
@@ -620,7 +644,7 @@ impl ReadyWriter {
 
     /// Tells raft that a write is durable, and queues the work that has waited for it.
     #[inline(always)]
-    fn complete(&mut self, raw: &mut Raw, write: InFlight<Announced>) {
+    fn complete(&mut self, raw: &mut Raw, write: InFlight<Awaited>) {
         if let Some(number) = write.number {
             raw.on_persist_ready(number);
         }
@@ -628,7 +652,9 @@ impl ReadyWriter {
         match raw.snap() {
             // Raft has the snapshot's members already, so no earlier change may be applied.
             None => self.queue_committed(raw),
-            Some(pending) if write.follow_up.is_some() && self.install.announced(pending) => {
+            Some(pending)
+                if write.follow_up == Some(Awaited::Announcement) && self.install.announced(pending) =>
+            {
                 self.work.push_back(Work::Restore(streamed::unmarked(pending.clone())));
                 self.work.push_back(Work::Checkpoint(pending.get_metadata().index));
             }
@@ -695,7 +721,10 @@ impl GroupWrite for Taken<'_> {
     }
 
     fn must_sync(&self) -> bool {
-        !matches!(&self.content, Content::Ready(ready) if !ready.must_sync())
+        match &self.content {
+            Content::Ready(ready) => ready.must_sync() || self.writer.readys.commits_change(&self.raw.raft),
+            Content::Announcement(_) => true,
+        }
     }
 
     fn on_backpressure(&self) -> OnBackpressure {
@@ -748,15 +777,18 @@ impl GroupWrite for Taken<'_> {
             }
             Content::Announcement(metadata) => {
                 writer.install.begin(metadata);
-                writer.persists.push(InFlight { follow_up: Some(Announced), ..InFlight::of(0, ticket) });
+                writer
+                    .persists
+                    .push(InFlight { follow_up: Some(Awaited::Announcement), ..InFlight::of(0, ticket) });
             }
         }
     }
 
     fn postpone(self, bytes: u64, written: usize) {
+        let must_sync = self.must_sync();
         let Taken { writer, raw, content, .. } = self;
         let Content::Ready(mut ready) = content else { return };
-        if ready.must_sync() {
+        if must_sync {
             raw.mut_store().written_mut().give_back(&mut ready, written);
             writer.readys.give_back(raw, ready, written);
             return writer.persists.await_buffer_space(writer.storage.shared().wal(), bytes);

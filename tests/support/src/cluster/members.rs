@@ -40,6 +40,16 @@ impl MemberHistory {
         self.from.get(&index)
     }
 
+    /// The last change up to `index` that needed more than one voter for its commit; 0 if none.
+    pub fn last_shared_change(&self, index: u64) -> u64 {
+        let is_shared = |change: &u64| {
+            let before = self.at(change - 1);
+            before.voters.iter().chain(&before.voters_outgoing).any(|id| *id != before.voters[0])
+        };
+        let changes = self.from.range(..=index).map(|(change, _)| *change).filter(|change| *change > 0);
+        changes.rev().find(is_shared).unwrap_or(0)
+    }
+
     /// Lets a raft of its own apply the next committed change.
     pub fn commit(&mut self, entry: &Entry) {
         let storage = MemStorage::new_with_conf_state(self.at(entry.index).clone());

@@ -351,17 +351,36 @@ impl Cluster {
             let on_demand = self.processes.get(&id).is_some_and(|p| p.keeping == Persistence::OnDemand);
             self.promises.entry((id, out.group)).or_default().gave(out, on_demand);
         }
+        let has_announced = self.note_announced_changes(id, outputs);
         if outputs.iter().all(Handout::promises_nothing) {
             return Ok(());
         }
         self.tally.promises_checked += 1;
         let told = !self.checks.by_log || self.compare_with_log(id)?;
-        let always = (self.faulty.is_faulty(id) || !told) && self.checks.by_crash > 0;
+        let always = (self.faulty.is_faulty(id) || !told || has_announced) && self.checks.by_crash > 0;
         if always || (self.checks.by_crash > 0 && self.sampler.below(self.checks.by_crash) == 0) {
             self.tally.promises_checked_by_crash += 1;
             self.compare_with_disk(id)?;
         }
         Ok(())
+    }
+
+    /// A member that learns of its removal may delete its group, so its leader must never need its
+    /// vote again. Returns whether a leader has announced a new change.
+    fn note_announced_changes(&mut self, id: u64, outputs: &[Handout]) -> bool {
+        if self.mix.driver() != DriverKind::ReadyLoop {
+            return false;
+        }
+        let mut has_announced = false;
+        for envelope in outputs.iter().flat_map(|out| &out.messages) {
+            let message = &envelope.message;
+            if matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat) {
+                let change = self.oracle.facts(envelope.group).last_shared_change(message.commit);
+                has_announced |=
+                    self.promises.entry((id, envelope.group)).or_default().announced_change(change);
+            }
+        }
+        has_announced
     }
 
     /// Compares the promises with the log's durable LSN. Returns whether the check was conclusive.

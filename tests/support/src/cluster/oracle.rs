@@ -177,6 +177,11 @@ impl Facts {
         self.members.as_ref().unwrap().at(u64::MAX)
     }
 
+    /// See [`MemberHistory::last_shared_change`].
+    pub fn last_shared_change(&self, index: u64) -> u64 {
+        self.members.as_ref().unwrap().last_shared_change(index)
+    }
+
     /// Records the commits that these entries prove, which a member in `term` has handed out. The
     /// member may have compacted them before its log can be examined.
     pub fn handed_out(&mut self, node: u64, term: u64, entries: &[Entry]) -> Checked {

@@ -1,7 +1,8 @@
 //! Checks that everything a node has promised is on its disk.
 //!
 //! Each of these implies that some data is durable: a vote, a vote request, an accepted append, a
-//! leader's own match index, a committed entry handed to the state machine, and a saved snapshot.
+//! leader's own match index, a committed entry handed to the state machine, a saved snapshot, and
+//! a `ReadyLoop` leader's commit index beyond a change of the members.
 //! These promises are compared
 //!
 //! * at each output, with the log's durable LSN, using the LSNs at which the states were submitted;
@@ -32,6 +33,8 @@ pub struct Promises {
     applied: (u64, u64),
     /// The newest snapshot that was saved.
     snapshot: u64,
+    /// The newest change of the members that the node has announced as committed, as their leader.
+    change: u64,
 }
 
 impl Promises {
@@ -93,6 +96,13 @@ impl Promises {
         }
     }
 
+    /// Returns whether the promise is new.
+    pub fn announced_change(&mut self, index: u64) -> bool {
+        let is_new = index > self.change;
+        self.change = self.change.max(index);
+        is_new
+    }
+
     pub fn saved_snapshot(&mut self, index: u64) {
         self.snapshot = self.snapshot.max(index);
     }
@@ -110,6 +120,9 @@ impl Promises {
         // node acknowledged.
         if r.term == self.term && r.last_index < self.acked {
             return Err(format!("acknowledged {self:?}, found up to {}", r.last_index));
+        }
+        if r.commit < self.change {
+            return Err(format!("announced {self:?}, found the commit index {}", r.commit));
         }
         let (index, term) = self.applied;
         match found.term(index) {
