@@ -114,16 +114,20 @@ impl GroupStorage {
     /// nothing of it.
     ///
     /// The call can be repeated. If the group already has a snapshot at `index` or above, `data` is
-    /// ignored, and the call only compacts. It also stores `index` as applied and committed, so no
-    /// other write has to precede it. At index 0 it does nothing. Call it on the thread that drives
-    /// raft.
+    /// ignored, and the call only compacts. At index 0 it does nothing. Call it on the thread that
+    /// drives raft.
+    ///
+    /// `index` is the state machine's position, never just the log's last entry. The call stores it
+    /// as applied and committed, because raft lets a loop leave its commit index unstored. Only
+    /// while a [`ReadyLoop`](crate::raft::ReadyLoop) drives the group can the log check that.
     ///
     /// The next [purge](crate::raft::RaftLog::purge) frees the disk space of the compacted entries.
     /// With a [`ReadyLoop`](crate::raft::ReadyLoop), use its own `checkpoint`, which knows the
     /// members. On a full disk, a small snapshot's file gets its space from the log's reserve.
     ///
     /// # Errors
-    /// [`Error::SnapshotBeyondApplied`] for an index that the log does not have yet;
+    /// [`Error::SnapshotBeyondApplied`] for an index that the log does not have yet, or that the
+    /// group's `ReadyLoop` does not know to be committed;
     /// [`Error::EmptyConfState`], [`Error::SnapshotsOnDemand`], [`Error::NoSuchGroup`];
     /// [`Error::Log`] when it cannot be written.
     pub fn checkpoint(
@@ -133,6 +137,13 @@ impl GroupStorage {
         data: impl AsRef<[u8]>,
         keep: u64,
     ) -> Result<()> {
+        self.shared().check_opener()?;
+        // Under backpressure, a loop hands out entries before it has stored their commit index.
+        if let Some(applied) = self.shared().handed_out(self.id())
+            && index > applied.max(state_fields::commit_of(self.read()?.state()))
+        {
+            return Err(Error::SnapshotBeyondApplied { group: self.id(), index, applied });
+        }
         let compact_to = index.saturating_sub(keep);
         save_all(&[Checkpoint { storage: self, index, members: conf_state, data: data.as_ref(), compact_to }])
     }

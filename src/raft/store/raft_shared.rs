@@ -1,8 +1,10 @@
 //! The state shared by all handles on a Raft log: the groups, the snapshot files and the fetch
 //! thread.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::eraftpb::ConfState;
 use parking_lot::{Mutex, RwLockReadGuard};
@@ -37,8 +39,9 @@ pub(crate) struct RaftShared {
 struct Files {
     snapshots: Arc<SnapshotDir>,
     references: References,
-    /// The groups that currently have a `Node` or a `ReadyLoop`.
-    driven: Mutex<HashSet<u64>>,
+    /// The groups that currently have a `Node` or a `ReadyLoop`. A loop shares the index of the
+    /// last entry that it has handed out.
+    driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
     providers: Providers,
     drop_marks: DropMarks,
     /// The snapshots that a migration has copied since the log was opened, by group.
@@ -64,6 +67,13 @@ pub(crate) struct Drive {
 }
 
 impl Drive {
+    /// Returns the cell from which [`RaftShared::handed_out`] answers until the guard is dropped.
+    pub(crate) fn share_handed_out(&self, index: u64) -> Arc<AtomicU64> {
+        let cell = Arc::new(AtomicU64::new(index));
+        self.shared.files.driven.lock().insert(self.group, Some(Arc::clone(&cell)));
+        cell
+    }
+
     /// Streams the group's snapshots until the guard is dropped.
     pub(crate) fn streaming_snapshots(mut self) -> Drive {
         self.shared.providers().stream(self.group);
@@ -178,8 +188,17 @@ impl RaftShared {
 
     /// Claims the right to drive this group. `None` if it is already claimed.
     pub(crate) fn drive(&self, group: u64) -> Option<Drive> {
-        let is_free = self.files.driven.lock().insert(group);
-        is_free.then(|| Drive { shared: self.clone(), group, streams_snapshots: false })
+        match self.files.driven.lock().entry(group) {
+            Entry::Occupied(_) => return None,
+            Entry::Vacant(free) => free.insert(None),
+        };
+        Some(Drive { shared: self.clone(), group, streams_snapshots: false })
+    }
+
+    /// The index of the last entry that the group's `ReadyLoop` has handed out, if it has a loop.
+    pub(crate) fn handed_out(&self, group: u64) -> Option<u64> {
+        let driven = self.files.driven.lock();
+        Some(driven.get(&group)?.as_ref()?.load(Ordering::Acquire))
     }
 
     /// Whether more than one group has a driver.

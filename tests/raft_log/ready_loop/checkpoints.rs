@@ -5,10 +5,10 @@ use std::sync::Arc;
 use raft::eraftpb::ConfState;
 use raft::{Config, Storage as _};
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall::raft::{CheckpointBatch, Work};
+use seawall::raft::{CheckpointBatch, Error, Work};
 use seawall_test_support::raft::conf;
 
-use super::member::{Member, exchange};
+use super::member::{Member, after_a_split, exchange};
 use super::{GROUP, options};
 
 /// A leader that has added a learner, and has not answered the request for a checkpoint yet.
@@ -103,4 +103,14 @@ fn a_key_is_written_with_the_next_ready_and_before_a_checkpoint() {
     member.ready_loop.delete(GROUP, b"key").unwrap();
     member.ready_loop.checkpoint(&member.raw, 2, b"x", 0).unwrap();
     assert_eq!(after_power_failure(), None);
+}
+
+#[test]
+fn the_storage_of_a_loop_refuses_a_checkpoint_at_an_uncommitted_entry() {
+    let member = after_a_split();
+    let storage = member.storage();
+    let refused = storage.checkpoint(6, &conf(&[1, 2]), b"state", 0);
+    assert!(matches!(refused, Err(Error::SnapshotBeyondApplied { index: 6, .. })), "{refused:?}");
+    assert_eq!(storage.hard_state().commit, 5);
+    storage.checkpoint(5, &conf(&[1, 2]), b"state", 0).unwrap();
 }

@@ -38,6 +38,7 @@ mod writer;
 use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
 use ::raft::eraftpb::{Entry, EntryType, MessageType, Snapshot, SnapshotMetadata};
@@ -90,6 +91,8 @@ pub struct ReadyLoop {
     unsaved: Vec<Compaction>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
+    /// [`ReadyLoop::applied`], for the checks of [`GroupStorage::checkpoint`] on any thread.
+    handed_out: Arc<AtomicU64>,
     _answers_from_memory: Arc<()>,
     /// The exclusive right to drive the group. Declared last so that it is released last.
     _drive: Drive,
@@ -187,6 +190,7 @@ impl ReadyLoop {
             snapshot_request: SnapshotRequest::default(),
             unsaved: Vec::new(),
             deferred: None,
+            handed_out: drive.share_handed_out(config.applied),
             _answers_from_memory: raw.mut_store().answer_from_memory(),
             _drive: drive,
         };
@@ -446,6 +450,7 @@ impl ReadyLoop {
                 self.outgoing.count(bytes);
                 if let Some(&Entry { index, .. }) = entries.last() {
                     self.writer.note_applied(raw, index);
+                    self.handed_out.store(index, Ordering::Release);
                 }
             }
             Work::Restore(snapshot) => {
@@ -456,6 +461,7 @@ impl ReadyLoop {
                     self.requests.measure_snapshot_file(self.writer.storage());
                 }
                 self.writer.note_applied(raw, index);
+                self.handed_out.store(index, Ordering::Release);
             }
             Work::Checkpoint(index) => self.requests.note_request(&raw.raft, *index),
             Work::Reads(_) | Work::Leader(_) => {}
