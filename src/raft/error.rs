@@ -495,9 +495,9 @@ pub enum Error {
         index: u64,
     },
 
-    /// A message to a [`ReadyLoop`](super::ReadyLoop) has proved that this member's directory was
-    /// emptied, swapped or restored. The loop has stopped, and has marked the group so that it does
-    /// not start again.
+    /// For an election timeout, a leader's messages to a [`ReadyLoop`](super::ReadyLoop) have shown
+    /// that this member's directory was emptied, swapped or restored. The loop has stopped, and has
+    /// marked the group so that it does not start again.
     #[error(
         "group {group}: node {from} has proof that this member has lost entries or votes that it had acknowledged, so \
          it must not vote. Find out what happened to its directory, and replace the member"

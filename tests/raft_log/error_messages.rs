@@ -151,6 +151,11 @@ fn emptied_member() -> Vec<Met> {
     heartbeat.to = 1;
     heartbeat.term = 1;
     heartbeat.commit = 5;
+    for _ in 0..raw.raft.election_timeout() {
+        ready_loop.step(&mut raw, heartbeat.clone()).unwrap_err();
+        raw.tick();
+        assert!(ready_loop.next(&mut raw).unwrap().is_none());
+    }
     ready_loop.step(&mut raw, heartbeat).unwrap_err();
     vec![met(
         ready_loop.next(&mut raw).unwrap_err(),

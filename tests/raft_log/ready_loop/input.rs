@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use raft::ReadOnlyOption::{LeaseBased, Safe};
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{Config, StateRole};
-use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::io::sim::SimDisk;
 use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem, Work};
 use seawall_test_support::raft::{conf, entry, snapshot};
 use seawall_test_support::search::cases;
@@ -41,29 +41,22 @@ fn a_heartbeat_may_follow_a_late_snapshot_before_the_next_drive() {
 }
 
 #[test]
-fn a_member_that_was_emptied_stops_and_does_not_start_again() {
-    let disk = SimDisk::new();
-    let mut member =
-        Member::on(2, &options(true).open_on(Arc::new(disk.clone())).unwrap(), &conf(&[1, 2, 3]));
-    let refusal = member.step(heartbeat(5)).unwrap_err();
-    assert!(matches!(refusal, Refusal::Stopped(Error::LostData { group: GROUP, from: 1 })), "{refusal}");
-    assert!(matches!(member.try_run(), Err(Error::LostData { .. })) && member.outbox.is_empty());
-    assert!(matches!(member.campaign(), Err(Refusal::Stopped(_))));
-
-    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
-    let started = ReadyLoop::start(&Config::new(2), left.group(GROUP).unwrap(), &logger());
-    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
-}
-
-/// The member runs on a copy from before its leader joined.
-#[test]
-fn a_leader_that_the_member_does_not_know_also_proves_lost_data() {
-    let mut member = Member::new(2, &conf(&[2, 3]));
-    assert!(matches!(member.step(heartbeat(5)), Err(Refusal::Stopped(Error::LostData { .. }))));
-    let storage = member.storage();
-    drop(member);
-    let started = ReadyLoop::start(&Config::new(2), storage, &logger());
-    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+fn a_group_may_begin_behind_a_snapshot_of_term_0() {
+    let [mut leader, mut follower] = [1, 2].map(|id| {
+        let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
+        let mut batch = log.batch();
+        batch.create_group(GROUP, &ConfState::default()).unwrap();
+        batch.install_snapshot(GROUP, &snapshot(5, 0, &[1, 2])).unwrap();
+        log.commit(batch).unwrap();
+        Member::start(&Config::new(id), log.group(GROUP).unwrap())
+    });
+    // Raft takes 0 for the term of any entry that it lacks.
+    let mut beyond = append_after(9, &[entry(10, 1)], 0);
+    beyond.log_term = 0;
+    assert!(matches!(follower.step(beyond), Err(Refusal::InvalidMessage { .. })));
+    leader.campaign().unwrap();
+    settle(&mut [&mut leader, &mut follower]);
+    assert_eq!(follower.ready_loop.applied(), 6);
 }
 
 #[test]

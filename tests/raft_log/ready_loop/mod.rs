@@ -5,6 +5,7 @@ mod arbitrary_messages;
 mod backpressure;
 mod cases;
 mod checkpoints;
+mod data_loss;
 mod fast_paths;
 mod input;
 mod many_groups;

@@ -61,9 +61,10 @@ pub enum Refusal {
 
     /// A leader's log contradicts an entry that is committed here.
     #[error(
-        "group {group}: the log of leader {from} contradicts the entry committed here at index {index}: other members \
-         have lost acknowledged data, or belong to another cluster. Keep this directory, which may hold the only copy, \
-         and decide which history to continue"
+        "group {group}: the log of leader {from} contradicts the entry committed here at index {index}. A single such \
+         message may be a late or misrouted one of another group. If it recurs, other members have lost acknowledged \
+         data, or belong to another cluster: keep this directory, which may hold the only copy, and decide which \
+         history to continue"
     )]
     Diverged {
         /// The group.
@@ -72,6 +73,20 @@ pub enum Refusal {
         from: u64,
         /// The first index in the message at which the logs differ.
         index: u64,
+    },
+
+    /// A message has claimed that this member once acknowledged data which it lacks. Until that is
+    /// settled, the member drops such messages, and neither votes nor campaigns.
+    #[error(
+        "group {group}: a message of node {from} counts on entries or votes that this member lacks, so it takes no \
+         part in elections for now. Either the message is a late or misrouted one of another group, or this member has \
+         lost data. Keep it running: it votes again if the claim proves wrong, and stops if node {from} insists"
+    )]
+    MayHaveLostData {
+        /// The group.
+        group: u64,
+        /// The node that has made the claim.
+        from: u64,
     },
 
     /// The log cannot store an entry of the proposal or the message.

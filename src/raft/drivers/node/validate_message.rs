@@ -87,6 +87,10 @@ impl NodeError {
             }
             Refusal::ProposalDropped { group } => NodeError::of_raft(group, &::raft::Error::ProposalDropped),
             Refusal::NotNow { group, why } => NodeError::NotNow { group, why },
+            // Only a `ReadyLoop` refuses in this way.
+            Refusal::MayHaveLostData { group, .. } => {
+                NodeError::NotNow { group, why: "this node may have lost data" }
+            }
             Refusal::Stopped(cause) => NodeError::Storage(cause),
         }
     }

@@ -1,11 +1,12 @@
 //! The calls through which messages, proposals and elections reach raft.
 
 use ::raft::eraftpb::{Message, MessageType};
-use ::raft::{RawNode, StateRole, StorageError};
+use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 
+use super::suspicion::{Verdict, is_about_votes};
 use super::{ReadyLoop, incoming};
 use crate::groups::Position;
-use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
+use crate::raft::drivers::driving::data_loss::Proof;
 use crate::raft::drivers::driving::refusal::Refusal;
 use crate::raft::drivers::driving::snapshot_data::{self, Declared};
 use crate::raft::{Error, Forgotten, ReceivedSnapshot, SafeStorage};
@@ -15,11 +16,13 @@ impl ReadyLoop {
     /// Passes a peer's message to raft, like `RawNode::step`, unless raft would panic at it or the
     /// log could not store its entries. Then take the loop's work.
     ///
-    /// If the message proves that this member has lost data which it had acknowledged, the loop
-    /// stops with [`Error::LostData`]. It waits until that is recorded in the log.
+    /// A message may claim that this member has acknowledged data which it lacks. The member then
+    /// steps down, and takes no part in elections until the claim is settled
+    /// ([`Refusal::MayHaveLostData`]). If the sender repeats it for an election timeout, the loop
+    /// records the loss in the log, waits for that write, and stops with [`Error::LostData`].
     ///
     /// # Errors
-    /// The message was dropped, and raft is unchanged.
+    /// The message was dropped.
     pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
         self.check_running(raw)?;
         self.writer.guard(raw).check_envelope(&message)?;
@@ -96,11 +99,14 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// [`Refusal::NotNow`] if this member is not a voter, while it stores a snapshot, or while it
-    /// is the only voter and writes entries; [`Refusal::Stopped`].
+    /// is the only voter and writes entries; [`Refusal::MayHaveLostData`]; [`Refusal::Stopped`].
     pub fn campaign(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<(), Refusal> {
         self.check_running(raw)?;
         if raw.raft.state == StateRole::Leader {
             return Ok(());
+        }
+        if let Some(from) = self.suspicion.claimant() {
+            return Err(Refusal::MayHaveLostData { group: self.writer.storage().id(), from });
         }
         let guard = self.writer.guard(raw);
         guard.check_is_voter()?;
@@ -123,11 +129,35 @@ impl ReadyLoop {
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
             guard.check_may_elect()?;
         }
-        if let Some(proof) = find_proof(&raw.raft, message) {
-            self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
-            return Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }));
+        match self.suspicion.judge(&raw.raft, message) {
+            Verdict::Admit => Ok(true),
+            Verdict::Drop { claimant } => {
+                self.abstain(raw);
+                Err(Refusal::MayHaveLostData { group: self.writer.storage().id(), from: claimant })
+            }
+            Verdict::Confirmed(proof) => {
+                self.mark_data_loss(proof, raw.raft.term).map_err(|e| self.stop(e))?;
+                Err(self.stop(Error::LostData { group: self.writer.storage().id(), from: message.from }))
+            }
         }
-        Ok(true)
+    }
+
+    /// Whether this member may have lost data.
+    #[inline]
+    pub(super) fn is_suspect(&self) -> bool {
+        self.suspicion.claimant().is_some()
+    }
+
+    /// Takes a suspect out of any election, including one that the application's ticks have begun.
+    #[cold]
+    pub(super) fn abstain(&mut self, raw: &mut RawNode<SafeStorage>) {
+        self.clock.count(&raw.raft);
+        if raw.raft.state != StateRole::Follower {
+            raw.raft.become_follower(raw.raft.term, INVALID_ID);
+        }
+        raw.raft.election_elapsed = 0;
+        self.clock.skip(&raw.raft);
+        self.writer.retain_messages(raw, |message| !is_about_votes(message));
     }
 
     #[inline(always)]

@@ -18,6 +18,7 @@
 //! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
 //! | `outgoing` | sends a lost snapshot again, and decides how far a checkpoint compacts |
 //! | `checkpoint_requests`, `checkpoints` | asks for checkpoints, and saves them |
+//! | `suspicion` | tells a loss of data from a stray message |
 //! | `clock` | counts raft's ticks |
 
 mod bookkeeping;
@@ -32,6 +33,7 @@ mod outgoing;
 mod snapshot_request;
 mod start;
 mod streamed;
+mod suspicion;
 mod work;
 mod writer;
 
@@ -49,6 +51,7 @@ use self::checkpoint_requests::CheckpointRequests;
 use self::clock::Clock;
 use self::outgoing::{Compaction, Outgoing};
 use self::snapshot_request::SnapshotRequest;
+use self::suspicion::Suspicion;
 use self::writer::{Pace, Progress, ReadyWriter};
 use super::driving::batching;
 use super::driving::guards::MAX_INFLIGHT;
@@ -87,6 +90,7 @@ pub struct ReadyLoop {
     outgoing: Outgoing,
     requests: CheckpointRequests,
     snapshot_request: SnapshotRequest,
+    suspicion: Suspicion,
     /// The compactions of the checkpoints that a [`CheckpointBatch`] has yet to save, oldest first.
     unsaved: Vec<Compaction>,
     /// A compaction that has left entries for the receiver of a snapshot.
@@ -188,6 +192,7 @@ impl ReadyLoop {
             clock: Clock::default(),
             outgoing: Outgoing::default(),
             snapshot_request: SnapshotRequest::default(),
+            suspicion: Suspicion::default(),
             unsaved: Vec::new(),
             deferred: None,
             handed_out: drive.share_handed_out(config.applied),
@@ -265,7 +270,7 @@ impl ReadyLoop {
     /// which wakes the waker of [`ReadyLoop::set_waker`].
     #[must_use]
     pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
-        let has_timer = self.requests.is_unanswered() || self.outgoing.has_transfers();
+        let has_timer = self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_suspect();
         if has_timer && self.clock.has_ticks(&raw.raft) {
             return false;
         }
@@ -381,6 +386,7 @@ impl ReadyLoop {
             || self.snapshot_request.exists(&raw.raft)
             || raw.snap().is_some()
             || self.outgoing.has_transfers()
+            || self.is_suspect()
     }
 
     /// Checks the `RawNode` and the log, tells raft about entries that were fetched, and acts on
@@ -405,6 +411,10 @@ impl ReadyLoop {
             }
         }
         let ticks = self.clock.take_ticks(&raw.raft);
+        self.suspicion.advance(&raw.raft, ticks);
+        if self.is_suspect() {
+            self.abstain(raw);
+        }
         self.snapshot_request.review(&mut raw.raft);
         if raw.snap().is_some() {
             // No vote request could be sent, so an election would only raise the term.

@@ -218,6 +218,17 @@ impl ReadyWriter {
         self.failed.get_or_insert(error).clone()
     }
 
+    /// Discards the messages that are not handed out yet, and that `keep` rejects.
+    pub(super) fn retain_messages(&mut self, raw: &mut Raw, keep: impl Fn(&Message) -> bool) {
+        raw.raft.msgs.retain(&keep);
+        self.persists.retain_messages(&keep);
+        self.work.retain_mut(|work| {
+            let Work::Send(messages) = work else { return true };
+            messages.retain(&keep);
+            !messages.is_empty()
+        });
+    }
+
     /// Whether nothing is queued, to be written, or in flight.
     #[inline]
     pub(super) fn is_idle(&self, raw: &Raw) -> bool {

@@ -1,0 +1,145 @@
+//! Tells a real loss of data from a stray message that looks like proof of one.
+//!
+//! [`find_proof`] holds only for messages of this group. A late message of an earlier group with
+//! the same id, or a misrouted one, looks the same, and the mark of a loss cannot be undone. So one
+//! message is only a *claim*. A leader repeats a true claim with each heartbeat.
+//!
+//! ```text
+//!             claim              repeated for an election timeout
+//!   healthy ─────────> suspect ───────────────────────────────────> marked, and stopped
+//!      ^                  │ the sender contradicts its claim;
+//!      └──────────────────┘ or an entry of a later term is committed here;
+//!                           or the sender is no voter, and has been silent for two timeouts
+//! ```
+//!
+//! **Invariants.**
+//!
+//! * Raft never sees a claim, nor another message of its sender in that term, which could hide the
+//!   loss by replacing a part of it.
+//! * A suspect neither votes, campaigns nor leads. The silence of a voter does not end that,
+//!   because the moment after a leader's death is when a vote does harm.
+//! * A claim is not stored. After a restart, the member is one that has never received it.
+
+use ::raft::eraftpb::{Message, MessageType};
+use ::raft::{Raft, Storage};
+
+use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
+
+/// The most senders whose claims are kept. One is enough to keep the member from voting.
+const MAX_CLAIMS: usize = 16;
+
+/// The claims that are neither confirmed nor refuted, at most one for each sender.
+#[derive(Debug, Default)]
+pub(super) struct Suspicion {
+    claims: Vec<Claim>,
+}
+
+#[derive(Debug)]
+struct Claim {
+    from: u64,
+    proof: Proof,
+    /// The ticks since the sender began to repeat it without a long pause.
+    age: u64,
+    /// The ticks since the sender last made it.
+    silence: u64,
+}
+
+/// What to do with a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Verdict {
+    Admit,
+    /// Drop it, because of this node's claim.
+    Drop {
+        claimant: u64,
+    },
+    /// The member has lost data.
+    Confirmed(Proof),
+}
+
+/// Whether a message asks for a vote, or answers such a request.
+pub(super) fn is_about_votes(message: &Message) -> bool {
+    matches!(
+        message.get_msg_type(),
+        MessageType::MsgRequestVote
+            | MessageType::MsgRequestPreVote
+            | MessageType::MsgRequestVoteResponse
+            | MessageType::MsgRequestPreVoteResponse
+            | MessageType::MsgTimeoutNow
+    )
+}
+
+impl Suspicion {
+    /// A node whose claim is open, if the member is a suspect.
+    #[inline]
+    pub(super) fn claimant(&self) -> Option<u64> {
+        self.claims.first().map(|claim| claim.from)
+    }
+
+    /// Judges a message that has passed the other checks.
+    #[inline(always)]
+    pub(super) fn judge<S: Storage>(&mut self, raft: &Raft<S>, message: &Message) -> Verdict {
+        match find_proof(raft, message) {
+            Some(proof) => self.note_claim(message.from, proof, raft.election_timeout() as u64),
+            None if self.claims.is_empty() => Verdict::Admit,
+            None => self.judge_as_suspect(message),
+        }
+    }
+
+    #[cold]
+    fn note_claim(&mut self, from: u64, proof: Proof, timeout: u64) -> Verdict {
+        let new = Claim { from, proof, age: 0, silence: 0 };
+        let is_full = self.claims.len() >= MAX_CLAIMS;
+        match self.claims.iter_mut().find(|claim| claim.from == from) {
+            Some(claim) if claim.proof.term != proof.term || claim.silence >= timeout => *claim = new,
+            Some(claim) if claim.age >= timeout => return Verdict::Confirmed(proof),
+            Some(claim) => claim.silence = 0,
+            None if is_full => {}
+            None => self.claims.push(new),
+        }
+        Verdict::Drop { claimant: from }
+    }
+
+    #[cold]
+    fn judge_as_suspect(&mut self, message: &Message) -> Verdict {
+        self.claims.retain(|claim| !claim.is_contradicted_by(message));
+        let is_of_claim = |claim: &Claim| claim.from == message.from && claim.proof.term == message.term;
+        match self.claims.iter().find(|claim| is_about_votes(message) || is_of_claim(claim)) {
+            Some(claim) => Verdict::Drop { claimant: claim.from },
+            None => Verdict::Admit,
+        }
+    }
+
+    /// Lets some ticks pass, perhaps none, and drops the claims that no longer matter.
+    pub(super) fn advance<S: Storage>(&mut self, raft: &Raft<S>, ticks: u64) {
+        let log = &raft.raft_log;
+        let longest_silence = (raft.election_timeout() as u64).saturating_mul(2);
+        self.claims.retain_mut(|claim| {
+            claim.age = claim.age.saturating_add(ticks);
+            claim.silence = claim.silence.saturating_add(ticks);
+            // That term's leader was elected without this member, so its log is complete.
+            let committed_term = log.term(log.committed.min(log.persisted)).unwrap_or(0);
+            let has_caught_up = committed_term > claim.proof.term;
+            // Only a voter is sure to send something that contradicts its claim, when it campaigns.
+            let is_voter = raft.prs().conf().voters().contains(claim.from);
+            !has_caught_up && (is_voter || claim.silence < longest_silence)
+        });
+    }
+}
+
+impl Claim {
+    /// Whether a message that is no claim shows that its sender has not reached the claim's term or
+    /// index, or leads that term and misses nothing.
+    fn is_contradicted_by(&self, message: &Message) -> bool {
+        if message.from != self.from {
+            return false;
+        }
+        let Proof { index, term, .. } = self.proof;
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeat => message.term <= term,
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
+                message.term <= term || message.index < index
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! A member that has lost data never votes once a message shows that, and a stray message that only
+//! looks the same costs no member.
+
+use std::sync::Arc;
+
+use raft::eraftpb::{Message, MessageType};
+use raft::{Config, StateRole};
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
+use seawall_test_support::raft::conf;
+
+use super::member::{Member, from_leader, logger};
+use super::{GROUP, options};
+
+/// The ticks of raft's default election timeout.
+const TIMEOUT: usize = 20;
+
+fn on(disk: &SimDisk, id: u64, voters: &[u64]) -> Member {
+    Member::on(id, &options(false).open_on(Arc::new(disk.clone())).unwrap(), &conf(voters))
+}
+
+fn three_members() -> [Member; 3] {
+    [1, 2, 3].map(|id| on(&SimDisk::new(), id, &[1, 2, 3]))
+}
+
+fn heartbeat(from: u64, to: u64, term: u64) -> Message {
+    let mut heartbeat = from_leader(MessageType::MsgHeartbeat);
+    heartbeat.from = from;
+    heartbeat.to = to;
+    heartbeat.term = term;
+    heartbeat.commit = 50;
+    heartbeat
+}
+
+/// Ticks the members and delivers their messages. Returns the messages.
+fn pass(members: &mut [Member], ticks: usize) -> Vec<Message> {
+    let mut sent = Vec::new();
+    for _ in 0..ticks {
+        for member in members.iter_mut() {
+            member.raw.tick();
+        }
+        loop {
+            members.iter_mut().for_each(|member| drop(member.try_run()));
+            let messages: Vec<Message> =
+                members.iter_mut().flat_map(|member| member.outbox.drain(..)).collect();
+            if messages.is_empty() {
+                break;
+            }
+            for message in messages {
+                sent.push(message.clone());
+                if let Some(receiver) = members.iter_mut().find(|member| member.raw.raft.id == message.to) {
+                    drop(receiver.step(message));
+                }
+            }
+        }
+    }
+    sent
+}
+
+fn is_vote_of(id: u64, message: &Message) -> bool {
+    use MessageType::{MsgRequestVote, MsgRequestVoteResponse};
+    message.from == id
+        && matches!(message.get_msg_type(), MsgRequestVote | MsgRequestVoteResponse)
+        && !message.reject
+}
+
+/// Waits for a leader, and checks that all members apply its command.
+#[track_caller]
+fn assert_commits(members: &mut [Member], case: &str) {
+    let leads = |member: &Member| member.raw.raft.state == StateRole::Leader;
+    pass(members, 3 * TIMEOUT);
+    for _ in 0..50 {
+        if !members.iter().any(leads) {
+            pass(members, TIMEOUT);
+        }
+    }
+    let leader =
+        members.iter_mut().find(|member| leads(member)).unwrap_or_else(|| panic!("no leader: {case}"));
+    let command = leader.state.len() as u8;
+    leader.propose(b"", &[command]).unwrap();
+    pass(members, TIMEOUT);
+    assert!(members.iter().all(|member| member.state.last() == Some(&command)), "{case}");
+}
+
+/// The sender led the group that had the id before, and may or may not be a member of the new one.
+#[test]
+fn late_heartbeats_of_an_earlier_group_cost_no_member() {
+    for first_leader in [None, Some(0), Some(1)] {
+        for (from, term) in [(1, 1), (1, 7), (9, 1), (9, 7)] {
+            let case = format!("leader {first_leader:?}, heartbeats of {from} in term {term}");
+            let mut members = three_members();
+            if let Some(position) = first_leader {
+                members[position].lead();
+                pass(&mut members, 1);
+            }
+            // A connection that was stalled delivers many at once.
+            for to in [2, 3].repeat(30) {
+                members[to as usize - 1].step(heartbeat(from, to, term)).unwrap_err();
+            }
+            assert_commits(&mut members, &case);
+            assert!(members.iter().all(|member| member.storage().recovered().forgotten.is_none()), "{case}");
+
+            // The other two still have their votes.
+            let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader);
+            members.swap(0, leader.unwrap());
+            assert_commits(&mut members[1..], &case);
+        }
+    }
+}
+
+#[test]
+fn stray_heartbeats_that_are_far_apart_confirm_nothing() {
+    let mut member = on(&SimDisk::new(), 2, &[1, 2, 3]);
+    for _ in 0..5 {
+        member.step(heartbeat(1, 2, 1)).unwrap_err();
+        pass(std::slice::from_mut(&mut member), TIMEOUT + 1);
+    }
+    member.run();
+}
+
+/// Members 1 and 2 have committed an entry without member 3, and then the directory of 2 is
+/// emptied.
+fn after_a_wipe(disk: &SimDisk) -> [Member; 3] {
+    let mut members = three_members();
+    members[0].lead();
+    pass(&mut members[..2], 1);
+    members[0].commit(b"x");
+    pass(&mut members[..2], 1);
+    assert_eq!(members[0].state, b"x");
+    members[1] = on(disk, 2, &[1, 2, 3]);
+    members
+}
+
+#[test]
+fn a_member_that_was_emptied_stops_and_does_not_start_again() {
+    let disk = SimDisk::new();
+    let mut members = after_a_wipe(&disk);
+    let sent = pass(&mut members[..2], TIMEOUT + 5);
+    assert!(sent.iter().all(|message| message.from != 2), "{sent:?}");
+    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
+    assert!(matches!(members[1].campaign(), Err(Refusal::Stopped(_))));
+
+    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
+    let started = ReadyLoop::start(&Config::new(2), left.group(GROUP).unwrap(), &logger());
+    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+}
+
+/// Together, members 2 and 3 would elect a leader that lacks the committed entry.
+#[test]
+fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbeat() {
+    let mut members = after_a_wipe(&SimDisk::new());
+    // This vote is granted, but has not been sent.
+    members[2].lead();
+    let request = members[2].outbox.iter().find(|message| message.to == 2).unwrap().clone();
+    members[1].step(request).unwrap();
+    members[1].ready_loop.try_next(&mut members[1].raw).unwrap().into_iter().for_each(drop);
+    members[0].raw.ping();
+    members[0].run();
+    let heartbeat = members[0].outbox.iter().find(|message| message.to == 2).unwrap().clone();
+    members[1].step(heartbeat).unwrap_err();
+
+    members[1].campaign().unwrap_err();
+    // The application may tick several times before it calls the loop.
+    for _ in 0..2 * TIMEOUT {
+        members[1].raw.tick();
+    }
+    let sent = pass(&mut members[1..], 20 * TIMEOUT);
+    assert!(!sent.iter().any(|message| is_vote_of(2, message)));
+    assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
+}
+
+/// The member runs on a copy from before its leader joined.
+#[test]
+fn a_leader_that_the_member_does_not_know_also_proves_lost_data() {
+    for voters in [&[2][..], &[2, 3]] {
+        let mut member = on(&SimDisk::new(), 2, voters);
+        for _ in 0..=TIMEOUT {
+            member.step(heartbeat(1, 2, 1)).unwrap_err();
+            assert!(pass(std::slice::from_mut(&mut member), 1).is_empty());
+            assert_eq!(member.raw.raft.state, StateRole::Follower);
+        }
+        assert!(matches!(member.try_run(), Err(Error::LostData { .. })));
+        let storage = member.storage();
+        drop(member);
+        let started = ReadyLoop::start(&Config::new(2), storage, &logger());
+        assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+    }
+}
