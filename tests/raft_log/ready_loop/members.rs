@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use raft::StateRole;
-use raft::eraftpb::ConfChangeType::{AddLearnerNode, RemoveNode};
-use raft::eraftpb::ConfState;
+use raft::eraftpb::ConfChangeType::{self, AddLearnerNode, RemoveNode};
+use raft::eraftpb::{ConfChangeSingle, ConfChangeV2, ConfState};
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{ChangeOutcome, ScanOrder, Work};
+use seawall::raft::{ChangeOutcome, Refusal, ScanOrder, Work};
 use seawall_test_support::golden;
 use seawall_test_support::raft::conf;
 
@@ -99,4 +99,33 @@ fn a_leader_that_has_revealed_the_removal_of_its_only_peer_is_elected_after_a_po
         }
     }
     assert_eq!(revelations, 2);
+}
+
+fn propose_checked(member: &mut Member, singles: &[(ConfChangeType, u64)]) -> Result<(), Refusal> {
+    let mut change = ConfChangeV2::default();
+    for &(kind, id) in singles {
+        let mut single = ConfChangeSingle::default();
+        single.set_change_type(kind);
+        single.node_id = id;
+        change.changes.push(single);
+    }
+    member.ready_loop.propose_conf_change(&mut member.raw, vec![], change)
+}
+
+#[test]
+fn a_change_that_raft_would_drop_is_refused() {
+    let [mut leader, mut follower] = [1, 2].map(|id| Member::new(id, &conf(&[1, 2])));
+    leader.campaign().unwrap();
+    settle(&mut [&mut leader, &mut follower]);
+    assert!(matches!(propose_checked(&mut follower, &[(AddLearnerNode, 3)]), Err(Refusal::NotNow { .. })));
+    for invalid in [&[][..], &[(AddLearnerNode, 0)], &[(RemoveNode, 1)], &[(AddLearnerNode, 1)]] {
+        assert!(
+            matches!(propose_checked(&mut leader, invalid), Err(Refusal::InvalidChange { .. })),
+            "{invalid:?}"
+        );
+    }
+    propose_checked(&mut leader, &[(AddLearnerNode, 3)]).unwrap();
+    assert!(matches!(propose_checked(&mut leader, &[(AddLearnerNode, 4)]), Err(Refusal::NotNow { .. })));
+    settle(&mut [&mut leader, &mut follower]);
+    assert_eq!((follower.ready_loop.applied(), follower.storage().conf_state().learners), (2, vec![3]));
 }

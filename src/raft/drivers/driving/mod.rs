@@ -5,6 +5,7 @@
 //! | module | rule |
 //! |---|---|
 //! | `input`, `refusal` | raft sees only the messages, proposals and calls that it can handle |
+//! | `changes` | a leader proposes only a change of the members that will take effect |
 //! | `data_loss` | some messages prove that this member has lost acknowledged data |
 //! | `readys` | a Ready is advanced or given back before any other call of raft, and only durable entries are applied |
 //! | `batching` | the Readys of many groups share one batch, and a refused Ready fails only its group |
@@ -18,6 +19,7 @@
 //! | `guards` | raft is never put into a state in which it panics |
 
 pub(super) mod batching;
+pub(super) mod changes;
 pub(super) mod configurations;
 pub(super) mod data_loss;
 pub(super) mod group_write;

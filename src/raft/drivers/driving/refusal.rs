@@ -7,8 +7,9 @@ use ::raft::eraftpb::MessageType;
 use crate::raft::Error;
 
 /// Why [`ReadyLoop::step`](crate::raft::ReadyLoop::step),
-/// [`propose`](crate::raft::ReadyLoop::propose) or [`campaign`](crate::raft::ReadyLoop::campaign)
-/// has not passed its input to raft.
+/// [`propose`](crate::raft::ReadyLoop::propose),
+/// [`propose_conf_change`](crate::raft::ReadyLoop::propose_conf_change) or
+/// [`campaign`](crate::raft::ReadyLoop::campaign) has not passed its input to raft.
 ///
 /// Log it, or pass it on to the client, and continue: raft treats a refused message as a lost one.
 /// Only [`Refusal::Stopped`] is final, and the loop's `next` returns its cause too.
@@ -129,7 +130,16 @@ pub enum Refusal {
         group: u64,
     },
 
-    /// This member cannot start an election at present.
+    /// Raft would ignore this change of the members, or it would remove the leader.
+    #[error("group {group}: the change of the members is refused: {why}")]
+    InvalidChange {
+        /// The group.
+        group: u64,
+        /// The problem, and what to do.
+        why: String,
+    },
+
+    /// This member cannot start an election or change the members at present.
     #[error("group {group}: not now: {why}")]
     NotNow {
         /// The group.

@@ -86,6 +86,7 @@ impl NodeError {
                 Error::SnapshotNotReceived { group, index }.into()
             }
             Refusal::ProposalDropped { group } => NodeError::of_raft(group, &::raft::Error::ProposalDropped),
+            Refusal::InvalidChange { group, why } => NodeError::ConfChangeRefused { group, why },
             Refusal::NotNow { group, why } => NodeError::NotNow { group, why },
             // Only a `ReadyLoop` refuses in this way.
             Refusal::MayHaveLostData { group, .. } => {

@@ -1,14 +1,16 @@
 //! The calls through which messages, proposals and elections reach raft.
 
-use ::raft::eraftpb::{Message, MessageType};
+use ::raft::eraftpb::{ConfChangeV2, Message, MessageType};
 use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 
 use super::suspicion::{Verdict, is_about_votes};
 use super::{ReadyLoop, incoming};
 use crate::groups::Position;
+use crate::raft::drivers::driving::changes::{ChangeProblem, check_change};
 use crate::raft::drivers::driving::data_loss::Proof;
 use crate::raft::drivers::driving::refusal::Refusal;
 use crate::raft::drivers::driving::snapshot_data::{self, Declared};
+use crate::raft::store::codec::conf_change::encode_change;
 use crate::raft::{Error, Forgotten, ReceivedSnapshot, SafeStorage};
 
 /// Giving raft its input.
@@ -92,6 +94,44 @@ impl ReadyLoop {
         self.check_running(raw)?;
         self.writer.guard(raw).check_entry(&context, &data)?;
         self.writer.propose(raw, context, data).map_err(|_| self.proposal_dropped())
+    }
+
+    /// Proposes a change of the members at the leader. Then take the loop's work.
+    ///
+    /// `RawNode::propose_conf_change` returns `Ok` for a change that raft drops. After `Ok` from
+    /// this call, the leader has appended the change, which takes effect if it is committed. As
+    /// with any entry, a change of the leader can discard it. An empty change leaves a joint
+    /// configuration.
+    ///
+    /// # Errors
+    /// [`Refusal::NotNow`] if this member does not lead, or an earlier change may not be applied
+    /// yet; [`Refusal::InvalidChange`] for a change that does not fit the members, or that removes
+    /// or demotes this leader; otherwise as [`ReadyLoop::propose`].
+    pub fn propose_conf_change(
+        &mut self,
+        raw: &mut RawNode<SafeStorage>,
+        context: Vec<u8>,
+        change: ConfChangeV2,
+    ) -> Result<(), Refusal> {
+        self.check_running(raw)?;
+        let group = self.writer.storage().id();
+        // A follower would forward the change, and never learn that the leader has dropped it.
+        if raw.raft.state != StateRole::Leader {
+            return Err(Refusal::NotNow {
+                group,
+                why: "this node does not lead; propose the change at the leader",
+            });
+        }
+        match check_change(&raw.raft, &change) {
+            Ok(()) => {}
+            Err(ChangeProblem::EarlierIsPending) => {
+                let why = "an earlier change may not be applied yet; take the loop's work and try again";
+                return Err(Refusal::NotNow { group, why });
+            }
+            Err(problem) => return Err(Refusal::InvalidChange { group, why: problem.to_string() }),
+        }
+        self.writer.guard(raw).check_entry(&context, &encode_change(&change))?;
+        raw.propose_conf_change(context, change).map_err(|_| self.proposal_dropped())
     }
 
     /// Starts an election, like `RawNode::campaign`. Then take the loop's work. A leader does

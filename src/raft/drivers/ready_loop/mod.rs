@@ -67,9 +67,10 @@ pub use self::work::Work;
 
 /// The Ready loop for one `RawNode`, which stays yours.
 ///
-/// Give raft its input with [`ReadyLoop::step`], [`ReadyLoop::propose`] and
-/// [`ReadyLoop::campaign`], which refuse what would make raft panic. Call `tick` and the rest on
-/// the `RawNode`. Afterwards, call [`ReadyLoop::next`] until it returns `None`, and do the [`Work`]
+/// Give raft its input with [`ReadyLoop::step`], [`ReadyLoop::propose`],
+/// [`ReadyLoop::propose_conf_change`] and [`ReadyLoop::campaign`], which refuse what raft would
+/// drop silently or panic at. Call `tick` and the rest on the `RawNode`.
+/// Afterwards, call [`ReadyLoop::next`] until it returns `None`, and do the [`Work`]
 /// that it returns. Do not call `ready`, `advance` or `apply_conf_change`. The manual
 /// (`docs/start/raft-storage.md`) has a complete program.
 ///

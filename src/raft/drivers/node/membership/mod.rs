@@ -5,14 +5,14 @@ pub(super) mod removed;
 
 use std::time::Duration;
 
-use ::raft::Changer;
-use ::raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry};
+use ::raft::eraftpb::{ConfChangeV2, ConfState, Entry};
 
 use super::error::{NodeError, NodeResult};
 use super::proposal::Proposal;
 use super::status::Membership;
 use super::{Node, trace};
 use crate::groups::Position;
+use crate::raft::drivers::driving::changes::{ChangeProblem, check_change, try_change};
 use crate::raft::store::codec::conf_change::{decode_change, encode_change};
 
 impl Node {
@@ -87,51 +87,19 @@ impl Node {
     }
 
     fn check_change(&self, change: &ConfChangeV2) -> NodeResult<()> {
-        let refuse = |why: &str| Err(NodeError::ConfChangeRefused { group: self.group, why: why.to_owned() });
-        if self.raft.has_pending_conf() {
-            return refuse("an earlier change may not be applied yet; wait for it");
-        }
-        for single in change.get_changes() {
-            if single.node_id == 0 {
-                return refuse("0 is not a valid node id; number the nodes from 1");
+        let why = match check_change(&self.raft, change) {
+            Ok(()) => return Ok(()),
+            Err(ChangeProblem::DoesNotFit(e)) => {
+                format!("{e}; check `Node::conf_state`, and propose a change that fits it")
             }
-            if single.node_id == self.config.id && single.get_change_type() != ConfChangeType::AddNode {
-                return refuse("it removes or demotes the leader; transfer leadership first");
-            }
-        }
-        let joint = !self.conf_state().get_voters_outgoing().is_empty();
-        match (joint, change.get_changes().is_empty()) {
-            (true, false) => {
-                return refuse("the group is in a joint configuration; leave it with an empty change first");
-            }
-            (false, true) => {
-                return refuse(
-                    "an empty change leaves a joint state, but the group is not in one; there is nothing to do",
-                );
-            }
-            _ => {}
-        }
-        self.try_change(change)
-            .map(|_| ())
-            .or_else(|e| refuse(&format!("{e}; check `Node::conf_state`, and propose a change that fits it")))
-    }
-
-    /// The configuration that `change` would lead to.
-    fn try_change(&self, change: &ConfChangeV2) -> ::raft::Result<ConfState> {
-        let mut changer = Changer::new(self.raft.prs());
-        let (configuration, _) = if change.leave_joint() {
-            changer.leave_joint()?
-        } else if let Some(auto_leave) = change.enter_joint() {
-            changer.enter_joint(auto_leave, change.get_changes())?
-        } else {
-            changer.simple(change.get_changes())?
+            Err(problem) => problem.to_string(),
         };
-        Ok(configuration.to_conf_state())
+        Err(NodeError::ConfChangeRefused { group: self.group, why })
     }
 
     /// The configuration after applying this entry next. A change that does not fit has no effect.
     pub(super) fn configuration_after(&self, entry: &Entry) -> ConfState {
-        let changed = decode_change(entry).ok().and_then(|change| self.try_change(&change).ok());
+        let changed = decode_change(entry).ok().and_then(|change| try_change(&self.raft, &change).ok());
         changed.unwrap_or_else(|| self.raft.prs().conf().to_conf_state())
     }
 

@@ -536,7 +536,17 @@ impl Driver for LoopDriver {
     }
 
     fn propose_change(&mut self, change: ConfChangeV2) -> NodeResult<Option<Proposed>> {
-        let outcome = self.member.parts().raw.propose_conf_change(vec![], change);
+        let Parts { raw, ready_loop, .. } = self.member.parts();
+        // Only the direct call lets a leader remove itself.
+        if self.plan.calls_raw_node || self.rng.below(3) == 0 {
+            let outcome = raw.propose_conf_change(vec![], change);
+            return Ok(self.proposed(outcome.is_ok()));
+        }
+        let outcome = ready_loop.propose_conf_change(raw, vec![], change);
+        let appended = raw.raft.raft_log.unstable_entries().last().map(|entry| entry.get_entry_type());
+        if outcome.is_ok() && appended != Some(EntryType::EntryConfChangeV2) {
+            self.complain(Kind::WrongOutcome, "raft has dropped a change that the loop accepted".to_owned());
+        }
         Ok(self.proposed(outcome.is_ok()))
     }
 
