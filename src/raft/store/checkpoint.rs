@@ -4,6 +4,8 @@
 //! stores the applied index, the members, the reference to the file and the compaction. A crash
 //! therefore leaves either the whole checkpoint, or a file that the next open deletes.
 
+use std::sync::Arc;
+
 use ::raft::eraftpb::ConfState;
 
 use super::batch::WriteBatch;
@@ -25,8 +27,33 @@ pub(in crate::raft) struct Checkpoint<'a> {
     pub(in crate::raft) compact_to: u64,
 }
 
+/// A checkpoint that any thread can save later. It compacts nothing, because raft's log must not
+/// change during a call of raft.
+pub(in crate::raft) struct OwnedCheckpoint {
+    pub(in crate::raft) storage: GroupStorage,
+    pub(in crate::raft) index: u64,
+    pub(in crate::raft) members: ConfState,
+    pub(in crate::raft) data: Vec<u8>,
+    /// Tells a `ReadyLoop` that its checkpoint is still being saved.
+    pub(in crate::raft) _attempt: Arc<()>,
+}
+
+impl OwnedCheckpoint {
+    pub(in crate::raft) fn borrow(&self) -> Checkpoint<'_> {
+        Checkpoint {
+            storage: &self.storage,
+            index: self.index,
+            members: &self.members,
+            data: &self.data,
+            compact_to: 0,
+        }
+    }
+}
+
 /// A checkpoint whose file is written. It has none if the group's snapshot covers it already.
 struct Written<'a> {
+    /// The checkpoint's position among those that are saved together.
+    position: usize,
     checkpoint: &'a Checkpoint<'a>,
     at: Position,
     file: Option<SnapshotRef>,
@@ -35,36 +62,59 @@ struct Written<'a> {
 /// Saves checkpoints of any number of groups of one log, which share their syncs. One that fails
 /// does not stop the others. Returns the first error.
 pub(in crate::raft) fn save_all(checkpoints: &[Checkpoint<'_>]) -> Result<()> {
-    let Some(shared) = checkpoints.first().map(|first| first.storage.shared()) else { return Ok(()) };
-    shared.check_opener()?;
-    let mut outcome = Ok(());
+    match save_each(checkpoints).into_iter().next() {
+        Some(failure) => Err(failure.error),
+        None => Ok(()),
+    }
+}
+
+/// A checkpoint that was not saved, by its position among the others.
+pub(super) struct Unsaved {
+    pub(super) position: usize,
+    pub(super) error: Error,
+}
+
+/// Like [`save_all`], but returns all errors, in the order in which they occurred.
+pub(super) fn save_each(checkpoints: &[Checkpoint<'_>]) -> Vec<Unsaved> {
+    let Some(shared) = checkpoints.first().map(|first| first.storage.shared()) else { return Vec::new() };
+    if let Err(error) = shared.check_opener() {
+        return (0..checkpoints.len()).map(|position| Unsaved { position, error: error.clone() }).collect();
+    }
+    let mut unsaved = Vec::new();
     let mut files = NewFiles::default();
     let mut all = Vec::new();
-    for checkpoint in checkpoints {
-        match checkpoint.write(&mut files) {
+    for (position, checkpoint) in checkpoints.iter().enumerate() {
+        match checkpoint.write(position, &mut files) {
             Ok(written) => all.extend(written),
-            Err(e) => outcome = outcome.and(Err(e)),
+            Err(error) => unsaved.push(Unsaved { position, error }),
         }
     }
     if let Err(e) = files.sync() {
-        all.iter().for_each(Written::discard);
-        return outcome.and(Err(e.into()));
+        for written in &all {
+            written.discard();
+            unsaved.push(Unsaved { position: written.position, error: e.clone().into() });
+        }
+        return unsaved;
     }
     let mut tickets = Vec::new();
     for written in &all {
         match written.submit() {
-            Ok(ticket) => tickets.push(ticket),
-            Err(e) => outcome = outcome.and(Err(e)),
+            Ok(ticket) => tickets.push((written.position, ticket)),
+            Err(error) => unsaved.push(Unsaved { position: written.position, error }),
         }
     }
-    let durable = tickets.into_iter().try_for_each(|ticket| ticket.wait().map(drop));
+    for (position, ticket) in tickets {
+        if let Err(e) = ticket.wait() {
+            unsaved.push(Unsaved { position, error: e.into() });
+        }
+    }
     shared.sweep_after_saving();
-    outcome.and(durable.map_err(Error::from))
+    unsaved
 }
 
 impl Checkpoint<'_> {
     /// `None` if there is nothing to do.
-    fn write(&self, files: &mut NewFiles) -> Result<Option<Written<'_>>> {
+    fn write(&self, position: usize, files: &mut NewFiles) -> Result<Option<Written<'_>>> {
         let Some(at) = self.storage.applied_position(self.index)? else { return Ok(None) };
         let meta = Meta { group: self.storage.id(), at, conf: self.members };
         let mut file = None;
@@ -79,7 +129,7 @@ impl Checkpoint<'_> {
                 write,
             )?);
         }
-        Ok(Some(Written { checkpoint: self, at, file }))
+        Ok(Some(Written { position, checkpoint: self, at, file }))
     }
 }
 

@@ -395,6 +395,7 @@ impl RaftLog {
         if let Some(fetcher) = self.shared.fetcher() {
             fetcher.stop();
         }
+        self.shared.snapshot_thread().stop();
         Ok(self.shared.log().close()?)
     }
 

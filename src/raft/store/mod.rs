@@ -39,6 +39,7 @@ pub(super) mod snapshot;
 pub(super) mod snapshot_receiver;
 mod snapshot_serving;
 pub(super) mod snapshot_sink;
+pub(super) mod snapshot_thread;
 pub(super) mod state;
 pub(super) mod storage;
 pub(super) mod submit_async;

@@ -1,5 +1,5 @@
-//! The state shared by all handles on a Raft log: the groups, the snapshot files and the fetch
-//! thread.
+//! The state shared by all handles on a Raft log: the groups, the snapshot files and the
+//! threads.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,6 +15,7 @@ use super::options::RaftOptions;
 use super::snapshot::backup_lock::{FrozenReferences, References};
 use super::snapshot::provider::Providers;
 use super::snapshot::{FileWriter, Meta, SnapshotDir};
+use super::snapshot_thread::SnapshotThread;
 use super::state::SnapshotRef;
 use super::storage::last;
 use super::validate_batch;
@@ -28,8 +29,9 @@ use crate::{Lsn, Options, SubmitOptions, Summarizer, Ticket, Wait, Wal};
 /// Held by every public handle. A clone refers to the same log.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftShared {
-    /// Declared first, so that the fetch thread is joined before `log` is dropped.
+    /// Declared first, so that the threads are joined before `log` is dropped.
     fetcher: Option<Arc<Fetcher>>,
+    snapshot_thread: Arc<SnapshotThread>,
     log: GroupLog,
     files: Arc<Files>,
 }
@@ -143,7 +145,8 @@ impl RaftShared {
             drop_marks: DropMarks::read(log.wal().disk())?,
             migrated: Mutex::default(),
         };
-        Ok(RaftShared { fetcher, log, files: Arc::new(files) })
+        let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
+        Ok(RaftShared { fetcher, snapshot_thread, log, files: Arc::new(files) })
     }
 
     pub(crate) fn is_same(&self, other: &RaftShared) -> bool {
@@ -173,6 +176,10 @@ impl RaftShared {
     /// `None` in a log without threads.
     pub(crate) fn fetcher(&self) -> Option<&Fetcher> {
         self.fetcher.as_deref()
+    }
+
+    pub(crate) fn snapshot_thread(&self) -> &SnapshotThread {
+        &self.snapshot_thread
     }
 
     /// Whether the current process opened the log. A forked child must take no lock, because the

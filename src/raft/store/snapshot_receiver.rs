@@ -9,11 +9,11 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ::raft::eraftpb::{ConfState, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, Snapshot, SnapshotMetadata};
 
 use super::codec::state_fields;
 use super::raft_shared::RaftShared;
-use super::snapshot::{FileWriter, Meta, SnapshotSource};
+use super::snapshot::{FileWriter, Meta, NewFiles, SnapshotSource};
 use super::state::{SnapshotRef, Snapshots};
 use super::storage::GroupStorage;
 use super::validate_batch::View;
@@ -147,6 +147,23 @@ impl fmt::Debug for ReceivedSnapshot {
 }
 
 impl ReceivedSnapshot {
+    /// Writes the data of a snapshot that came inside its message. The file is durable, and may be
+    /// installed, only after `files` is synced.
+    pub(super) fn write(storage: &GroupStorage, snapshot: &Snapshot, files: &mut NewFiles) -> Result<Self> {
+        let metadata = snapshot.get_metadata();
+        let at = Position { index: metadata.index, term: metadata.term };
+        let conf = metadata.get_conf_state().clone();
+        let shared = storage.shared().clone();
+        let file = files.write(
+            shared.snapshots(),
+            &Meta { group: storage.id(), at, conf: &conf },
+            &snapshot.data,
+        )?;
+        let installing = AtomicBool::new(false);
+        let group = storage.as_group().clone();
+        Ok(ReceivedSnapshot { file: Arc::new(ReceivedFile { file, installing, group, conf, shared }) })
+    }
+
     /// Opens the received data for reading.
     ///
     /// # Errors

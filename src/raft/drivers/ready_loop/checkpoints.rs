@@ -6,25 +6,16 @@ use ::raft::RawNode;
 use ::raft::eraftpb::ConfState;
 
 use super::ReadyLoop;
-use super::checkpoint_requests::Attempt;
 use super::outgoing::Compaction;
 use crate::Flush;
-use crate::raft::store::checkpoint::{Checkpoint, save_all};
-use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
+use crate::raft::store::checkpoint::{Checkpoint, OwnedCheckpoint, save_all};
+use crate::raft::{Error, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
 
 /// Checkpoints of many groups that share their syncs. [`ReadyLoop::checkpoint_in`] adds one.
 #[derive(Default)]
 #[must_use = "no checkpoint is saved before `commit`"]
 pub struct CheckpointBatch {
-    checkpoints: Vec<Added>,
-}
-
-struct Added {
-    storage: GroupStorage,
-    index: u64,
-    members: ConfState,
-    data: Vec<u8>,
-    _attempt: Attempt,
+    checkpoints: Vec<OwnedCheckpoint>,
 }
 
 impl fmt::Debug for CheckpointBatch {
@@ -49,21 +40,9 @@ impl CheckpointBatch {
     /// been saved. Each loop continues, and asks again for a checkpoint that has failed.
     pub fn commit(self) -> Result<()> {
         let by_log = self.checkpoints.chunk_by(|a, b| a.storage.shared().is_same(b.storage.shared()));
-        let outcomes = by_log.map(|added| save_all(&added.iter().map(Added::checkpoint).collect::<Vec<_>>()));
+        let outcomes =
+            by_log.map(|added| save_all(&added.iter().map(OwnedCheckpoint::borrow).collect::<Vec<_>>()));
         outcomes.fold(Ok(()), Result::and)
-    }
-}
-
-impl Added {
-    fn checkpoint(&self) -> Checkpoint<'_> {
-        // Raft's log must not change during a call of raft, so only the loop's thread may compact.
-        Checkpoint {
-            storage: &self.storage,
-            index: self.index,
-            members: &self.members,
-            data: &self.data,
-            compact_to: 0,
-        }
     }
 }
 
@@ -138,18 +117,29 @@ impl ReadyLoop {
         data: Vec<u8>,
         keep: u64,
     ) -> Result<()> {
+        batch.checkpoints.extend(self.begin_checkpoint(index, data, keep)?);
+        Ok(())
+    }
+
+    /// A checkpoint for another thread to save. The loop compacts for it once it is saved. `None`
+    /// if no snapshot is needed at this index.
+    pub(super) fn begin_checkpoint(
+        &mut self,
+        index: u64,
+        data: Vec<u8>,
+        keep: u64,
+    ) -> Result<Option<OwnedCheckpoint>> {
         let storage = self.writer.storage().clone();
         storage.shared().check_opener()?;
         if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
             return Err(Error::SnapshotsOnDemand { group: storage.id() });
         }
         let attempt = self.requests.begin_attempt(index);
-        let Some(members) = self.prepare_snapshot(index)? else { return Ok(()) };
+        let Some(members) = self.prepare_snapshot(index)? else { return Ok(None) };
         self.requests.note_snapshot_size(data.len());
         self.unsaved.retain(|earlier| earlier.index < index);
         self.unsaved.push(Compaction { index, keep, previous: storage.checkpoint_index() });
-        batch.checkpoints.push(Added { storage, index, members, data, _attempt: attempt });
-        Ok(())
+        Ok(Some(OwnedCheckpoint { storage, index, members, data, _attempt: attempt }))
     }
 
     /// Like [`ReadyLoop::checkpoint`], for a state that is already durable up to `index`: in a
