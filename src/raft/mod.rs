@@ -95,7 +95,7 @@ pub use crate::groups::{
     GroupSpace, KeyLimit, KeyScope, KeyValue, Pin, PurgeReport, ScanOrder, ScrubReport, SegmentSpace, Space,
 };
 pub use drivers::Refusal;
-pub use drivers::ready_loop::{ChangeOutcome, CheckpointBatch, ReadyLoop, Work};
+pub use drivers::ready_loop::{ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Work};
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
 #[doc(hidden)] // a released path
 pub use node::{

@@ -38,7 +38,7 @@ fn create_all(log: &RaftLog, id: u64, members: &ConfState) -> Vec<Member> {
     (1..=GROUPS).map(|group| Member::start(&Config::new(id), log.group(group).unwrap())).collect()
 }
 
-/// The guide's loop for many groups. Returns the number of checkpoints.
+/// A loop for many groups on `submit_all`. Returns the number of checkpoints.
 fn run_all(members: &mut [Member]) -> usize {
     let mut checkpoints = CheckpointBatch::new();
     let mut count = 0;

@@ -12,6 +12,7 @@ mod many_groups;
 mod member;
 mod members;
 mod released;
+mod run_all;
 mod safety;
 mod sizes;
 mod snapshots;

@@ -359,6 +359,10 @@ impl<T> Persists<T> {
         }
     }
 
+    pub(in crate::raft) fn waker(&self) -> Option<&Waker> {
+        self.waker.as_ref()
+    }
+
     /// Whether a submit must not block. In a log without threads, nobody would wake the driver.
     pub(in crate::raft) fn is_async(&self, shared: &RaftShared) -> bool {
         self.waker.is_some() && shared.has_threads()

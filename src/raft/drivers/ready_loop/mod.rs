@@ -12,6 +12,7 @@
 //! | `start` | the checks before raft starts |
 //! | `input` | checks messages, proposals and elections, and passes them to raft |
 //! | `writer` | writes each Ready, and queues the work that it releases |
+//! | `many_groups` | runs the loops of many groups with one sync |
 //! | `bookkeeping` | the writes without a Ready |
 //! | `members` | applies and stores configuration changes, and knows their outcomes |
 //! | `joining`, `incoming`, `streamed` | the checks of a new member's first entries, and of a leader's snapshot |
@@ -28,6 +29,7 @@ mod clock;
 mod incoming;
 mod input;
 mod joining;
+mod many_groups;
 mod members;
 mod outgoing;
 mod snapshot_request;
@@ -59,9 +61,11 @@ use super::driving::pending_writes::size_in_log;
 use crate::Flush;
 use crate::groups::KeyScope;
 use crate::raft::store::raft_shared::Drive;
+use crate::raft::store::snapshot_thread::PendingFile;
 use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, Start, StartProblem};
 
 pub use self::checkpoints::CheckpointBatch;
+pub use self::many_groups::{GroupFailure, GroupHandler};
 pub use self::members::ChangeOutcome;
 pub use self::work::Work;
 
@@ -92,8 +96,10 @@ pub struct ReadyLoop {
     requests: CheckpointRequests,
     snapshot_request: SnapshotRequest,
     suspicion: Suspicion,
-    /// The compactions of the checkpoints that a [`CheckpointBatch`] has yet to save, oldest first.
+    /// The compactions of the checkpoints that another thread has yet to save, oldest first.
     unsaved: Vec<Compaction>,
+    /// The checkpoint that [`ReadyLoop::run_all`] has given to the log's snapshot thread.
+    saving: Option<PendingFile>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
     /// [`ReadyLoop::applied`], for the checks of [`GroupStorage::checkpoint`] on any thread.
@@ -195,6 +201,7 @@ impl ReadyLoop {
             snapshot_request: SnapshotRequest::default(),
             suspicion: Suspicion::default(),
             unsaved: Vec::new(),
+            saving: None,
             deferred: None,
             handed_out: drive.share_handed_out(config.applied),
             _answers_from_memory: raw.mut_store().answer_from_memory(),
@@ -293,6 +300,7 @@ impl ReadyLoop {
 
     /// Writes the Readys of many groups in one batch, so that they share one fsync. Afterwards take
     /// each group's work as usual, which also returns any error of that group.
+    /// [`ReadyLoop::run_all`] does both.
     pub fn submit_all<'a>(
         groups: impl IntoIterator<Item = (&'a mut ReadyLoop, &'a mut RawNode<SafeStorage>)>,
     ) {
@@ -486,7 +494,7 @@ impl ReadyLoop {
             self.compact_if_due(raw)?;
         }
         let members_index = self.writer.members().newest_index();
-        if !self.requests.may_be_due(&raw.raft, members_index) {
+        if !self.requests.may_be_due(&raw.raft, members_index) || self.must_delay_checkpoint() {
             return Ok(());
         }
         if self.requests.take_due(&raw.raft, self.applied(), members_index, self.writer.is_in_database())? {

@@ -20,7 +20,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 use ::raft::eraftpb::{Entry, HardState, Message, MessageType, Snapshot, SnapshotMetadata};
 use ::raft::{RawNode, Ready, SoftState, StateRole};
@@ -40,6 +40,7 @@ use crate::raft::drivers::driving::pending_writes::{
 };
 use crate::raft::drivers::driving::read_rounds::confirm_own_reads;
 use crate::raft::drivers::driving::readys::{self, Advanced, Readys};
+use crate::raft::store::snapshot_thread::{Job, Outcome, PendingFile};
 use crate::raft::{Error, GroupStorage, ReceivedSnapshot, Result, SafeStorage, SnapshotPolicy, WriteBatch};
 use crate::{Flush, SubmitOptions};
 
@@ -89,8 +90,10 @@ pub(super) struct ReadyWriter {
     keys: Keys,
     positions: Positions,
     install: Install,
-    /// The data of raft's pending snapshot, if it was streamed.
+    /// The data of raft's pending snapshot, if it was streamed, or written in the background.
     received: Option<ReceivedSnapshot>,
+    /// The job that writes it in the background.
+    receiving: Option<PendingFile>,
     failed: Option<Error>,
 }
 
@@ -138,6 +141,7 @@ impl ReadyWriter {
             positions: Positions::default(),
             install: Install::default(),
             received: None,
+            receiving: None,
             failed: None,
             storage,
         };
@@ -173,6 +177,17 @@ impl ReadyWriter {
 
     pub(super) fn set_waker(&mut self, waker: &Waker) {
         self.persists.set_waker(waker);
+    }
+
+    /// Whether a waker tells the application when the disk has finished, so that nobody has to wait.
+    #[inline]
+    pub(super) fn is_async(&self) -> bool {
+        self.persists.is_async(self.storage.shared())
+    }
+
+    /// Gives a job to the log's snapshot thread.
+    pub(super) fn in_background(&self, job: Job) -> PendingFile {
+        self.storage.shared().snapshot_thread().submit(job, self.persists.waker().cloned())
     }
 
     /// See [`Persists::end_turn`].
@@ -236,6 +251,11 @@ impl ReadyWriter {
         !has_ready && self.work.is_empty() && !self.has_bookkeeping() && self.persists.len() == 0
     }
 
+    #[inline]
+    pub(super) fn has_writes_in_flight(&self) -> bool {
+        self.persists.len() > 0
+    }
+
     pub(super) fn has_work(&self) -> bool {
         !self.work.is_empty()
     }
@@ -252,11 +272,7 @@ impl ReadyWriter {
 
     /// A write can be postponed only if a waker will tell the application when to repeat it.
     fn on_backpressure(&self) -> OnBackpressure {
-        if self.persists.is_async(self.storage.shared()) {
-            OnBackpressure::Postpone
-        } else {
-            OnBackpressure::Block
-        }
+        if self.is_async() { OnBackpressure::Postpone } else { OnBackpressure::Block }
     }
 
     /// Whether there is work that may be handed out now.
@@ -418,12 +434,7 @@ impl ReadyWriter {
     fn prepare_install(&mut self, raw: &mut Raw) -> Result<Prepared> {
         incoming::keep_later_entries(&mut raw.raft)?;
         let Some(pending) = raw.snap() else { return Ok(Prepared::TakeReady) };
-        // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
-        // state.
-        let is_empty_state = !streamed::is_marked(pending);
-        if self.received_for(pending).is_none()
-            && incoming::lacks_data(&self.storage, pending, is_empty_state)
-        {
+        if self.received_for(pending).is_none() && self.lacks_data(pending) {
             let index = pending.get_metadata().index;
             return Err(Error::SnapshotNotReceived { group: self.storage.id(), index });
         }
@@ -435,6 +446,46 @@ impl ReadyWriter {
             Step::FinishOlder(older) => self.finish_older_install(&older).map(|()| Prepared::FinishedOlder),
             Step::Wait | Step::TakeReady => Ok(Prepared::TakeReady),
         }
+    }
+
+    fn lacks_data(&self, pending: &Snapshot) -> bool {
+        // After a direct call of `RawNode::step`, only this mark tells a stream from an empty
+        // state.
+        let is_empty_state = !streamed::is_marked(pending);
+        incoming::lacks_data(&self.storage, pending, is_empty_state)
+    }
+
+    /// Lets the log's snapshot thread write the file of raft's pending snapshot, if it needs one.
+    /// Pending until the Ready can be taken without a write of that file.
+    #[cold]
+    pub(super) fn receive_in_background(&mut self, raw: &mut Raw) -> Poll<()> {
+        match self.receiving.as_ref().map(PendingFile::take_outcome) {
+            Some(Poll::Pending) => {
+                dedup_heartbeat_responses(&mut raw.raft.msgs);
+                return Poll::Pending;
+            }
+            Some(Poll::Ready(Some(Outcome::Failed(e)))) => {
+                self.fail(e);
+                return Poll::Pending;
+            }
+            // Raft may have accepted a newer snapshot meanwhile, which may have a file already.
+            Some(Poll::Ready(Some(Outcome::Received(received)))) => {
+                if raw.snap().is_some_and(|pending| pending.get_metadata().index == received.file().at.index)
+                {
+                    self.received = Some(received);
+                }
+            }
+            Some(Poll::Ready(Some(Outcome::Saved) | None)) | None => {}
+        }
+        self.receiving = None;
+        let Some(pending) = raw.snap() else { return Poll::Ready(()) };
+        let needs_file =
+            self.storage.snapshot_policy() == SnapshotPolicy::Kept && self.received_for(pending).is_none();
+        if !needs_file || self.lacks_data(pending) || !self.storage.shared().has_threads() {
+            return Poll::Ready(());
+        }
+        self.receiving = Some(self.in_background(Job::Receive(self.storage.clone(), pending.clone())));
+        Poll::Pending
     }
 
     fn finish_older_install(&mut self, older: &SnapshotMetadata) -> Result<()> {
@@ -616,6 +667,7 @@ impl ReadyWriter {
             raw.advance_apply_to(metadata.index);
         }
         self.received = None;
+        self.receiving = None;
         if !self.install.finish() {
             self.work.push_back(Work::Restore(streamed::unmarked(snapshot)));
         }
@@ -640,7 +692,7 @@ impl ReadyWriter {
         Ok(if self.persists.len() > 0 { Progress::Made } else { progress })
     }
 
-    fn wait_for_all(&mut self, raw: &mut Raw) -> Result<()> {
+    pub(super) fn wait_for_all(&mut self, raw: &mut Raw) -> Result<()> {
         while self.wait_for_oldest(raw)? == Progress::Made {}
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use raft::eraftpb::Message;
 use raft::{Config, RawNode};
-use seawall::raft::{GroupStorage, ReadyLoop, Refusal, Result, SafeStorage, Work, slog};
+use seawall::raft::{Error, GroupFailure, GroupStorage, ReadyLoop, Refusal, Result, SafeStorage, Work, slog};
 
 use super::app::App;
 
@@ -99,11 +99,11 @@ impl Member {
     }
 
     /// Runs the guide's loop for many groups, if the members keep their state in memory.
-    pub fn run_all<'a>(members: impl Iterator<Item = &'a mut Member>) -> Option<Result<()>> {
+    pub fn run_all<'a>(members: impl Iterator<Item = &'a mut Member>) -> Option<Vec<GroupFailure<Error>>> {
         let in_memory = members.map(|member| match member {
             Member::InMemory(member) => Some(member),
             Member::Database(_) => None,
         });
-        Some(in_memory::run_all(&mut in_memory.collect::<Option<Vec<_>>>()?))
+        Some(in_memory::Server.run(in_memory.collect::<Option<_>>()?))
     }
 }

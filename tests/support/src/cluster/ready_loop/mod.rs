@@ -2,6 +2,7 @@
 
 mod app;
 mod checkpoints;
+mod many_groups;
 mod member;
 mod requests;
 
@@ -82,32 +83,6 @@ impl LoopDriver {
             has_waker: false,
             has_failed: false,
         })
-    }
-
-    pub fn drive_all(mut drivers: Vec<&mut LoopDriver>, pace: Pace) -> Vec<Handout> {
-        let follows_guide = |driver: &&mut LoopDriver| driver.follows_guide() && driver.backlog.is_empty();
-        let mut outcome = None;
-        if pace == Pace::Wait && drivers.iter().all(follows_guide) {
-            outcome = Member::run_all(drivers.iter_mut().map(|driver| &mut driver.member));
-        }
-        match outcome {
-            Some(Ok(())) => drivers
-                .into_iter()
-                .map(|driver| Handout { was_run_together: true, ..driver.take_handout() })
-                .collect(),
-            Some(Err(error)) => {
-                drivers[0].note(Err(error));
-                drivers.iter_mut().for_each(|driver| driver.look_for_failure());
-                drivers.into_iter().map(LoopDriver::take_handout).collect()
-            }
-            None => {
-                let parts = drivers.iter_mut().map(|driver| driver.member.parts());
-                ReadyLoop::submit_all(parts.map(|parts| (parts.ready_loop, parts.raw)));
-                // The work may stay in the loop until after further input.
-                drivers.retain_mut(|driver| pace == Pace::Wait || driver.rng.below(4) > 0);
-                drivers.into_iter().map(|driver| driver.drive(pace)).collect()
-            }
-        }
     }
 
     pub fn submit_once(&mut self) {
@@ -244,27 +219,14 @@ impl LoopDriver {
     /// Takes at most `most` pieces of work. Messages and reads are handled at once.
     fn take_pieces(&mut self, most: u64, pace: Pace) {
         for _ in 0..most {
-            let Parts { raw, ready_loop, app } = self.member.parts();
+            let Parts { raw, ready_loop, .. } = self.member.parts();
             let work = if pace == Pace::Wait { ready_loop.next(raw) } else { ready_loop.try_next(raw) };
             match work {
                 Ok(None) => return self.check_drained(pace),
                 Ok(Some(work)) if self.has_failed => {
                     return self.complain(Kind::SentBeforeDurable, format!("{work:?} follows an error"));
                 }
-                Ok(Some(Work::Send(messages))) => app.send(messages),
-                Ok(Some(Work::Reads(reads))) => {
-                    let reads =
-                        reads.into_iter().map(|read| (ReadKey::Context(read.request_ctx), read.index));
-                    app.handout().reads.extend(reads);
-                }
-                Ok(Some(mut work)) => {
-                    if let Work::Restore(snapshot) = &mut work {
-                        app.load(snapshot);
-                    }
-                    self.note_changes(&work);
-                    self.note_for_requests(&work);
-                    self.backlog.push_back(work);
-                }
+                Ok(Some(work)) => self.accept(work),
                 Err(error) => {
                     self.has_failed = true;
                     if ready_loop.try_next(raw).is_ok() || ready_loop.is_idle(raw) {
@@ -272,6 +234,25 @@ impl LoopDriver {
                     }
                     return self.note(Err(error));
                 }
+            }
+        }
+    }
+
+    fn accept(&mut self, work: Work) {
+        let app = self.member.parts().app;
+        match work {
+            Work::Send(messages) => app.send(messages),
+            Work::Reads(reads) => {
+                let reads = reads.into_iter().map(|read| (ReadKey::Context(read.request_ctx), read.index));
+                app.handout().reads.extend(reads);
+            }
+            mut work => {
+                if let Work::Restore(snapshot) = &mut work {
+                    app.load(snapshot);
+                }
+                self.note_changes(&work);
+                self.note_for_requests(&work);
+                self.backlog.push_back(work);
             }
         }
     }
