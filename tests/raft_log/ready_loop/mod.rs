@@ -36,6 +36,7 @@ fn the_guide_shows_the_searched_source() {
         include_str!("../../../docs/embed/database.md"),
         include_str!("../../../docs/embed/async.md"),
         include_str!("../../../docs/embed/many-groups.md"),
+        include_str!("../../../docs/recover/ready-loop-failed.md"),
     ];
     for piece in seawall_test_support::cluster::GUIDE {
         assert!(pages.iter().any(|page| page.contains(piece)), "the guide lacks:\n{piece}");

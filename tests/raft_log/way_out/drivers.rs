@@ -15,7 +15,10 @@ use seawall::raft::{
     ReadyLoop, Recovered, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
 };
 use seawall_test_support::raft::{conf, entry, hard};
-use seawall_test_support::way_out::{Append, Application, Refused, drop_one_by_one, pick, refused};
+use seawall_test_support::search::seeds;
+use seawall_test_support::way_out::{Append, Application, Refused, drop_one_by_one, pick, refused, run_seed};
+
+use super::{Layer, manual};
 
 const VOTERS: [u64; 2] = [1, 2];
 
@@ -26,6 +29,8 @@ pub enum Driver {
     ReadyLoop,
     /// The groups share a `CheckpointBatch`.
     ReadyLoopWithBatches,
+    /// A group drops all its committed entries with the manual's code for a full disk.
+    ReadyLoopByManual,
     Node,
 }
 
@@ -273,7 +278,16 @@ impl Members {
                 let storage = self.log.group(group).unwrap();
                 storage.checkpoint(index, &conf(&VOTERS), state, keep).map_err(of_store)?;
             }
-            Driver::ReadyLoop | Driver::ReadyLoopWithBatches => {
+            Driver::ReadyLoopByManual if end == self.recovered(group).commit => {
+                self.loops.remove(&group);
+                let storage = self.log.group(group).unwrap();
+                let logger = slog::Logger::root(slog::Discard, slog::o!());
+                let started =
+                    manual::Member::start_on_full_disk(&Config::new(1), storage, &logger, manual::App(state));
+                let manual::Member { raw, ready_loop, .. } = started.map_err(of_store)?;
+                self.loops.insert(group, Loop { raw, driver: ready_loop });
+            }
+            Driver::ReadyLoop | Driver::ReadyLoopWithBatches | Driver::ReadyLoopByManual => {
                 let Loop { raw, driver } = self.ready_loop(group);
                 let saved = match has_files {
                     true => driver.checkpoint(raw, index, state, keep),
@@ -386,5 +400,13 @@ impl Application for Members {
 
     fn close(&mut self) {
         self.log.close().unwrap();
+    }
+}
+
+#[test]
+fn the_manuals_code_for_a_stopped_loop_finds_the_way_out() {
+    for seed in seeds(0..3) {
+        let habits = Habits::draw(&mut Rng::new(!seed));
+        run_seed(&[Layer::Raft(Driver::ReadyLoopByManual, SnapshotPolicy::Kept, habits)], seed);
     }
 }

@@ -5,6 +5,8 @@ mod drivers;
 mod groups;
 mod growth;
 mod loans;
+#[allow(dead_code)] // the tutorial's other calls
+mod manual;
 mod many_groups;
 mod needed_space;
 mod overdrawn;

@@ -25,13 +25,14 @@ mod database {
 }
 
 /// The code that the guide must show.
-pub const GUIDE: [&str; 6] = [
+pub const GUIDE: [&str; 7] = [
     include_str!("guide/member.rs"),
     include_str!("guide/input.rs"),
     include_str!("guide/in_memory.rs"),
     include_str!("guide/database.rs"),
     include_str!("guide/pipelined.rs"),
     include_str!("guide/many_groups.rs"),
+    include_str!("guide/full_disk.rs"),
 ];
 
 pub enum Member {
