@@ -57,6 +57,19 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("node", &["data_loss::w16_node_with_data_loss_does_not_vote"])], &[
         edit("src/raft/drivers/node/data_loss.rs", "self.known.is_none()", "true"),
     ]),
+    mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
+        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
+        edit("src/raft/drivers/driving/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
+    ]),
+    mutant("MarkedAtOnce", "a burst of late heartbeats marks a member as having lost data",
+        &[at("raft_log", &["ready_loop::data_loss::late_heartbeats"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "claim.age >= timeout", "true"),
+    ]),
+    mutant("SuspectVotes", "a member that may have lost data votes once its leader is silent",
+        &[at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs",
+            "raft.prs().conf().voters().contains(claim.from)", "false"),
+    ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
         edit("src/raft/drivers/driving/pending_writes.rs",
