@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use seawall::raft::raft::RawNode;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall::raft::slog::{Discard, Logger, o};
-use seawall::raft::{CheckpointBatch, RaftOptions, ReadyLoop, SafeStorage, Work};
+use seawall::raft::{GroupHandler, RaftOptions, ReadyLoop, SafeStorage, Work};
 use tokio::sync::oneshot;
 
 use super::frames::{GroupMessage, Peers};
@@ -23,9 +23,9 @@ const KEEP: u64 = 1000;
 /// How the thread treats a sync.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// It waits, in `next`.
+    /// It waits.
     Blocking,
-    /// It takes more input meanwhile, and uses `try_next`.
+    /// It takes more input meanwhile, because the loops have wakers.
     Pipelined,
 }
 
@@ -42,7 +42,8 @@ struct Member {
 struct Outlets {
     peers: Peers,
     leaders: Arc<Mutex<Vec<u64>>>,
-    checkpoints: CheckpointBatch,
+    /// The error of a flush, which ends the server.
+    broken: Option<Failure>,
 }
 
 pub(super) struct ReadyLoops {
@@ -53,7 +54,6 @@ pub(super) struct ReadyLoops {
     /// By group, the member's position in `with_input`.
     positions: Vec<usize>,
     outlets: Outlets,
-    pace: Pace,
 }
 
 struct GroupWaker {
@@ -96,19 +96,19 @@ impl ReadyLoops {
             idle: with_input.iter().map(|_| None).collect(),
             positions: (0..with_input.len()).collect(),
             with_input,
-            outlets: Outlets { peers, leaders, checkpoints: CheckpointBatch::new() },
-            pace,
+            outlets: Outlets { peers, leaders, broken: None },
         })
     }
 
     pub(super) fn run(mut self, queue: &mpsc::Receiver<Input>) -> Result<(), Failure> {
         loop {
-            match (self.pace, &mut self.with_input[..]) {
-                (Pace::Blocking, [only]) => run_one(only, &mut self.outlets)?,
-                (Pace::Blocking, members) => run_all(members, &mut self.outlets)?,
-                (Pace::Pipelined, members) => run_without_waiting(members, &mut self.outlets)?,
+            let members = self.with_input.iter_mut().map(Box::as_mut);
+            if let Some(failure) = ReadyLoop::run_all(&mut self.outlets, members, KEEP).first() {
+                return Err(failure.to_string().into());
             }
-            std::mem::take(&mut self.outlets.checkpoints).commit()?;
+            if let Some(failure) = self.outlets.broken {
+                return Err(failure);
+            }
             for member in self.with_input.drain(..) {
                 let place = member.group as usize - 1;
                 self.idle[place] = Some(member);
@@ -146,56 +146,38 @@ impl ReadyLoops {
     }
 }
 
-fn run_one(member: &mut Member, outlets: &mut Outlets) -> Result<(), Failure> {
-    while let Some(work) = member.ready_loop.next(&mut member.raw)? {
-        member.handle(work, outlets)?;
-        outlets.peers.flush()?;
-    }
-    Ok(())
-}
+impl GroupHandler for Outlets {
+    type Member = Member;
+    type Error = Failure;
 
-fn run_all(members: &mut [Box<Member>], outlets: &mut Outlets) -> Result<(), Failure> {
-    loop {
-        run_without_waiting(members, outlets)?;
-        // One member waits for the sync that all of them share.
-        let Some(member) = members.iter_mut().find(|member| !member.ready_loop.is_idle(&member.raw)) else {
-            return Ok(());
-        };
-        if let Some(work) = member.ready_loop.next(&mut member.raw)? {
-            member.handle(work, outlets)?;
-        }
+    fn parts(member: &mut Member) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (&mut member.ready_loop, &mut member.raw)
     }
-}
 
-fn run_without_waiting(members: &mut [Box<Member>], outlets: &mut Outlets) -> Result<(), Failure> {
-    ReadyLoop::submit_all(members.iter_mut().map(|member| (&mut member.ready_loop, &mut member.raw)));
-    for member in members {
-        while let Some(work) = member.ready_loop.try_next(&mut member.raw)? {
-            member.handle(work, outlets)?;
-        }
-    }
-    outlets.peers.flush()
-}
-
-impl Member {
-    fn handle(&mut self, work: Work, outlets: &mut Outlets) -> Result<(), Failure> {
+    fn handle(&mut self, member: &mut Member, work: Work) -> Result<(), Failure> {
         match work {
-            Work::Send(messages) => outlets.peers.queue(self.group, messages)?,
+            Work::Send(messages) => self.peers.queue(member.group, messages)?,
             Work::Apply(entries) => {
                 for _ in entries.iter().filter(|entry| !entry.data.is_empty()) {
-                    self.commands += 1;
+                    member.commands += 1;
                     // A client may be gone.
-                    self.replies.pop_front().map(|reply| reply.send(()));
+                    member.replies.pop_front().map(|reply| reply.send(()));
                 }
             }
-            Work::Restore(snapshot) => self.commands = u64::from_le_bytes(snapshot.data[..].try_into()?),
-            Work::Checkpoint(index) => {
-                let state = self.commands.to_le_bytes().to_vec();
-                self.ready_loop.checkpoint_in(&mut outlets.checkpoints, index, state, KEEP)?;
-            }
-            Work::Leader(state) => outlets.leaders.lock()[self.group as usize - 1] = state.leader_id,
-            Work::Reads(_) => {}
+            Work::Restore(snapshot) => member.commands = u64::from_le_bytes(snapshot.data[..].try_into()?),
+            Work::Leader(state) => self.leaders.lock()[member.group as usize - 1] = state.leader_id,
+            Work::Checkpoint(_) | Work::Reads(_) => {}
         }
         Ok(())
+    }
+
+    fn snapshot(&mut self, member: &mut Member) -> Option<Vec<u8>> {
+        Some(member.commands.to_le_bytes().to_vec())
+    }
+
+    fn flush(&mut self) {
+        if let Err(failure) = self.peers.flush() {
+            self.broken = Some(failure);
+        }
     }
 }

@@ -6,7 +6,9 @@ use std::path::Path;
 use seawall::raft::raft::eraftpb::{ConfState, Entry, Message};
 use seawall::raft::raft::{Config, RawNode};
 use seawall::raft::slog::{Discard, Logger, o};
-use seawall::raft::{GroupStorage, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work, WriteBatch};
+use seawall::raft::{
+    GroupHandler, GroupStorage, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work, WriteBatch,
+};
 
 use super::{RECORD, options};
 
@@ -142,7 +144,7 @@ pub(super) struct ReadyLoops {
     replicas: Vec<Replica>,
 }
 
-struct Replica {
+pub(super) struct Replica {
     group: usize,
     raw: RawNode<SafeStorage>,
     ready_loop: ReadyLoop,
@@ -185,21 +187,25 @@ impl Member for ReadyLoops {
         ready_loop.step(raw, message).unwrap();
     }
 
-    /// The loop of `docs/embed/many-groups.md`.
     fn handle_readys(&mut self, outlets: &mut Outlets) {
-        loop {
-            ReadyLoop::submit_all(self.replicas.iter_mut().map(|it| (&mut it.ready_loop, &mut it.raw)));
-            for replica in &mut self.replicas {
-                while let Some(work) = replica.ready_loop.try_next(&mut replica.raw).unwrap() {
-                    replica.handle(work, outlets);
-                }
-            }
-            let Some(replica) = self.replicas.iter_mut().find(|it| !it.ready_loop.is_idle(&it.raw)) else {
-                return;
-            };
-            if let Some(work) = replica.ready_loop.next(&mut replica.raw).unwrap() {
-                replica.handle(work, outlets);
-            }
-        }
+        assert!(ReadyLoop::run_all(outlets, &mut self.replicas, 0).is_empty());
+    }
+}
+
+impl GroupHandler for Outlets {
+    type Member = Replica;
+    type Error = std::convert::Infallible;
+
+    fn parts(replica: &mut Replica) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (&mut replica.ready_loop, &mut replica.raw)
+    }
+
+    fn handle(&mut self, replica: &mut Replica, work: Work) -> Result<(), Self::Error> {
+        replica.handle(work, self);
+        Ok(())
+    }
+
+    fn snapshot(&mut self, _: &mut Replica) -> Option<Vec<u8>> {
+        None
     }
 }
