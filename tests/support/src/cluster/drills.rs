@@ -33,8 +33,13 @@ impl Cluster {
         self.pass(2 * ELECTION)?;
         self.converge(10)?;
         let group = 1 + self.rng.below(self.groups.len() as u64);
-        let drills: [fn(&mut Cluster, &Scene) -> Checked; 4] =
-            [Cluster::serve_calmly, Cluster::hand_over, Cluster::catch_up, Cluster::lose_leader];
+        let drills: [fn(&mut Cluster, &Scene) -> Checked; 5] = [
+            Cluster::serve_calmly,
+            Cluster::hand_over,
+            Cluster::catch_up,
+            Cluster::lose_leader,
+            Cluster::misroute,
+        ];
         for drill in drills {
             let members = self.oracle.facts(group).members().clone();
             let Some(leader) = self.a_leader(group).filter(|_| members.voters_outgoing.is_empty()) else {
@@ -135,6 +140,19 @@ impl Cluster {
         (0..2).try_for_each(|_| self.write_and_compact(scene))?;
         let first = self.replica(scene.leader, scene.group).unwrap().driver.status().first;
         self.require(first > written, Kind::Waste, "the leader keeps entries that no member needs")
+    }
+
+    /// A voter's heartbeats for another group reach all other members, and cost none of them.
+    fn misroute(&mut self, scene: &Scene) -> Checked {
+        let members = self.oracle.facts(scene.group).members().clone();
+        let from = pick(&mut self.rng, &members.voters);
+        let term = self.term_of(scene.leader, scene.group) + pick(&mut self.rng, &[0, 1, 100]);
+        for id in ids(&members).into_iter().filter(|id| *id != from) {
+            if let Some(driver) = self.replica(id, scene.group).and_then(|replica| replica.driver.as_loop()) {
+                driver.step_stray_heartbeat(from, term);
+            }
+        }
+        Ok(())
     }
 
     /// A leader that is cut off steps down with `check_quorum`, and only then.

@@ -46,6 +46,7 @@ pub struct LoopDriver {
     /// The number of restores when this member requested a snapshot, which it has not got yet.
     requested_at: Option<u64>,
     has_waker: bool,
+    has_had_stray_heartbeat: bool,
     has_failed: bool,
 }
 
@@ -81,6 +82,7 @@ impl LoopDriver {
             requests: Requests::new(plan.checkpoint_every, snapshot_size),
             requested_at: None,
             has_waker: false,
+            has_had_stray_heartbeat: false,
             has_failed: false,
         })
     }
@@ -326,6 +328,21 @@ impl LoopDriver {
         }
     }
 
+    /// Steps a heartbeat that looks like proof of a data loss.
+    pub fn step_stray_heartbeat(&mut self, from: u64, term: u64) {
+        // Raft panics at it in a direct call, and such calls could not refute it.
+        if self.plan.calls_raw_node {
+            return;
+        }
+        let raft = &self.member.raw().raft;
+        let commit = raft.raft_log.last_index() + 1000;
+        let mut heartbeat = Message { from, to: raft.id, term, commit, ..Message::default() };
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        self.has_had_stray_heartbeat = true;
+        let outcome = self.member.step(heartbeat);
+        self.check_refusal(outcome);
+    }
+
     fn step_message(&mut self, message: Message) -> Result<()> {
         if self.plan.calls_raw_node {
             drop(self.member.parts().raw.step(message));
@@ -354,6 +371,7 @@ impl LoopDriver {
                 | Refusal::Stopped(_)
                 | Refusal::InvalidMessage { why: "it answers a request that has not been sent", .. },
             ) => {}
+            Err(Refusal::MayHaveLostData { .. }) if self.has_had_stray_heartbeat => {}
             Err(refusal) => self.complain(Kind::Unexplained, refusal.to_string()),
         }
     }
