@@ -27,7 +27,7 @@ struct Member {
     commands: u64,
 }
 
-/// What all groups share. A real server has its transport here.
+/// The parts that all groups share. A real server has its transport here.
 struct Server;
 
 impl GroupHandler for Server {

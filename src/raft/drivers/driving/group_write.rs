@@ -58,7 +58,7 @@ pub(in crate::raft) trait GroupWrite {
     fn postpone(self, bytes: u64, written: usize);
 }
 
-/// What a write does while the log has no buffer space for it.
+/// The behaviour of a write while the log has no buffer space for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::raft) enum OnBackpressure {
     Block,

@@ -100,7 +100,7 @@ struct Active<'m, M> {
     state: State,
 }
 
-/// What the present round has done for a member.
+/// The effect of the present round on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unchanged,

@@ -44,7 +44,7 @@ struct Claim {
     silence: u64,
 }
 
-/// What to do with a message.
+/// The decision about a message.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Verdict {
     Admit,
