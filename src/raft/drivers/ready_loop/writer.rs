@@ -179,7 +179,7 @@ impl ReadyWriter {
         self.persists.set_waker(waker);
     }
 
-    /// Whether a waker tells the application when the disk has finished, so that nobody has to wait.
+    /// Whether a waker tells the application when the disk has finished, so that nobody waits.
     #[inline]
     pub(super) fn is_async(&self) -> bool {
         self.persists.is_async(self.storage.shared())
