@@ -64,6 +64,21 @@ fn copied(message: &Message) -> Message {
     copy
 }
 
+/// Release 44f94140 sent these bytes.
+#[test]
+#[cfg(feature = "raft-protobuf")]
+fn the_declarations_of_a_snapshot_are_the_released_ones() {
+    use protobuf::Message as _;
+    use seawall_test_support::golden::golden_file;
+    for (name, state) in [("empty", &b""[..]), ("streamed", b"state")] {
+        let released = std::fs::read(golden_file("snapshot-messages").join(name)).unwrap();
+        assert_eq!(sending_leader(state).1.write_to_bytes().unwrap(), released, "{name}");
+        let outcome =
+            Member::new(2, &ConfState::default()).step(Message::parse_from_bytes(&released).unwrap());
+        assert_eq!(outcome.is_ok(), state.is_empty(), "{name}: {outcome:?}");
+    }
+}
+
 #[test]
 fn a_receiver_that_does_not_stream_refuses_a_streamed_snapshot() {
     let (_leader, message) = sending_leader(b"state");
