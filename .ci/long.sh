@@ -154,6 +154,8 @@ sweeps() {
     "$release/crash_sweep" --states 30000 --seed 5000 --raft --encrypt
     "$release/crash_sweep" --states 100000 --seed 1 --standby
     "$release/crash_sweep" --states 200000 --seed 61000 --standby --early
+    "$release/crash_sweep" --states 100000 --seed 1 --checkpoints --early
+    "$release/crash_sweep" --states 50000 --seed 1 --checkpoints --standby
     "$release/raft_faults" --steps 300000 --seed 1
 }
 
