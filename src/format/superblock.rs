@@ -23,9 +23,9 @@
 //!     108  u32 length of the path
 //!     112  u64 lower bound of the peer's sequence
 //!     120  [1024] path of the peer directory
-//! 1144  the checkpoint (from version 4 on), or zeros:
-//!    1144  u32 checksum of 1148..1168
-//!    1148  u32 1 = valid, 2 = beyond the end of the log, 3 = lost
+//! 1144  the checkpoint (from version 4 on; zeros before):
+//!    1144  u32 checksum of 1148..1168, XOR the checksum at 0
+//!    1148  u32 0 = none, 1 = valid, 2 = beyond the end of the log, 3 = lost
 //!    1152  u64 LSN of the last record that it covers; 0 if it is lost
 //!    1160  u64 where the log ended, if the checkpoint was beyond that; otherwise 0
 //! 1168  zero to the end of the slot
@@ -119,29 +119,35 @@ pub enum Checkpoint {
 }
 
 impl Checkpoint {
-    fn encode(self, page: &mut [u8; PAGE]) {
-        let (state, lsn, end) = match self {
-            Checkpoint::At(lsn) => (1, lsn, Lsn::ZERO),
-            Checkpoint::BeyondEnd { lsn, end } => (2, lsn, end),
-            Checkpoint::Lost => (3, Lsn::ZERO, Lsn::ZERO),
+    /// The checkpoint is in another sector than the rest of its slot. Its checksum includes the
+    /// slot's first one, so that a torn write cannot pair a newer release with an older checkpoint.
+    fn checksum(page: &[u8; PAGE]) -> u32 {
+        crc32(&page[1148..LEN_WITH_CHECKPOINT]) ^ LE::read_u32(&page[..4])
+    }
+
+    /// Completes a slot that has its first checksum.
+    fn encode(checkpoint: Option<Self>, page: &mut [u8; PAGE]) {
+        let (state, lsn, end) = match checkpoint {
+            None => (0, Lsn::ZERO, Lsn::ZERO),
+            Some(Checkpoint::At(lsn)) => (1, lsn, Lsn::ZERO),
+            Some(Checkpoint::BeyondEnd { lsn, end }) => (2, lsn, end),
+            Some(Checkpoint::Lost) => (3, Lsn::ZERO, Lsn::ZERO),
         };
         LE::write_u32(&mut page[1148..1152], state);
         LE::write_u64(&mut page[1152..1160], lsn.get());
         LE::write_u64(&mut page[1160..1168], end.get());
-        let crc = crc32(&page[1148..LEN_WITH_CHECKPOINT]);
+        let crc = Self::checksum(page);
         LE::write_u32(&mut page[1144..1148], crc);
     }
 
     fn decode(page: &[u8; PAGE]) -> Result<Option<Self>, Invalid> {
-        if is_zero(&page[1144..LEN_WITH_CHECKPOINT]) {
-            return Ok(None);
-        }
-        if LE::read_u32(&page[1144..1148]) != crc32(&page[1148..LEN_WITH_CHECKPOINT]) {
+        if LE::read_u32(&page[1144..1148]) != Self::checksum(page) {
             return Err(Invalid::Checksum);
         }
         let lsn = Lsn::new(LE::read_u64(&page[1152..1160]));
         let end = Lsn::new(LE::read_u64(&page[1160..1168]));
         match LE::read_u32(&page[1148..1152]) {
+            0 if lsn == Lsn::ZERO && end == Lsn::ZERO => Ok(None),
             1 if end == Lsn::ZERO => Ok(Some(Checkpoint::At(lsn))),
             2 if end <= lsn => Ok(Some(Checkpoint::BeyondEnd { lsn, end })),
             3 if lsn == Lsn::ZERO && end == Lsn::ZERO => Ok(Some(Checkpoint::Lost)),
@@ -284,12 +290,13 @@ impl Superblock {
                 other.encode(&mut page);
             }
         }
-        if let Some(checkpoint) = self.checkpoint {
-            debug_assert!(self.version >= WITH_CHECKPOINT, "version {} has no checkpoint", self.version);
-            checkpoint.encode(&mut page);
-        }
         let crc = crc32(&page[4..LEN]);
         LE::write_u32(&mut page[..4], crc);
+        if self.version >= WITH_CHECKPOINT {
+            Checkpoint::encode(self.checkpoint, &mut page);
+        } else {
+            debug_assert_eq!(self.checkpoint, None, "version {} has no checkpoint", self.version);
+        }
         page
     }
 
@@ -311,10 +318,9 @@ impl Superblock {
             Some(other) => (Some(other), LEN_WITH_STANDBY),
             None => (None, rest),
         };
-        let (checkpoint, rest) = match Checkpoint::decode(page)? {
-            Some(_) if version < WITH_CHECKPOINT => return Err(Invalid::Field),
-            Some(checkpoint) => (Some(checkpoint), LEN_WITH_CHECKPOINT),
-            None => (None, rest),
+        let (checkpoint, rest) = match version {
+            WITH_CHECKPOINT.. => (Checkpoint::decode(page)?, LEN_WITH_CHECKPOINT),
+            _ => (None, rest),
         };
         let codec = u16::try_from(codec).map_err(|_| Invalid::Field)?;
         let flag = LE::read_u32(&page[12..16]);
@@ -350,12 +356,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_torn_slot_does_not_mix_two_updates() {
+        let mut old = Superblock::of_new_log(LogUuid([3; 16]));
+        for lsn in [40, 80] {
+            let mut new = Superblock { sequence: old.sequence + 1, ..old };
+            new.set_checkpoint(Checkpoint::At(Lsn::new(lsn)));
+            for (first, rest) in [(old, new), (new, old)] {
+                let mut torn = rest.encode();
+                torn[..512].copy_from_slice(&first.encode()[..512]);
+                assert!(Superblock::decode(&torn).is_err(), "{first:?} before {rest:?}");
+            }
+            old = new;
+        }
+    }
+
+    #[test]
     fn any_bit_flip_is_detected() {
         let beyond_end = Checkpoint::BeyondEnd { lsn: Lsn::new(1 << 39), end: Lsn::new(4096) };
         for (version, checkpoint) in [
             (1, None),
             (VERSION, None),
             (WITH_CHECKPOINT, Some(Checkpoint::At(Lsn::new(1 << 39)))),
+            (WITH_CHECKPOINT, None),
             (WITH_CHECKPOINT, Some(beyond_end)),
             (WITH_CHECKPOINT, Some(Checkpoint::Lost)),
         ] {

@@ -177,4 +177,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at(UNIT_TESTS, &["the_end_of_a_quarantine"])], &[
         edit("src/wal/manager/quarantine.rs", "self.prove_relocations()?", "()"),
     ]),
+    mutant("CheckpointTears", "a torn superblock slot pairs a newer release with an older checkpoint",
+        &[at(UNIT_TESTS, &["a_torn_slot_does_not_mix"])], &[
+        edit("src/format/superblock.rs", "LEN_WITH_CHECKPOINT]) ^ «LE::read_u32(&page[..4])»", "0"),
+    ]),
 ];
