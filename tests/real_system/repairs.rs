@@ -32,6 +32,7 @@ pub fn trials() -> Vec<Trial> {
         trial("repair_copies_with_a_codec_with_less_than_two_segments_free", copy_in_little_space),
         trial("repair_of_a_zeroed_sector_needs_no_copy_of_the_log", zeroed_sector),
         trial("repair_leaves_the_mark_of_a_dropped_group_durable", dropped_group),
+        trial("marks_of_a_backup_and_a_checkpoint_are_durable", empty_marks),
     ]
 }
 
@@ -173,5 +174,26 @@ fn dropped_group() -> Result<(), Failed> {
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let started = ReadyLoop::start(&raft::Config::new(1), storage, &logger);
     assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+    Ok(())
+}
+
+/// On ext4 without a journal, syncing a directory does not write the inode of a new file.
+fn empty_marks() -> Result<(), Failed> {
+    let mut lost = Vec::new();
+    for mark in ["log/checkpointed", "backup/rewound"] {
+        let mounted = Mounted::new("ext4").ok_or("mounting failed, although it worked earlier")?;
+        let wal = options().open(mounted.path().join("log"))?;
+        let lsn = wal.append(b"a record")?;
+        if mark.starts_with("log") {
+            wal.checkpoint(lsn)?;
+        } else {
+            wal.backup(mounted.path().join("backup"))?;
+        }
+        let restarted = mounted.after_power_failure().ok_or("the copy cannot be mounted")?;
+        if !restarted.path().join(mark).is_file() {
+            lost.push(mark);
+        }
+    }
+    assert!(lost.is_empty(), "{lost:?}");
     Ok(())
 }

@@ -19,9 +19,12 @@ pub(crate) const CHECKPOINTED: &str = "checkpointed";
 
 /// Durably creates a mark, unless it exists.
 pub(crate) fn create_mark(disk: &dyn Disk, name: &str) -> Result<()> {
+    let path = disk.path().join(name);
     match disk.create(name) {
+        // On ext4 without a journal, syncing the directory does not write the new inode.
+        Ok(file) => file.sync_all().map_err(Error::at("fsync", &path))?,
         Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
-        created => drop(created.map_err(Error::at("create", disk.path().join(name)))?),
+        Err(e) => return Err(Error::io("create", path, e)),
     }
     sync_names(disk)
 }
