@@ -173,3 +173,14 @@ fn oversized_snapshot_is_cleaned_up() {
     log.purge().unwrap();
     assert_eq!(snapshots(), before);
 }
+
+#[test]
+fn a_streamed_snapshot_says_how_much_space_it_needs_at_least() {
+    use std::io::Write as _;
+    let disk = SimDisk::new();
+    let (log, _) = full_log(&disk, 500 << 10);
+    let group = log.group(1).unwrap();
+    let mut sink = group.snapshot_sink(group.recovered().last_index, &conf(&[1])).unwrap();
+    let refused = sink.write_all(&vec![1; 4 << 20]).unwrap_err();
+    assert!(refused.to_string().contains("the write needs at least"), "{refused}");
+}

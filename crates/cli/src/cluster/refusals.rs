@@ -56,7 +56,8 @@ pub(super) fn of_copy(cluster: &Cluster, group: &Group, to: u64, planned: u64) -
         0 => String::new(),
         planned => format!(", besides the {} that this command moves there first", HumanBytes(planned)),
     };
-    Some(format!("the disk of host {to} is too small, {needs}{others}: add space there"))
+    let missing = HumanBytes(bytes.saturating_add(planned) - free);
+    Some(format!("the disk of host {to} is too small, {needs}{others}: add space there, at least {missing}"))
 }
 
 pub(super) fn of_replacement(cluster: &Cluster, group: &Group, old: u64, new: u64) -> Option<String> {

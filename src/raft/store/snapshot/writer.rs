@@ -215,8 +215,14 @@ impl FileWriter {
     }
 
     fn write(&self, bytes: &[u8], at: u64) -> Result<(), Error> {
-        let failed = |e| Error::io("write", self.temporary_path(), e);
-        write_all_at(&*self.file, bytes, at).map_err(failed)
+        let Err(e) = write_all_at(&*self.file, bytes, at) else { return Ok(()) };
+        let error = Error::io("write", self.temporary_path(), e);
+        if !error.is_full() {
+            return Err(error);
+        }
+        // The file will be removed, and the final size of a streamed snapshot is not known yet.
+        let so_far = self.at.max(at + bytes.len() as u64);
+        Err(error.with_note(format!("; the write needs at least {so_far} bytes of free space")))
     }
 }
 
