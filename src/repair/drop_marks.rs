@@ -2,32 +2,28 @@
 //!
 //! A dropped group takes its vote and its acknowledged entries with it. An application may create
 //! the group again, often just because a peer has written to it, and that replica must not vote as
-//! if it had promised nothing. So a repair leaves an empty file, whose name is the whole mark:
+//! if it had promised nothing. So a repair leaves an empty file, whose name is the whole mark, such
+//! as `dropped-group-7.term-5.commit-40.members-1-2-3`.
 //!
-//! | file | left by |
-//! |---|---|
-//! | `dropped-group-7.term-5.commit-40.members-1-2-3` | a plan that drops group 7 |
-//! | `dropped-group-any` | a repair or an undo that discards records without knowing their groups |
+//! A group of which no record can be read gets no mark, because nothing tells it from a new group.
 //!
-//! **Invariants.** A mark is durable before its group is dropped. Only an undo that brings the
-//! group back removes the mark, because the application may remove and create the group any number
-//! of times.
+//! **Invariants.** A mark is durable before its group is dropped. It stays until an undo brings the
+//! group back, or the group has started under a new member id. Removing the group does not remove
+//! the mark, because the application may remove and create the group any number of times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::replica_files;
 use super::undo_dir::{create_empty_file, remove_if_present};
+use super::{later_writes, replica_files};
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
 use crate::inspect::view::LogView;
 use crate::io::{Dirs, Disk, Side, names, sync_names};
+use crate::lsn::Label;
 use crate::wal::recovery::{DROP_MARK_PREFIX, is_drop_mark};
-use crate::wal::segment::SegmentReader;
-
-const ANY: &str = "any";
 
 /// File systems allow 255 bytes, and an undo appends a suffix.
 const LONGEST_NAME: usize = 240;
@@ -35,12 +31,16 @@ const LONGEST_NAME: usize = 240;
 /// The lowest label kind of the groups layer.
 const FIRST_KIND_OF_GROUPS: u8 = 0x80;
 
+/// The label kind of the record that removes a group.
+const REMOVED: u8 = 0xe3;
+
 /// The state that a group had when it was dropped, as far as the repair could interpret it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DroppedGroup {
     pub(crate) term: u64,
     pub(crate) commit: u64,
-    /// The ids under which the replica may have voted. It is empty if they are unknown.
+    /// The ids under which the replica may have voted. It is empty if the group's members are
+    /// unknown.
     pub(crate) members: BTreeSet<u64>,
 }
 
@@ -51,13 +51,18 @@ impl DroppedGroup {
         if name.len() + members.len() > LONGEST_NAME { name } else { name + &members }
     }
 
-    fn parse(name: &str) -> Option<(u64, DroppedGroup)> {
-        let (group, rest) = name.strip_prefix(DROP_MARK_PREFIX)?.split_once(".term-")?;
-        let (term, rest) = rest.split_once(".commit-")?;
+    /// Parses the part of a name that follows the group's id and its dot.
+    fn parse(state: &str) -> Option<DroppedGroup> {
+        let (term, rest) = state.strip_prefix("term-")?.split_once(".commit-")?;
         let (commit, members) = rest.split_once(".members")?;
         let members = members.split('-').skip(1).map(|member| member.parse().ok()).collect::<Option<_>>()?;
-        let dropped = DroppedGroup { term: term.parse().ok()?, commit: commit.parse().ok()?, members };
-        Some((group.parse().ok()?, dropped))
+        Some(DroppedGroup { term: term.parse().ok()?, commit: commit.parse().ok()?, members })
+    }
+
+    /// Whether this id is known not to have been a member, so that it has promised nothing.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn is_new_member(&self, id: u64) -> bool {
+        !self.members.is_empty() && !self.members.contains(&id)
     }
 
     /// Adds another drop of the same group.
@@ -78,14 +83,20 @@ struct Mark {
     dropped: DroppedGroup,
 }
 
-/// The marks in a log's directory. They do not change while the log is open.
+/// The group and the state that a file's name records. A form that a later release has written
+/// counts as a mark without a state.
+fn parse_name(name: &str) -> Option<(u64, DroppedGroup)> {
+    if !is_drop_mark(name) {
+        return None;
+    }
+    let (group, state) = name.strip_prefix(DROP_MARK_PREFIX)?.split_once('.')?;
+    Some((group.parse().ok()?, DroppedGroup::parse(state).unwrap_or_default()))
+}
+
+/// The marks in a log's directory, by group.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct DropMarks {
-    named: BTreeMap<u64, Mark>,
-    /// The file that says that any group may have been dropped.
-    any: Option<PathBuf>,
-}
+pub struct DropMarks(BTreeMap<u64, Mark>);
 
 impl DropMarks {
     /// Reads the marks of the log in `disk`.
@@ -93,37 +104,40 @@ impl DropMarks {
     /// # Errors
     /// [`Error::Io`].
     pub fn read(disk: &Arc<dyn Disk>) -> Result<DropMarks> {
-        let mut marks = DropMarks::default();
-        for name in names(&**disk)?.iter().filter(|name| is_drop_mark(name)) {
-            let file = disk.path_of(name);
-            match DroppedGroup::parse(name) {
-                Some((group, dropped)) => match marks.named.get_mut(&group) {
-                    Some(earlier) => earlier.dropped.merge(&dropped),
-                    None => _ = marks.named.insert(group, Mark { file, dropped }),
-                },
-                // A name that a newer release has written may be about any group, too.
-                None => marks.any = Some(file),
+        let mut marks = BTreeMap::<u64, Mark>::new();
+        for name in names(&**disk)? {
+            let Some((group, dropped)) = parse_name(&name) else { continue };
+            match marks.get_mut(&group) {
+                Some(earlier) => earlier.dropped.merge(&dropped),
+                None => _ = marks.insert(group, Mark { file: disk.path_of(&name), dropped }),
             }
         }
-        Ok(marks)
+        Ok(DropMarks(marks))
     }
 
-    /// The file that says that a repair has dropped this group, or may have.
+    /// The file that says that a repair has dropped this group.
     #[must_use]
     pub fn file_of(&self, group: u64) -> Option<&PathBuf> {
-        self.named.get(&group).map(|mark| &mark.file).or(self.any.as_ref())
+        self.0.get(&group).map(|mark| &mark.file)
     }
+}
 
-    /// The last state of a group that a repair is known to have dropped.
-    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+#[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs these
+impl DropMarks {
+    /// The last state of a group that a repair has dropped.
     pub(crate) fn dropped(&self, group: u64) -> Option<&DroppedGroup> {
-        self.named.get(&group).map(|mark| &mark.dropped)
+        self.0.get(&group).map(|mark| &mark.dropped)
     }
 
-    /// Whether a repair may have dropped groups that it could not name.
-    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(crate) fn has_unnamed(&self) -> bool {
-        self.any.is_some()
+    /// Durably removes a group's marks.
+    pub(crate) fn remove(&mut self, disk: &Arc<dyn Disk>, group: u64) -> Result<()> {
+        for name in names(&**disk)? {
+            if parse_name(&name).is_some_and(|(marked, _)| marked == group) {
+                remove_if_present(disk, &name)?;
+            }
+        }
+        self.0.remove(&group);
+        sync_names(&**disk)
     }
 }
 
@@ -135,21 +149,47 @@ pub(super) fn mark_groups<'a>(
     create_all(disk, &groups.map(|(group, dropped)| dropped.file_name(group)).collect::<Vec<_>>())
 }
 
-/// Durably records that records are about to be discarded that may be all that a group has. `log`
-/// has the records that can still be read, if there are any.
-pub(super) fn mark_any_group(disk: &Arc<dyn Disk>, log: Option<&LogView>) -> Result<()> {
-    if log.is_some_and(is_plain_wal) && !replica_files::is_raft_log(disk)? {
-        return Ok(());
+/// Durably marks the groups of a Raft log that will be gone when only `remaining` is left of it.
+/// This layer cannot interpret their states.
+pub(super) fn mark_discarded(disk: &Arc<dyn Disk>, remaining: Option<&LogView>) -> Result<()> {
+    let mut groups = raft_groups_in(disk)?;
+    if let Some(remaining) = remaining
+        && !groups.is_empty()
+    {
+        groups = &groups - &groups_of(remaining);
     }
-    create_all(disk, &[format!("{DROP_MARK_PREFIX}{ANY}")])
+    let unknown = DroppedGroup::default();
+    mark_groups(disk, groups.into_iter().map(|group| (group, &unknown)))
 }
 
-/// Whether the log has readable records, and none of its segments begins with a group's.
-fn is_plain_wal(log: &LogView) -> bool {
-    let first_of = |segment: &SegmentReader| segment.salvage().flatten().next();
-    let mut firsts = log.segments().iter().filter_map(first_of).peekable();
-    firsts.peek().is_some()
-        && firsts.all(|head| head.label.is_none_or(|label| label.kind < FIRST_KIND_OF_GROUPS))
+/// Takes back [`mark_discarded`] for the groups that the log has. Does not sync the directory.
+pub(super) fn unmark_present(disk: &Arc<dyn Disk>) -> Result<()> {
+    for group in raft_groups_in(disk)? {
+        remove_if_present(disk, &DroppedGroup::default().file_name(group))?;
+    }
+    Ok(())
+}
+
+/// The groups in `disk`, if it holds a Raft log.
+fn raft_groups_in(disk: &Arc<dyn Disk>) -> Result<BTreeSet<u64>> {
+    if !replica_files::is_raft_log(disk)? {
+        return Ok(BTreeSet::new());
+    }
+    Ok(later_writes::view_of(disk)?.as_ref().map(groups_of).unwrap_or_default())
+}
+
+/// The groups that have a readable record, and were not removed after it.
+fn groups_of(log: &LogView) -> BTreeSet<u64> {
+    let heads = log.segments().iter().flat_map(|segment| segment.salvage().flatten());
+    let mut groups = BTreeSet::new();
+    for label in heads.filter_map(|head| head.label) {
+        if label.kind == REMOVED {
+            groups.remove(&label.stream);
+        } else if (FIRST_KIND_OF_GROUPS..Label::FIRST_KEY_KIND).contains(&label.kind) {
+            groups.insert(label.stream);
+        }
+    }
+    groups
 }
 
 fn create_all(disk: &Arc<dyn Disk>, marks: &[String]) -> Result<()> {
@@ -184,14 +224,9 @@ mod tests {
         for count in [0, 1, 7, 50] {
             let members = (0..count).map(|member| u64::MAX - member).collect();
             let dropped = DroppedGroup { term: 5, commit: 40, members };
-            let (group, parsed) = DroppedGroup::parse(&dropped.file_name(7)).unwrap();
+            let (group, parsed) = parse_name(&dropped.file_name(7)).unwrap();
             assert_eq!((group, parsed.term, parsed.commit), (7, 5, 40));
             assert_eq!(parsed.members, if count < 50 { dropped.members } else { BTreeSet::new() });
         }
-    }
-
-    #[test]
-    fn the_plain_wal_is_recognized_by_the_kinds_of_groups() {
-        assert_eq!(FIRST_KIND_OF_GROUPS, *crate::groups::LABEL_KINDS.start());
     }
 }

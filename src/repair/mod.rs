@@ -352,7 +352,7 @@ impl Plan {
         let drops_segments = matches!(self.choice, Choice::RebuildSuperblock { oldest: Some(_), .. });
         if self.loss.is_some() || drops_segments {
             replica_files::mark_host(disk)?;
-            drop_marks::mark_any_group(disk, Some(&self.remaining()))?;
+            drop_marks::mark_discarded(disk, Some(&self.remaining()))?;
         }
         // A group that needs older segments is incomplete, so an open refuses it without a mark.
         if self.loss.is_some() && replica_files::is_raft_log(disk)? {

@@ -164,9 +164,13 @@ impl Repairing<'_> {
         drop_marks::mark_groups(self.dirs.disk(), groups)
     }
 
-    /// Durably records that any group may be about to lose all of its records.
-    pub(crate) fn mark_any_dropped(&self) -> Result<()> {
-        drop_marks::mark_any_group(self.dirs.disk(), Some(&self.diagnosis.view()?))
+    /// Durably marks the groups that lie wholly outside the log that the plan keeps. A truncation
+    /// marks those after its end by itself.
+    pub(crate) fn mark_discarded(&self, salvage: Option<&Salvage>) -> Result<()> {
+        if salvage.is_some_and(|salvage| salvage.cut().is_none()) {
+            return drop_marks::mark_discarded(self.dirs.disk(), None);
+        }
+        drop_marks::mark_discarded(self.dirs.disk(), Some(&self.diagnosis.view()?))
     }
 
     /// Writes the overlay's files and patches. The later steps need `reserved` bytes of free space.

@@ -89,8 +89,10 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
-    // The discarded records are back, and durable.
-    if !discards_writes {
+    if discards_writes {
+        drop_marks::unmark_present(disk)?;
+    } else {
+        // The discarded records are back, and durable.
         let earlier: BTreeSet<String> = manifest.entries.iter().map(Entry::path).collect();
         if !earlier.contains(LOST_DATA) {
             remove_if_present(disk, LOST_DATA)?;
@@ -113,7 +115,8 @@ fn mark_loss(disk: &Arc<dyn Disk>) -> Result<()> {
     if replica_files::is_raft_log(disk)? {
         replica_files::mark_all_groups(disk)?;
     }
-    drop_marks::mark_any_group(disk, later_writes::view_of(disk)?.as_ref())
+    // The restored log cannot be read yet, so its groups are unmarked at the end.
+    drop_marks::mark_discarded(disk, None)
 }
 
 /// Only a segment tells a standby that has lost its superblock from one that is not mounted,

@@ -44,7 +44,7 @@ use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
-use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND};
+use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND, is_drop_mark};
 use crate::wal::segment::{CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, create_mark};
 
 /// A summary of a completed backup.
@@ -69,6 +69,8 @@ pub struct BackupReport {
 #[doc(hidden)]
 pub struct Capture {
     opener: Opener,
+    /// The log's directory.
+    source: Arc<dyn Disk>,
     superblock: Superblock,
     segments: Vec<Arc<Segment>>,
     end: Lsn,
@@ -197,7 +199,14 @@ impl Wal {
         captured.retain(|s| s.first_lsn() < end);
         let superblock = segments.superblock();
         drop(held);
-        Ok(Capture { opener: self.opener().clone(), superblock, segments: captured, end, side_files: None })
+        Ok(Capture {
+            opener: self.opener().clone(),
+            source: Arc::clone(self.disk()),
+            superblock,
+            segments: captured,
+            end,
+            side_files: None,
+        })
     }
 
     /// The boundaries of the most recent batches.
@@ -333,6 +342,9 @@ impl Capture {
             lock,
         };
         self.copy_segments(&*copy.disk, &mut copy.report)?;
+        for name in names(&*self.source)?.iter().filter(|name| is_drop_mark(name)) {
+            create_mark(&*copy.disk, name)?;
+        }
         Ok(copy)
     }
 
@@ -537,14 +549,17 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     let found = names(&**disk)?;
     if UnfinishedBackup::has_left(&found) {
         side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
-        remove_those(&**disk, &found, |name| {
-            parse_file_name(name).is_some() || [RESTORED, REWOUND, CHECKPOINTED].contains(&name)
-        })?;
+        remove_those(&**disk, &found, is_copied_file)?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
         return Err(occupied());
     }
     Ok(lock)
+}
+
+/// Whether a backup or a restore writes a file with this name before its superblock.
+fn is_copied_file(name: &str) -> bool {
+    parse_file_name(name).is_some() || [RESTORED, REWOUND, CHECKPOINTED].contains(&name) || is_drop_mark(name)
 }
 
 /// Removes the files in `found` that match `which`, and syncs the directory.
@@ -575,10 +590,7 @@ impl UnfinishedBackup {
     #[must_use]
     pub fn has_left(names: &[String]) -> bool {
         names.iter().any(|name| name == UNFINISHED)
-            && names.iter().all(|name| {
-                parse_file_name(name).is_some()
-                    || [LOCK, UNFINISHED, RESTORED, REWOUND, CHECKPOINTED].contains(&&**name)
-            })
+            && names.iter().all(|name| is_copied_file(name) || name == LOCK || name == UNFINISHED)
     }
 
     /// Begins a backup in an empty directory, for a caller that supplies the segments itself. The

@@ -714,13 +714,19 @@ fn a_dropped_group_has_lost_data_when_it_is_created_again() {
 }
 
 #[test]
-fn any_group_has_lost_data_when_it_is_created_after_a_truncation() {
-    let (mut files, _) = sample();
+fn a_group_that_a_truncation_discards_has_lost_data_when_it_is_created_again() {
+    let disk = disk_of(&sample().0);
+    let log = open(&disk).unwrap();
+    log.create_group(8, conf(&[1, 2])).unwrap();
+    log.close().unwrap();
+    let mut files = files_of(&disk);
     corrupt_entry(&mut files, 2, 20);
     let disk = disk_of(&files);
     Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
     let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
-    assert!(log.create_group(9, conf(&[1, 2])).unwrap().recovered().forgotten.is_some());
+    let has_lost_data = |id| log.create_group(id, conf(&[1, 2])).unwrap().recovered().forgotten.is_some();
+    assert!(has_lost_data(8));
+    assert!(!has_lost_data(9));
 }
 
 /// The key's record has the size of a HardState's, so a repetition of that would fill its hole.

@@ -451,7 +451,7 @@ impl RepairPlan {
             repairing.mark_host()?;
         }
         if self.affects_all_groups() {
-            repairing.mark_any_dropped()?;
+            repairing.mark_discarded(self.salvage.as_ref())?;
         }
         if let Some(steps) = &self.groups {
             repairing.mark_dropped(steps.drop_marks())?;

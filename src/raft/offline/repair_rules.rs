@@ -225,10 +225,13 @@ impl Protocol for RaftRules {
         }
         let Fixed { hard, forgotten, .. } = state_fields::fixed_of(draft.state());
         let earlier = forgotten.unwrap_or(Forgotten::at_least(0, 0));
-        let members = match cx.view.owner() {
-            Some(node) => BTreeSet::from([node]),
-            None => members(&state_fields::conf_of(draft.state()).unwrap_or_default()).collect(),
-        };
+        let conf = state_fields::conf_of(draft.state()).unwrap_or_default();
+        let mut members: BTreeSet<u64> = members(&conf).collect();
+        if let Some(node) = cx.view.owner()
+            && !members.is_empty()
+        {
+            members = BTreeSet::from([node]);
+        }
         Some(DroppedGroup {
             term: hard.term.max(earlier.term),
             commit: hard.commit.max(earlier.index),

@@ -20,29 +20,29 @@ fn mark_of(dropped: &DroppedGroup) -> Forgotten {
 /// The state with which a group is created, given that of a group that never existed.
 pub(super) fn initial_state(shared: &RaftShared, group: u64, members: &ConfState, new: Fixed) -> Fixed {
     let marks = shared.drop_marks();
-    let forgotten = match marks.dropped(group) {
-        // The group had other voters, whatever its initial members are.
-        Some(dropped) => mark_of(dropped),
-        None if marks.has_unnamed() && !may_be_only_voter(members, shared.wal().owner()) => {
-            Forgotten::at_least(new.hard.commit, new.hard.term)
-        }
-        None => return new,
-    };
-    Fixed { forgotten: Some(forgotten), ..new }
+    let Some(dropped) = marks.dropped(group) else { return new };
+    let owner = shared.wal().owner();
+    // If the members are known, the group had other voters, whatever its initial members are.
+    let was_alone = dropped.members.is_empty() && may_be_only_voter(members, owner);
+    if was_alone || owner.is_some_and(|node| dropped.is_new_member(node)) {
+        return new;
+    }
+    Fixed { forgotten: Some(mark_of(dropped)), ..new }
 }
 
-/// Removes the mark that the group was created with, if `member` was not in the dropped group. Such
-/// a member has made no promises.
+/// Removes the group's marks if `member` was not in the dropped group. Such a member has made no
+/// promises, and has replaced the one that had.
 pub(in crate::raft) fn unmark_new_member(storage: &GroupStorage, member: u64) -> Result<()> {
-    let marks = storage.shared().drop_marks();
-    let Some(dropped) = marks.dropped(storage.id()) else { return Ok(()) };
-    let is_new = !marks.has_unnamed() && !dropped.members.is_empty() && !dropped.members.contains(&member);
+    let shared = storage.shared();
+    let group = storage.id();
+    let dropped = shared.drop_marks().dropped(group).cloned();
+    let Some(dropped) = dropped.filter(|dropped| dropped.is_new_member(member)) else { return Ok(()) };
     // Any other mark is for a later loss.
-    if is_new && storage.recovered().forgotten == Some(mark_of(dropped)) {
+    if storage.recovered().forgotten == Some(mark_of(&dropped)) {
         let log = storage.log();
         let mut batch = log.batch();
-        batch.set_forgotten(storage.id(), None)?;
+        batch.set_forgotten(group, None)?;
         log.commit(batch)?;
     }
-    Ok(())
+    Ok(shared.drop_marks().remove(shared.wal().disk(), group)?)
 }

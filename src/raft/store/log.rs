@@ -74,7 +74,7 @@ impl RaftLog {
     /// The group is durable when this returns. [`WriteBatch::create_group`] creates many groups
     /// with one sync.
     ///
-    /// If a repair has dropped the group, or may have, the group starts as one that has lost data
+    /// If a repair has dropped the group, the group starts as one that has lost data
     /// (`docs/recover/lost-data.md`).
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::raft::eraftpb::ConfState;
-use parking_lot::{Mutex, RwLockReadGuard};
+use parking_lot::{Mutex, MutexGuard, RwLockReadGuard};
 
 use super::async_fetch::Fetcher;
 use super::codec::state_fields;
@@ -45,7 +45,7 @@ struct Files {
     /// last entry that it has handed out.
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
     providers: Providers,
-    drop_marks: DropMarks,
+    drop_marks: Mutex<DropMarks>,
     /// The snapshots that a migration has copied since the log was opened, by group.
     migrated: Mutex<HashMap<u64, SnapshotRef>>,
 }
@@ -142,7 +142,7 @@ impl RaftShared {
             references,
             driven,
             providers: options.providers(),
-            drop_marks: DropMarks::read(log.wal().disk())?,
+            drop_marks: Mutex::new(DropMarks::read(log.wal().disk())?),
             migrated: Mutex::default(),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
@@ -153,8 +153,8 @@ impl RaftShared {
         Arc::ptr_eq(&self.files, &other.files)
     }
 
-    pub(super) fn drop_marks(&self) -> &DropMarks {
-        &self.files.drop_marks
+    pub(super) fn drop_marks(&self) -> MutexGuard<'_, DropMarks> {
+        self.files.drop_marks.lock()
     }
 
     pub(crate) fn wal(&self) -> &Wal {

@@ -128,27 +128,102 @@ fn an_undo_removes_the_mark_unless_it_discards_writes() {
     let log = open(&dir);
     log.create_group(8, voters(&[1, 2, 3])).unwrap();
     assert!(is_refused(&log, 8, 1));
+    log.create_group(9, voters(&[1, 2, 3])).unwrap();
+    assert!(!is_refused(&log, 9, 1));
 }
 
 #[test]
-fn a_group_that_no_record_names_any_more_is_refused_too() {
+fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
+    let dir = TempDir::new().unwrap();
+    let log = open(&dir);
+    log.create_group(1, voters(&[1])).unwrap();
+    let mut batch = log.batch();
+    batch.put(1, b"key", b"the corrupt value").unwrap();
+    log.commit(batch).unwrap();
+    log.create_group(GROUP, voters(&[1, 2, 3])).unwrap();
+    log.create_group(8, voters(&[1])).unwrap();
+    log.create_group(9, voters(&[1, 2, 3])).unwrap();
+    log.remove_group(9).unwrap();
+    log.close().unwrap();
+    let segment = LogView::open(dir.path()).unwrap().segments()[0].path().to_owned();
+    edit(&segment, |bytes| {
+        let at = bytes.windows(7).position(|part| part == b"corrupt").unwrap();
+        bytes[at] ^= 1;
+    });
+    repair(&dir, &["--cut"]);
+
+    let log = open(&dir);
+    // A dropped group, a dropped only voter, a removed group, and a new one.
+    for (group, members) in [(GROUP, &[1, 2, 3][..]), (8, &[1]), (9, &[1, 2, 3]), (10, &[1, 2, 3])] {
+        log.create_group(group, voters(members)).unwrap();
+        assert_eq!(is_refused(&log, group, 1), group == GROUP, "group {group}");
+    }
+    assert!(!is_refused(&log, 1, 1));
+}
+
+#[test]
+fn a_new_group_starts_after_the_loss_of_a_segment() {
     for how in ["--accept-loss", "--cut"] {
         let dir = TempDir::new().unwrap();
-        for group in [6, GROUP] {
+        for group in [5, 6] {
             let log = open(&dir);
-            log.create_group(group, voters(&[1, 2, 3])).unwrap();
+            log.create_group(group, voters(&[1])).unwrap();
             log.close().unwrap();
         }
         let newest = LogView::open(dir.path()).unwrap().segments().last().unwrap().path().to_owned();
         std::fs::remove_file(newest).unwrap();
         repair(&dir, &[how]);
-        assert_eq!(marks(dir.path()), ["dropped-group-any"]);
         let log = open(&dir);
-        log.create_group(GROUP, voters(&[1, 2, 3])).unwrap();
-        assert!(is_refused(&log, GROUP, 1), "{how}");
-        log.create_group(8, voters(&[1])).unwrap();
-        assert!(!is_refused(&log, 8, 1), "{how}");
+        log.create_group(8, voters(&[1, 2, 3])).unwrap();
+        log.create_group(9, ConfState::default()).unwrap();
+        assert!(!is_refused(&log, 8, 1) && !is_refused(&log, 9, 1), "{how}");
         drop(log);
-        assert!(!grants_vote(&dir, GROUP), "{how}");
+        assert!(grants_vote(&dir, GROUP), "{how}");
+    }
+}
+
+#[test]
+fn the_group_id_is_free_again_once_a_new_member_has_started() {
+    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
+    repair(&dir, &["--accept-loss"]);
+    let log = open(&dir);
+    log.create_group(GROUP, ConfState::default()).unwrap();
+    assert!(!is_refused(&log, GROUP, 4));
+    log.remove_group(GROUP).unwrap();
+    log.create_group(GROUP, voters(&[1, 2, 3])).unwrap();
+    assert!(!is_refused(&log, GROUP, 1));
+    assert_eq!(marks(dir.path()), [""; 0]);
+}
+
+#[test]
+fn a_log_that_gets_a_new_node_id_creates_the_group_afresh() {
+    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
+    repair(&dir, &["--accept-loss"]);
+    let storage = options().node_id(4).open_group(&dir, GROUP, Some(ConfState::default())).unwrap();
+    assert_eq!(storage.recovered().forgotten, None);
+}
+
+#[test]
+fn a_backup_has_the_marks() {
+    let dir = member_with_corrupt_snapshot(&[1, 2, 3]);
+    repair(&dir, &["--accept-loss"]);
+    let backup = TempDir::new().unwrap();
+    // An interrupted backup has left these.
+    for name in [seawall::UnfinishedBackup::MARKER, "dropped-group-8.term-1.commit-1.members-1"] {
+        std::fs::write(backup.path().join(name), b"").unwrap();
+    }
+    open(&dir).backup(&backup).unwrap();
+    assert_eq!(marks(backup.path()), [MARK]);
+    assert!(!grants_vote(&backup, GROUP));
+}
+
+#[test]
+fn the_golden_marks_and_a_form_of_a_later_release_apply_to_their_groups() {
+    let dir = seawall_test_support::golden::copy_of("v1-drop-marks");
+    std::fs::write(dir.path().join("dropped-group-9.v2.anything"), b"").unwrap();
+    let log = open(&dir);
+    for (group, expected) in [(GROUP, Some((5, 3))), (8, Some((0, 0))), (9, Some((0, 0))), (10, None)] {
+        let forgotten = log.create_group(group, voters(&[1, 2, 3])).unwrap().recovered().forgotten;
+        assert_eq!(forgotten.map(|it| (it.term, it.index)), expected, "group {group}");
     }
 }

@@ -18,8 +18,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/groups/repair/plan.rs", "repairing.mark_dropped(steps.drop_marks())?", "drop(steps)"),
     ]),
     mutant("CutUnmarked", "a group that a truncation has removed votes again",
-        &[at("raft_log", &["repair::any_group_has_lost_data"])], &[
-        edit("src/raft/store/dropped_groups.rs", "None if «marks.has_unnamed()»", "false"),
+        &[at("raft_log", &["repair::a_group_that_a_truncation_discards"])], &[
+        edit("src/repair/drop_marks.rs", "groups = «&groups - &groups_of(remaining)»", "&groups & &groups_of(remaining)"),
     ]),
     mutant("RebuiltUnchecked", "a rebuilt block has other effects than the lost one",
         &[at("raft_log", &["repair::a_lost_sector_is_not_rebuilt"])], &[

@@ -16,7 +16,7 @@ mod simulated;
 mod space;
 mod world;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use seawall::io::sim::Rng;
 use seawall_test_support::search;
@@ -52,7 +52,13 @@ fn has_lost_the_evidence(world: &World, damage: &[Damage]) -> bool {
     damage.iter().any(Damage::is_superblock) && damage.iter().any(hides_an_end)
 }
 
-fn check_promises(world: &World, text: &str, plan: &Value, log: &Log) -> Result<(), String> {
+fn check_promises(
+    world: &World,
+    text: &str,
+    plan: &Value,
+    readable: &BTreeSet<u64>,
+    log: &Log,
+) -> Result<(), String> {
     let before = &world.truth;
     let after = &log.contents();
     if !text.contains("discard all records") {
@@ -69,7 +75,7 @@ fn check_promises(world: &World, text: &str, plan: &Value, log: &Log) -> Result<
     if !refused.is_empty() && !text.contains("must not vote or rejoin") {
         return Err(format!("groups {refused:?} do not start, and the plan has not said so"));
     }
-    promises::no_dropped_group_starts_again(before, log)?;
+    promises::no_dropped_group_starts_again(before, readable, log)?;
     match &world.usable_of_peer {
         Some(peer) if plan["loses_data"] == true => {
             promises::nothing_lost_that_the_peer_has(plan, before, peer, after)
@@ -132,12 +138,13 @@ fn check_late_undo(world: &World, session: &mut Session, later: &Contents) -> Re
     if world.setup.layer == Layer::Raft && log.refused_groups().len() < groups {
         return Err("a group starts after a late undo".to_owned());
     }
-    promises::no_dropped_group_starts_again(later, &log)
+    promises::no_dropped_group_starts_again(later, &later.groups.keys().copied().collect(), &log)
 }
 
 fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng) -> Result<Ending, String> {
     session.give_up_empty_standby(world)?;
     let damaged = world.files();
+    let readable = world.readable_groups();
     session.repair(world)?;
     if session.is_all_lost {
         return if world.segments.len() < damage.len() {
@@ -152,7 +159,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     }
     let log = world.open("log", NODE).map_err(|e| format!("the log does not open: {e}"))?;
     let (text, plan) = session.plan.clone().unwrap_or_default();
-    let ending = match check_promises(world, &text, &plan, &log) {
+    let ending = match check_promises(world, &text, &plan, &readable, &log) {
         Err(_) if has_lost_the_evidence(world, damage) && text.contains("other files are gone too") => {
             Ending::WithoutEvidence
         }

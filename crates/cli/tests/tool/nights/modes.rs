@@ -36,6 +36,7 @@ fn command(world: &World, rng: &mut Rng) -> Vec<String> {
 }
 
 fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng) -> Result<(), String> {
+    let readable = world.readable_groups();
     let (status, _) = session.run(&command(world, rng));
     if status == 0 {
         world.open("log", NODE).map_err(|e| format!("status 0, but the log does not open: {e}"))?.close();
@@ -49,7 +50,7 @@ fn night(world: &World, damage: &[Damage], session: &mut Session, rng: &mut Rng)
     let after = log.contents();
     if !has_lost_the_evidence(world, damage) {
         promises::no_replica_starts_after_a_loss(&world.truth, &after, &log.refused_groups())?;
-        promises::no_dropped_group_starts_again(&world.truth, &log)?;
+        promises::no_dropped_group_starts_again(&world.truth, &readable, &log)?;
     }
     let is_told = session.transcript.contains("must not vote or rejoin");
     if promises::has_lost_acknowledged(&world.truth, &after)

@@ -1,5 +1,6 @@
 //! A repair's promises, checked against the contents that the log had.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use serde_json::Value;
@@ -140,14 +141,20 @@ pub fn no_replica_starts_after_a_loss(
     Ok(())
 }
 
-/// No group that the log has lost can be started after the application has created it again.
-pub fn no_dropped_group_starts_again(before: &Contents, log: &Log) -> Result<(), String> {
+/// No group that the log has lost can be started after the application has created it again,
+/// provided that it is among those that the repair could read.
+pub fn no_dropped_group_starts_again(
+    before: &Contents,
+    readable: &BTreeSet<u64>,
+    log: &Log,
+) -> Result<(), String> {
     let Log::Raft(raft) = log else { return Ok(()) };
     let dropped: Vec<u64> = before.groups.keys().copied().filter(|id| raft.group(*id).is_none()).collect();
     log.create_missing_groups(before);
     let refused = log.refused_groups();
     for id in dropped {
-        require!(refused.contains(&id), "group {id} was dropped with its vote, and starts afresh");
+        let is_safe = refused.contains(&id) || !readable.contains(&id);
+        require!(is_safe, "group {id} was dropped with its vote, and starts afresh");
         raft.remove_group(id).unwrap();
     }
     Ok(())

@@ -1,12 +1,12 @@
 //! [`World`]: a stopped log with a random history, its running peer and its backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use seawall::encryption::Encryption;
 use seawall::io::sim::Rng;
-use seawall::{Compression, Options};
+use seawall::{Compression, LogView, Options};
 use seawall_test_support::gated_disk::quick_dir;
 use tempfile::TempDir;
 
@@ -178,6 +178,14 @@ impl World {
 
     pub fn path(&self, name: &str) -> PathBuf {
         self.root.path().join(name)
+    }
+
+    /// The groups that have a readable record other than a key.
+    pub fn readable_groups(&self) -> BTreeSet<u64> {
+        let Ok(view) = LogView::open_damaged(self.dir()) else { return BTreeSet::new() };
+        let heads = view.segments().iter().flat_map(|segment| segment.salvage().flatten());
+        let labels = heads.filter_map(|head| head.label);
+        labels.filter(|label| (0x80..0xf0).contains(&label.kind)).map(|label| label.stream).collect()
     }
 
     pub fn dir(&self) -> PathBuf {
