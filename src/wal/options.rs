@@ -223,8 +223,8 @@ impl Options {
     /// The default adapts to the workload: as many files as segments were started between two
     /// releases. It is at least 2, and at most 16, 1 GiB, or a quarter of the disk's free space.
     /// With a small fixed limit, a log that releases many segments at once would delete files only
-    /// to zero-fill new ones. By default the log also deletes large spare files when they go unused
-    /// for a minute, and when it is closed. With a fixed limit it keeps them.
+    /// to zero-fill new ones. Files that go unused for a minute are removed, down to 2. By default
+    /// a plain log then removes those too if they are large, as it does when it is closed.
     #[must_use]
     pub const fn spare_segments(mut self, files: usize) -> Self {
         self.spare_segments = Some(files);
@@ -629,10 +629,10 @@ impl Options {
 
     fn spares(&self) -> SpareLimits {
         match self.spare_segments {
-            Some(files) => SpareLimits::Fixed(files),
+            Some(files) => SpareLimits::fixed(files),
             None => {
                 let most = at_most(MAX_SPARES, MAX_SPARE_BYTES / self.segment_size.max(1));
-                SpareLimits::Adaptive { max: most.max(MIN_SPARES) }
+                SpareLimits::adaptive(most)
             }
         }
     }
@@ -652,30 +652,22 @@ impl Options {
 
 /// How many released files are kept for recycling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SpareLimits {
-    /// The number that the application has set. These files also stay while the log is idle or
-    /// closed.
-    Fixed(usize),
-    /// From [`MIN_SPARES`] to `max`, depending on the workload.
-    Adaptive { max: usize },
+pub(crate) struct SpareLimits {
+    pub(crate) min: usize,
+    pub(crate) max: usize,
+    /// Whether the log deletes its large spare files when it is idle or closed, even below `min`.
+    pub(crate) frees_large_files: bool,
 }
 
 impl SpareLimits {
-    pub(crate) fn is_fixed(self) -> bool {
-        matches!(self, SpareLimits::Fixed(_))
+    /// The number that the application has set.
+    pub(crate) fn fixed(files: usize) -> Self {
+        SpareLimits { min: files, max: files, frees_large_files: false }
     }
 
-    pub(crate) fn min(self) -> usize {
-        match self {
-            SpareLimits::Fixed(files) => files,
-            SpareLimits::Adaptive { .. } => MIN_SPARES,
-        }
-    }
-
-    pub(crate) fn max(self) -> usize {
-        match self {
-            SpareLimits::Fixed(max) | SpareLimits::Adaptive { max } => max,
-        }
+    /// From [`MIN_SPARES`] to `max` files, depending on the workload.
+    pub(crate) fn adaptive(max: usize) -> Self {
+        SpareLimits { min: MIN_SPARES, max: max.max(MIN_SPARES), frees_large_files: true }
     }
 }
 

@@ -1,7 +1,9 @@
-//! A closed log keeps its live segments, its reserve and little else.
+//! A closed plain log keeps its live segments, its reserve and little else.
 
 use std::sync::Arc;
 
+use seawall::groups::GroupOptions;
+use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::{Lsn, Options, Wal};
 
@@ -51,4 +53,57 @@ fn a_fixed_number_of_spare_files_survives_a_close() {
     let before = segment_files(&disk);
     wal.close().unwrap();
     assert_eq!(segment_files(&disk), before);
+}
+
+/// Another program takes all free space, before the close and again after it.
+#[test]
+fn a_close_on_a_full_disk_keeps_the_files_that_the_next_open_needs() {
+    let disk = SimDisk::new();
+    disk.set_space(Some(10 * SEGMENT));
+    let fill_disk = |name| disk.put(name, vec![0; usize::try_from(disk.free_space().unwrap()).unwrap()]);
+    let wal = options().open_on(Arc::new(disk.clone())).unwrap();
+    fill_and_release(&wal);
+    fill_disk("before");
+    wal.close().unwrap();
+    fill_disk("after");
+
+    let wal = options().open_on(Arc::new(disk.clone())).unwrap();
+    for _ in 0..4 {
+        wal.checkpoint(wal.append(vec![7; 3 << 20]).unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn the_log_of_groups_restarts_on_recycled_files() {
+    let disk = SimDisk::new();
+    let open = || GroupOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
+    let log = open();
+    let group = log.create_group(1, None).unwrap();
+    group.append(&[vec![7; 3 << 20]]).unwrap().1.wait().unwrap();
+    group.append(&[vec![7; 3 << 20]]).unwrap().1.wait().unwrap();
+    let spare = log.wal().stats().spare_bytes;
+    assert!(spare >= SEGMENT, "{spare}");
+    log.close().unwrap();
+
+    let log = open();
+    log.create_group(2, None).unwrap();
+    assert_eq!(log.wal().stats().segments_recycled, 1);
+}
+
+/// The segments of a new log double in size, which takes many more rotations.
+#[test]
+fn a_busy_log_returns_to_its_segment_size_soon_after_a_restart() {
+    const LARGE: u64 = 16 << 20;
+    let disk = SimDisk::new();
+    let open = || options().segment_size(LARGE).open_on(Arc::new(disk.clone())).unwrap();
+    let wal = open();
+    wal.append(vec![7; 9 << 20]).unwrap();
+    wal.close().unwrap();
+    assert_eq!((wal.segments().last().unwrap().file_bytes, segment_files(&disk)), (LARGE, 1));
+
+    let wal = open();
+    while wal.stats().rotations < 3 {
+        wal.append(vec![7; 256 << 10]).unwrap();
+    }
+    assert_eq!(wal.segments().last().unwrap().file_bytes, LARGE);
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::Instant;
 
-use super::recycle_pool::SMALL_SPARES;
 use super::recycler::Recycler;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::{Condvar, Mutex};
@@ -201,8 +200,7 @@ impl Jobs {
         }
         let shrink_deadline = recycler.shrink_deadline();
         if shrink_deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            recycler.shrink_pool();
-            recycler.shrink_pool_to_bytes(SMALL_SPARES);
+            recycler.shrink_idle_pool();
             queue.jobs.push_back(Job::DeleteObsolete);
             return true;
         }

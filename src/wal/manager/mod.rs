@@ -95,6 +95,7 @@ pub(crate) use recycle_pool::ReleasedSegment;
 use recycler::Recycler;
 use reserve::Reserve;
 pub(crate) use reserve::ReserveSpace;
+use segment_size::SegmentSizer;
 use standby::Standby;
 use superblock::SharedSuperblock;
 pub(crate) use table::{SegmentTable, ShrinkEpoch};
@@ -118,6 +119,8 @@ pub(crate) struct SegmentManager {
     release_lock: Mutex<()>,
     /// Whether this process has made sure of the mark of a log with a checkpoint.
     is_marked_checkpointed: AtomicBool,
+    /// Whether the close deletes large spare files.
+    frees_large_files: bool,
 
     // Fixed at open, and shared with the rest of the log.
     dirs: Dirs,
@@ -169,21 +172,27 @@ pub(crate) struct Overhead {
 impl SegmentManager {
     pub(crate) fn new(parts: SegmentManagerParts) -> Self {
         let SegmentManagerParts { dirs, options, counters, .. } = parts;
-        let recycler = Recycler::new(&dirs, &counters, options.spares, parts.recyclable, parts.obsolete);
+        let mut spares = options.spares;
+        if parts.summarizer.is_some() {
+            // A higher layer cannot restart with small segments, because its reserve depends on
+            // their size. Without its spare files, it would commit to a large file that is not
+            // zero-filled.
+            spares.frees_large_files = false;
+        }
+        let recycler = Recycler::new(&dirs, &counters, spares, parts.recyclable, parts.obsolete);
         if options.is_encrypted() {
             // Nothing records which of the existing files once held plain text.
             recycler.drain_pool();
             recycler.reuse_only_from(parts.next_id);
         }
         let table = SegmentTable::new(parts.segments, options.read_mode());
-        // A plain log that has no file to recycle starts with small segments again, which are ready
-        // sooner. The reserve of a higher layer depends on the size of the segments.
-        let starts_small =
-            recycler.pooled_files() == 0 && !options.spares.is_fixed() && parts.summarizer.is_none();
-        let sized_like = table.newest().filter(|newest| !starts_small || newest.end().is_none());
+        let mut sizer = SegmentSizer::new(table.newest().as_deref());
+        if spares.frees_large_files && recycler.pooled_files() == 0 {
+            sizer.start_small();
+        }
         SegmentManager {
             superblock: SharedSuperblock::new(parts.superblock),
-            preallocator: Preallocator::new(parts.newest, sized_like.as_deref()),
+            preallocator: Preallocator::new(parts.newest, sizer),
             quarantine: Quarantine::new(parts.quarantined),
             reserve: Reserve::new(&dirs),
             standby: Standby::default(),
@@ -193,6 +202,7 @@ impl SegmentManager {
             errors: BackgroundErrors::new(&counters, &options.observed),
             release_lock: Mutex::default(),
             is_marked_checkpointed: AtomicBool::new(false),
+            frees_large_files: spares.frees_large_files,
             table,
             files: parts.files,
             recycler,

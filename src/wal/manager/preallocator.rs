@@ -81,9 +81,8 @@ pub(super) enum Unrecorded {
 }
 
 impl Preallocator {
-    /// `last` is the segment that the log's end refers to. `newest` is the last one in the table,
-    /// or `None` if the next segment is to have the initial size.
-    pub(super) fn new(last: Option<SegmentId>, newest: Option<&Segment>) -> Self {
+    /// `last` is the segment that the log's end refers to.
+    pub(super) fn new(last: Option<SegmentId>, sizer: SegmentSizer) -> Self {
         let chain = Chain {
             last,
             recorded: Vec::new(),
@@ -91,11 +90,7 @@ impl Preallocator {
             retained: Vec::new(),
             is_urgent: last.is_none(),
         };
-        Preallocator {
-            chain: Mutex::new(chain),
-            sizer: Mutex::new(SegmentSizer::new(newest)),
-            exclusive: Mutex::default(),
-        }
+        Preallocator { chain: Mutex::new(chain), sizer: Mutex::new(sizer), exclusive: Mutex::default() }
     }
 
     /// The background thread holds this lock while it prepares a segment. Other threads take it to

@@ -14,7 +14,7 @@ use crate::wal::segment::Segment;
 /// divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
-/// A log that is idle or closed may keep spare files of this total size. They take little space,
+/// A plain log that is idle or closed may keep spare files of this total size. They take little space,
 /// and save a small log from creating a file at each start.
 pub(super) const SMALL_SPARES: u64 = 2 << 20;
 
@@ -102,8 +102,8 @@ impl RetiredFile {
 /// A recycled file needs no zero-fill. The pool therefore keeps as many files as the log starts
 /// segments between two releases, within the configured limits. Snapshots or the application's
 /// database may need the space more, so above its minimum the pool takes only a fraction of the
-/// free space. When it has been idle for a while, it keeps at most [`SMALL_SPARES`] bytes, unless
-/// the application has set its size.
+/// free space. When it has been idle for a while, it shrinks to its minimum, and with
+/// [`SpareLimits::frees_large_files`] to at most [`SMALL_SPARES`] bytes.
 #[derive(Debug)]
 pub(super) struct RecyclePool {
     files: Vec<RetiredFile>,
@@ -168,8 +168,21 @@ impl RecyclePool {
 
     /// When the pool should shrink if it stays idle. `None` if it would free nothing.
     pub(super) fn shrink_deadline(&self) -> Option<Instant> {
-        let is_large = self.files.len() > self.limits.min() || self.bytes() > SMALL_SPARES;
-        if is_large && !self.limits.is_fixed() { Some(self.changed + IDLE_TIMEOUT) } else { None }
+        let is_large = self.files.len() > self.limits.min || self.bytes() > self.idle_bytes();
+        if is_large { Some(self.changed + IDLE_TIMEOUT) } else { None }
+    }
+
+    /// The most bytes that an idle pool keeps.
+    fn idle_bytes(&self) -> u64 {
+        if self.limits.frees_large_files { SMALL_SPARES } else { u64::MAX }
+    }
+
+    /// Evicts the files that an idle pool does not keep.
+    pub(super) fn shrink_idle(&mut self) -> Vec<RetiredFile> {
+        let mut evicted = self.shrink();
+        evicted.extend(self.shrink_to_bytes(self.idle_bytes()));
+        debug_assert!(self.shrink_deadline().is_none(), "the manager would never sleep");
+        evicted
     }
 
     /// Evicts files until at most `bytes` remain. The oldest go first: a gap between the remaining
@@ -198,7 +211,7 @@ impl RecyclePool {
     /// Evicts files until `wanted` remain, within the limits. The smallest go first, because a log
     /// whose segments have grown needs large files.
     fn evict_down_to(&mut self, wanted: usize) -> Vec<RetiredFile> {
-        let keep = wanted.clamp(self.limits.min(), self.limits.max());
+        let keep = wanted.clamp(self.limits.min, self.limits.max);
         self.files.sort_by_key(|file| std::cmp::Reverse(file.bytes));
         self.files.split_off(self.files.len().min(keep))
     }
@@ -236,7 +249,7 @@ mod tests {
 
     #[test]
     fn the_pool_keeps_as_many_files_as_are_used_between_releases() {
-        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Adaptive { max: 8 });
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::adaptive(8));
         assert_eq!((round(&mut pool, 1), pool.len()), (1, 1));
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
@@ -250,7 +263,7 @@ mod tests {
 
     #[test]
     fn above_its_minimum_the_pool_is_limited_by_free_space() {
-        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Adaptive { max: 8 });
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::adaptive(8));
         assert_eq!((round(&mut pool, 5), pool.len()), (5, 5));
         assert_eq!((round_on(4 * 3, &mut pool, 5), pool.len()), (3, 3));
         assert_eq!((round_on(0, &mut pool, 5), pool.len()), (2, 2));
@@ -307,7 +320,7 @@ mod tests {
 
     #[test]
     fn large_files_are_kept_and_reused_first() {
-        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Fixed(2));
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::fixed(2));
         pool.note_release(u64::MAX);
         let evicted: Vec<_> = [3, 1, 5, 4].map(|bytes| pool.add(file(bytes))).into_iter().flatten().collect();
         assert_eq!(evicted.iter().map(|file| file.bytes).collect::<Vec<_>>(), [1, 3]);
@@ -319,9 +332,9 @@ mod tests {
 
     #[test]
     fn a_fixed_pool_size_ignores_the_demand() {
-        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::Fixed(1));
+        let mut pool = RecyclePool::new(Vec::new(), SpareLimits::fixed(1));
         assert_eq!((round(&mut pool, 5), pool.len(), pool.shrink_deadline()), (1, 1, None));
-        let mut none = RecyclePool::new(Vec::new(), SpareLimits::Fixed(0));
+        let mut none = RecyclePool::new(Vec::new(), SpareLimits::fixed(0));
         assert_eq!((round(&mut none, 5), none.len()), (0, 0));
     }
 }

@@ -56,7 +56,7 @@ impl Recycler {
             dirs.pair().is_none_or(|pair| pair.side_of(&dirs.disk().path_of(name)) == Side::Primary)
         };
         let (mut pooled, on_standby): (Vec<_>, Vec<_>) = recyclable.into_iter().partition(is_on_primary);
-        let excess = pooled.split_off(pooled.len().min(limits.max()));
+        let excess = pooled.split_off(pooled.len().min(limits.max));
         let file = |name: String| {
             let bytes = size_of(dirs.disk(), &name);
             RetiredFile::unread(name, bytes)
@@ -132,6 +132,12 @@ impl Recycler {
         let any = !evicted.is_empty();
         self.obsolete.lock().extend(evicted);
         any
+    }
+
+    /// Schedules the files that an idle pool does not keep for deletion.
+    pub(super) fn shrink_idle_pool(&self) {
+        let evicted = self.pool.lock().shrink_idle();
+        self.obsolete.lock().extend(evicted);
     }
 
     /// Schedules pooled files for deletion, until at most `bytes` remain in the pool.

@@ -205,11 +205,18 @@ impl SegmentManager {
         // An update with one sync permits no deletion, but such a new log has no spare files.
         let may_delete = finished.is_ok() && !superblock.is_new();
         drop(superblock);
-        if may_delete && !self.options.spares.is_fixed() {
+        if may_delete && self.frees_large_files && self.can_replace_spare_files() {
             self.errors.record(&self.delete_spare_files());
         }
         self.monitor.report_resumed();
         finished
+    }
+
+    /// Whether the disk has space for as many files again. Otherwise the program that is filling it
+    /// could take their space, and the log could not append after the next open.
+    fn can_replace_spare_files(&self) -> bool {
+        let prepared: u64 = self.preallocator.segments().iter().map(|segment| segment.file_bytes()).sum();
+        self.dirs.disk().free_space().is_ok_and(|free| free >= prepared + self.recycler.bytes())
     }
 
     /// Deletes the spare files of a closed log, except those that are small beside its segments.

@@ -32,6 +32,9 @@ const TARGET_FILES: u64 = 64;
 pub(super) struct SegmentSizer {
     /// The file size of the newest segment.
     newest: u64,
+    /// The file size of the newest segment before [`SegmentSizer::start_small`], or 0. Segments may
+    /// grow back to it in one step.
+    before_restart: u64,
     /// Whether the newest segment has blocks or follows one that has. The first append after an
     /// open requests a segment without having filled one, which says nothing about the write rate.
     is_in_use: bool,
@@ -69,9 +72,19 @@ impl SegmentSizer {
     pub(super) fn new(newest: Option<&Segment>) -> Self {
         SegmentSizer {
             newest: newest.map_or(0, |segment| segment.generation.file_len()),
+            before_restart: 0,
             is_in_use: newest.is_some_and(|segment| segment.end().is_none()),
             since: None,
             was_disk_full: false,
+        }
+    }
+
+    /// Gives the first segment after an open the initial size, unless the log continues in its
+    /// newest one. A commit waits for that segment, so there is no time to zero-fill a new file,
+    /// and small commits are slower until they reach the next one.
+    pub(super) fn start_small(&mut self) {
+        if !self.is_in_use {
+            self.before_restart = std::mem::take(&mut self.newest);
         }
     }
 
@@ -79,8 +92,11 @@ impl SegmentSizer {
     pub(super) fn next_capacity(&self, demand: &Demand, options: &Checked) -> u64 {
         let is_short = demand.log < options.first_size.saturating_mul(SHORT_LOG_SEGMENTS);
         let blocks = if is_short { MANY_BLOCKS / 4 } else { MANY_BLOCKS };
+        let needed = blocks * demand.block;
         let size = match self.since.map(|since| since.elapsed()) {
-            Some(lasted) if lasted < MIN_LIFETIME && self.newest < blocks * demand.block => 2 * self.newest,
+            Some(lasted) if lasted < MIN_LIFETIME && self.newest < needed => {
+                (2 * self.newest).max(needed.min(self.before_restart))
+            }
             Some(lasted) if lasted > MAX_LIFETIME => self.newest / 2,
             _ => self.newest,
         };
@@ -109,6 +125,7 @@ impl SegmentSizer {
     /// Notes that the disk was too full for the requested segment.
     pub(super) fn note_disk_full(&mut self) {
         self.was_disk_full = true;
+        self.before_restart = 0;
     }
 
     /// The capacity of the newest segment, which is in use while the next one is prepared; 0 if
