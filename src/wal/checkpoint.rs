@@ -102,6 +102,9 @@ impl Wal {
     /// record that the state includes. `None` stands for an empty state, which needs every record
     /// that was ever appended. The log's own checkpoint is ignored.
     ///
+    /// For a batch, that is its last record. After the LSN that [`Wal::commit`] returns, the replay
+    /// begins with the batch's second record.
+    ///
     /// To free space, pass the same LSN to [`Wal::release`] once the state is saved.
     ///
     /// # Errors

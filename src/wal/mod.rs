@@ -141,7 +141,8 @@ impl Wal {
     }
 
     /// Appends a batch atomically; it is durable when this returns. Returns the LSN of the first
-    /// record.
+    /// record. A [checkpoint](Wal::checkpoint) that covers the batch needs the LSN of the last: use
+    /// [`Wal::submit`] and [`Ticket::lsn_of`] for that.
     ///
     /// # Errors
     /// As [`Wal::append`]; [`Error::BatchTooLarge`]; [`Error::CodecMismatch`] when the log has a
