@@ -114,7 +114,7 @@ pub enum Checkpoint {
         /// Where the log ended.
         end: Lsn,
     },
-    /// The newest checkpoint was lost with a superblock.
+    /// The newest checkpoint was lost with a superblock, or a restore could not determine it.
     Lost,
 }
 

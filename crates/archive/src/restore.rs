@@ -254,11 +254,13 @@ impl<'a> Plan<'a> {
         }
         let log = truncate_restored_log::apply(&*disk, &self.segments, self.target.cut)?;
         let ids = || log.segments.iter().chain(&log.split).filter_map(FileRef::segment_id);
+        let end = log.end.unwrap_or(archived.durable);
         let superblock = Superblock {
             oldest: ids().next().unwrap_or(archived.oldest),
             newest: ids().next_back(),
-            durable: log.end.unwrap_or(archived.durable),
+            durable: end,
             owner: self.node.or(archived.owner),
+            checkpoint: self.target.checkpoint(end),
             ..archived
         };
         let restored = Restored {

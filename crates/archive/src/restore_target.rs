@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use seawall::Lsn;
 use seawall::format::block::BlockHeader;
+use seawall::format::superblock::Checkpoint;
 
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
@@ -89,6 +90,22 @@ pub(crate) struct Target {
     pub(crate) cut: Option<Cut>,
     /// The latest restore point of the timeline that was asked for.
     pub(crate) latest: Point,
+    /// Whether the manifest's checkpoint may have been set after the moment of `cut`.
+    may_have_later_checkpoint: bool,
+}
+
+impl Target {
+    /// The checkpoint for the restored log, which ends at `end`. A later checkpoint would make a
+    /// replay skip records that a state from the requested moment lacks.
+    pub(crate) fn checkpoint(&self, end: Lsn) -> Option<Checkpoint> {
+        match self.manifest.contents.superblock.checkpoint {
+            // The log's open reports a checkpoint beyond the end by itself.
+            Some(Checkpoint::At(lsn)) if self.may_have_later_checkpoint && lsn < end => {
+                Some(Checkpoint::Lost)
+            }
+            archived => archived,
+        }
+    }
 }
 
 pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Moment) -> Result<Target> {
@@ -111,9 +128,24 @@ pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Mome
         }
     };
     let manifest = catalog.manifest(point)?;
-    match manifest.point.link {
-        Link::Gap if cut.is_some() => Err(gap_before(catalog, point)),
-        _ => Ok(Target { manifest, cut, latest: *latest }),
+    if cut.is_some() && manifest.point.link == Link::Gap {
+        return Err(gap_before(catalog, point));
+    }
+    let may_have_later_checkpoint = cut.is_some() && may_have_new_checkpoint(catalog, point, &manifest)?;
+    Ok(Target { manifest, cut, latest: *latest, may_have_later_checkpoint })
+}
+
+/// Whether the log may have set its checkpoint since the previous restore point. The archive does
+/// not know at what time in between.
+fn may_have_new_checkpoint(catalog: &Catalog<'_>, point: &Point, manifest: &Manifest) -> Result<bool> {
+    let checkpoint = manifest.contents.superblock.checkpoint;
+    if checkpoint.is_none() {
+        return Ok(false);
+    }
+    let Some(previous) = catalog.previous(point) else { return Ok(true) };
+    match tolerate_damage(catalog.manifest(previous))? {
+        Ok(previous) => Ok(previous.contents.superblock.checkpoint != checkpoint),
+        Err(_) => Ok(true),
     }
 }
 

@@ -191,6 +191,7 @@ impl Session {
                 && (head.point.end, head.lineage) == (draft.end, self.lineage)
                 && head.point.until_ms <= draft.now_ms
                 && head.contents.current().eq(draft.contents.current())
+                && head.contents.superblock.checkpoint == draft.contents.superblock.checkpoint
         });
         let (manifest, replaced) = match unchanged {
             Some(head) if head.point.until_ms == draft.now_ms => return Ok(None),

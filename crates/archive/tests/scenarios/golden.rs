@@ -88,10 +88,12 @@ fn layout_4_restores_the_checkpoint() {
     for second in 1..=6 {
         let wal = world.restore_and_open(&format!("restored-{second}"), Moment::At(at(second)));
         assert_eq!(seconds_in(&wal), all(1..=second));
-        match wal.replay() {
-            Ok(records) => assert_eq!(i64::try_from(records.count()).unwrap(), second - 4),
-            Err(seawall::Error::Replay { problem: ReplayProblem::BeyondEnd { .. }, .. }) if second < 4 => {}
-            Err(e) => panic!("{second}: {e}"),
+        match (second, wal.replay()) {
+            (1..=3, Err(seawall::Error::Replay { problem: ReplayProblem::BeyondEnd { .. }, .. })) => {}
+            // The checkpoint was set in second 6.
+            (4..=5, Err(seawall::Error::Replay { problem: ReplayProblem::CheckpointLost, .. })) => {}
+            (6, Ok(records)) => assert_eq!(records.count(), 2),
+            (_, other) => panic!("{second}: {:?}", other.map(Iterator::count)),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Incidents that backup tools are known to have, one test each, on real directories.
 
+mod checkpoints;
 mod clocks;
 mod consistency;
 mod cost;

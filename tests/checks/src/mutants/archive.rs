@@ -39,6 +39,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[ARCHIVE], &[
         edit("crates/archive/src/restore.rs", "self.node.is_none()", "false"),
     ]),
+    mutant("LaterCheckpoint", "a restore to an earlier moment keeps a later checkpoint", &[ARCHIVE], &[
+        edit("crates/archive/src/restore_target.rs", "self.may_have_later_checkpoint && lsn < end", "false"),
+    ]),
     mutant("SwallowPanic", "a panic in `Store::put` counts as success", &[ARCHIVE], &[
         edit("crates/archive/src/store/retrying_client.rs",
             "guarded(|| self.store.put(name, bytes))",
