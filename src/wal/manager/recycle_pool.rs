@@ -14,8 +14,8 @@ use crate::wal::segment::Segment;
 /// divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
 
-/// A plain log that is idle or closed may keep spare files of this total size. They take little space,
-/// and save a small log from creating a file at each start.
+/// A plain log that is idle or closed may keep spare files of this total size. They take little
+/// space, and save a small log from creating a file at each start.
 pub(super) const SMALL_SPARES: u64 = 2 << 20;
 
 /// A pool that has not changed for this long frees its files.
