@@ -1,6 +1,6 @@
 //! The mutants of `seawall-archive`.
 
-use super::suites::ARCHIVE;
+use super::suites::{ARCHIVE, at};
 use super::{Mutant, edit, mutant};
 
 #[rustfmt::skip]
@@ -39,7 +39,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[ARCHIVE], &[
         edit("crates/archive/src/restore.rs", "self.node.is_none()", "false"),
     ]),
-    mutant("LaterCheckpoint", "a restore to an earlier moment keeps a later checkpoint", &[ARCHIVE], &[
+    mutant("LaterCheckpoint", "a restore to an earlier moment keeps a later checkpoint",
+        &[at("scenarios", &["checkpoints::"])], &[
         edit("crates/archive/src/restore_target.rs", "self.may_have_later_checkpoint && lsn < end", "false"),
     ]),
     mutant("SwallowPanic", "a panic in `Store::put` counts as success", &[ARCHIVE], &[
