@@ -74,7 +74,7 @@ pub(crate) use self::incarnations::Incarnations;
 pub(crate) use self::incarnations_file::IncarnationsFile;
 pub(crate) use self::machine::{
     Action, Awaited, Boot, FIRST_ENTRIES, ForcedMembers, FrameKind, Identity, IdentityEvent, IdentityTimer,
-    PeerFacts, RaftFacts, SenderLog, Stamps, is_superseded,
+    PeerFacts, RaftFacts, SenderLog, Stamps,
 };
 pub(crate) use self::record::{GroupStart, JoinRule, ReplicaRecord, Standing, mix};
 pub(crate) use self::recovery_entries::last_of_majority;

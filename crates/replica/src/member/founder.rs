@@ -84,9 +84,10 @@ impl Member {
         }
     }
 
-    /// The message that announces a snapshot. That of a stream names the start of the log, and its
-    /// receiver cannot lead before the later entries have arrived. A first snapshot therefore names
-    /// the index of its state, or the group would depend on this host until then.
+    /// The message that announces a snapshot. A stream's message names the start of the sender's
+    /// log, and its receiver cannot lead before the later entries have arrived. A first snapshot
+    /// therefore names the index of its state, so that the group does not depend on this host. That
+    /// differs only if Raft has taken the snapshot after its save, and before the log's compaction.
     pub(super) fn snapshot_message(&self, snapshot: &OutgoingSnapshot) -> Box<Message> {
         let mut message = Box::new(snapshot.message().clone());
         if self.is_tentative() && message.commit == FIRST_ENTRIES {

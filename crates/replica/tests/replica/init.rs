@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::RaftLog;
-use seawall_replica::{Error, Host, HostOptions, Partitions, StreamState};
+use seawall_replica::{Error, Host, HostOptions, Partitions};
 use tokio::sync::RwLock;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, GROUP, How, Journal, Note, host_among, once, status_says, status_when};
+use crate::cluster::{
+    Cluster, GROUP, How, Journal, Note, Syncing, host_among, once, status_says, status_when,
+};
 use crate::restores::partitioned;
 
 pub const LONG: Duration = Duration::from_secs(30);
@@ -389,34 +390,46 @@ async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
     assert!(superseded > 0);
 }
 
-/// A stream's snapshot may leave its receiver's log short of the state that it brings.
-#[tokio::test(start_paused = true)]
-async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
-    let cluster = planned(3);
-    let mut hosts = Vec::new();
-    for id in 1..=3 {
-        let (host, syncing) =
-            host_among(&cluster.mesh, id, &SimDisk::new(), (cluster.options)(id), &cluster.addresses).await;
-        hosts.push((Partitions::start(&host, GROUP.., |_| StreamState::new()).await.unwrap(), host, syncing));
-    }
-    let caller = hosts[2].0.clone();
-    let logs = [&hosts[1].1, &hosts[2].1].map(|host| host.log().unwrap());
-    let last_index = |log: &RaftLog| log.group(GROUP).map_or(0, |storage| storage.recovered().last_index);
-    slow_down(&cluster, 3);
-    let received = async {
-        while logs.iter().all(|log| last_index(log) == 0) {
-            sleep(Duration::from_millis(1)).await;
-        }
+/// Host 1 dies when only it has the first entries, and hosts 2 and 3 found the partition without it.
+/// Returns the disk of host 1, and the other two.
+async fn taken_over(cluster: &Cluster) -> (SimDisk, [(Host, Partitions<Journal>, Syncing); 2]) {
+    let disk = SimDisk::new();
+    let coordinator = partitioned(cluster, 1, &disk).await;
+    let second = partitioned(cluster, 2, &SimDisk::new()).await;
+    let third = partitioned(cluster, 3, &SimDisk::new()).await;
+    slow_down(cluster, 3);
+    let written = async {
+        let mut replicas = coordinator.1.watch();
+        let replica = replicas.wait_for(|all| all.contains_key(&GROUP)).await.unwrap()[&GROUP].clone();
+        status_when(&replica, |status| status.cluster_id.is_some()).await.cluster_id
     };
-    tokio::select! {
-        result = caller.init_new(GROUP, 1..=3) => panic!("{result:?}"),
-        () = received => {}
-    }
-    // The second entry is the registry, without which a replica does not campaign.
-    assert_eq!(logs.iter().map(last_index).max(), Some(2));
-    drop(hosts.remove(0));
-    caller.init_new(GROUP, 1..=3).await.unwrap();
-    assert_eq!(caller.get(GROUP).unwrap().within(LONG).stream().append(&["first"]).await.unwrap(), 0..1);
+    let first_id = tokio::select! {
+        result = second.1.init_new(GROUP, 1..=3) => panic!("{result:?}"),
+        id = written => id,
+    };
+    drop(coordinator);
+    let disk = disk.crash(CrashStyle::KeepAll);
+    assert!(third.1.init_new(GROUP, 1..=3).await.unwrap());
+    let replica = third.1.get(GROUP).unwrap();
+    once(replica.clone(), 1).await.unwrap();
+    assert_ne!(replica.status().await.unwrap().cluster_id, first_id);
+    (disk, [second, third])
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_superseded_coordinator_joins_even_if_another_voter_has_been_replaced() {
+    let cluster = planned(4);
+    let (disk, [_second, third]) = taken_over(&cluster).await;
+    let _fourth = partitioned(&cluster, 4, &SimDisk::new()).await;
+    let replica = third.1.get(GROUP).unwrap().within(LONG);
+    replica.add_learner(4).await.unwrap();
+    replica.promote(4).await.unwrap();
+    replica.remove(2).await.unwrap();
+
+    sleep(LONG).await;
+    let (_first, first, _syncing) = partitioned(&cluster, 1, &disk).await;
+    sleep(LONG).await;
+    assert_eq!(first.get(GROUP).unwrap().read(|journal| journal.0.clone()).await.unwrap(), [1]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,18 +7,10 @@
 use super::{Action, Identity, StepContext};
 use crate::identity::record::{ReplicaRecord, Standing};
 use crate::identity::reservation::ReservationKey;
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::stamp::Stamp;
 
 /// The entries with which `init` begins a log: the cluster id, and the registry.
 pub(crate) const FIRST_ENTRIES: u64 = 2;
-
-/// Whether a tentative replica with the cluster id `own` must be deleted, because its founding can
-/// never get a majority. `held` has the cluster id of each of its `voters` that has shown one.
-pub(crate) fn is_superseded(own: ClusterId, voters: usize, held: &[ClusterId]) -> bool {
-    let has_majority = |rival: &ClusterId| 2 * held.iter().filter(|id| *id == rival).count() > voters;
-    held.iter().any(|id| *id != own && has_majority(id))
-}
 
 impl Identity {
     /// Whether the replica has a founding's first entries, and no sign that a majority has them. It
@@ -60,20 +52,5 @@ impl Identity {
             return is_other && self.is_tentative(step.raft.applied);
         }
         matches!(self.record.standing, Standing::Founding { .. }) && step.raft.has_entries_to_apply
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_majority_for_one_other_founding_supersedes_a_replica() {
-        let [own, second, third] = [1, 2, 3].map(|number| ClusterId::new(number).unwrap());
-        assert!(is_superseded(own, 3, &[own, second, second]));
-        assert!(!is_superseded(own, 3, &[own, second]));
-        assert!(!is_superseded(own, 3, &[own, second, third]));
-        assert!(!is_superseded(own, 3, &[own, own, second]));
-        assert!(!is_superseded(own, 4, &[own, second, second]));
     }
 }

@@ -45,7 +45,7 @@ pub(crate) use self::action::Action;
 pub(crate) use self::event::{
     Boot, ForcedMembers, FrameKind, IdentityEvent, PeerFacts, RaftFacts, SenderLog,
 };
-pub(crate) use self::founding::{FIRST_ENTRIES, is_superseded};
+pub(crate) use self::founding::FIRST_ENTRIES;
 pub(crate) use self::operator::Awaited;
 pub(crate) use self::stamps::Stamps;
 pub(crate) use self::timer::IdentityTimer;
