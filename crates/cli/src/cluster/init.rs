@@ -55,10 +55,17 @@ pub(super) async fn run(
     }
     if failure.is_none() && !options.dry_run {
         let groups = [&outcome.founded[..], &outcome.existing].concat();
-        if let Some(Unserved { groups, why }) = await_leaders(clients, &groups, options.timeout()).await? {
-            // The error says what is true of them.
-            outcome.existing.retain(|group| format == Format::Json || !groups.contains(group));
-            failure = Some(Failure::Undone(printable(&why)));
+        match await_leaders(clients, &groups, options.timeout()).await {
+            Ok(None) => {}
+            Ok(Some(Unserved { groups, why })) => {
+                // The error describes these groups. Scripts still find them in the JSON.
+                if format != Format::Json {
+                    outcome.existing.retain(|group| !groups.contains(group));
+                }
+                failure = Some(Failure::Undone(printable(&why)));
+            }
+            // The groups that were founded are printed all the same.
+            Err(unreachable) => failure = Some(unreachable),
         }
     }
     print(&outcome, &voters, options.dry_run, format);
