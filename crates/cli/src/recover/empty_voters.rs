@@ -1,6 +1,7 @@
 //! Refuses to count a host whose replica is empty or missing, and which therefore does not vote.
 //!
 //! Only a leader can register such a replica of `seawall-replica`. Under other programs it votes.
+//! The replica of a founding that another voter has taken over counts as empty too.
 
 use seawall::raft::lost_quorum::{Replica, Survey};
 
@@ -8,6 +9,9 @@ use super::args::Args;
 use super::choose_replica::{Decision, Outcome};
 use super::replica_origins::{Origin, Origins};
 use crate::failure::Failure;
+
+/// The number of entries with which `init` founds a group.
+const FIRST_ENTRIES: u64 = 2;
 
 /// Skips each group whose `--voters` have no majority without such hosts. A group that was named
 /// with `--group` fails the command instead.
@@ -20,10 +24,11 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'
     for decision in decisions {
         let group = decision.group;
         let Some(best) = decision.replicas.get(decision.best) else { continue };
-        if origins.get(best.dir).is_none_or(|of_dir| of_dir.of(group) != Origin::Original) {
+        let Some(of_best) = origins.get(best.dir) else { continue };
+        if of_best.of(group) != Origin::Original {
             continue;
         }
-        let empty = empty_voters(args, surveys, &origins, best.replica);
+        let empty = empty_voters(args, surveys, &origins, best.replica, of_best);
         let mut others = args.voters.clone();
         others.retain(|id| !empty.contains(id));
         let has_majority = match &decision.outcome {
@@ -53,11 +58,19 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'
 }
 
 /// The members among `--voters` whose directories show that they would not vote for `best`.
-fn empty_voters(args: &Args, surveys: &[Survey], origins: &[Origins], best: &Replica) -> Vec<u64> {
+fn empty_voters(
+    args: &Args,
+    surveys: &[Survey],
+    origins: &[Origins],
+    best: &Replica,
+    of_best: &Origins,
+) -> Vec<u64> {
     let mut empty = Vec::new();
     for (survey, of_dir) in surveys.iter().zip(origins) {
         let Some(node) = survey.node() else { continue };
+        let is_of_other_founding = of_dir.has_other_founding_than(of_best, best.group);
         let votes = match survey.replica(best.group) {
+            Some(replica) if is_of_other_founding && replica.state.commit <= FIRST_ENTRIES => false,
             Some(replica) => replica.state.last_index > 0 || of_dir.of(best.group) == Origin::Reserved,
             None => false,
         };

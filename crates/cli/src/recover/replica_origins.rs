@@ -29,9 +29,15 @@ pub(super) enum Origin {
     Unregistered,
 }
 
+struct Record {
+    origin: Origin,
+    /// That of the registry which the replica has met, or 0.
+    cluster_id: u64,
+}
+
 /// The origins of one directory's replicas.
 pub(super) struct Origins {
-    by_group: BTreeMap<u64, Origin>,
+    by_group: BTreeMap<u64, Record>,
     /// A repair has dropped records since the last start.
     is_truncated: bool,
 }
@@ -73,7 +79,17 @@ impl Origins {
         if self.is_truncated {
             return Origin::Unregistered;
         }
-        self.by_group.get(&group).copied().unwrap_or(Origin::Restored)
+        self.by_group.get(&group).map_or(Origin::Restored, |record| record.origin)
+    }
+
+    /// Whether the two directories have registered replicas of different foundings of this group.
+    pub(super) fn has_other_founding_than(&self, other: &Origins, group: u64) -> bool {
+        let (Some(own), Some(other)) = (self.by_group.get(&group), other.by_group.get(&group)) else {
+            return false;
+        };
+        own.origin == Origin::Original
+            && other.origin == Origin::Original
+            && own.cluster_id != other.cluster_id
     }
 }
 
@@ -114,7 +130,7 @@ fn is_copy(disk: &dyn Disk) -> io::Result<bool> {
 }
 
 /// Returns `None` if a file is corrupt, or if the two are of different directories.
-fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> Option<BTreeMap<u64, Origin>> {
+fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> Option<BTreeMap<u64, Record>> {
     let [directory, _incarnation, _starts, _run] = incarnations.numbers()?;
     let roster = identity.list()?;
     if !roster.iter().any(|[_member, _log, nonce]| *nonce == directory) {
@@ -125,7 +141,7 @@ fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> O
     let [count] = incarnations.numbers()?;
     let mut by_group = BTreeMap::new();
     for _ in 0..count {
-        let [group, _nonce, _cluster_id, _history] = incarnations.numbers()?;
+        let [group, _nonce, cluster_id, _history] = incarnations.numbers()?;
         let [code] = incarnations.bytes()?;
         if matches!(code, 6 | 7) {
             incarnations.numbers::<1>()?;
@@ -137,7 +153,7 @@ fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> O
             3 | 4 | 5 | 7 => Origin::Unregistered,
             _ => Origin::Restored,
         };
-        by_group.insert(group, origin);
+        by_group.insert(group, Record { origin, cluster_id });
     }
     Some(by_group)
 }

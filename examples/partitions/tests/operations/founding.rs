@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::load::http;
-use crate::{create_topic, recover, start_new, start_three, wait_until};
+use crate::{create_topic, metric, recover, start_new, start_three, wait_until};
 
 const TOPIC_PARTITIONS: u64 = 40;
 
@@ -92,6 +92,41 @@ fn a_recovery_does_not_count_a_host_that_has_missed_the_founding() {
     cluster.start(3, 0);
     let message = Some((200, "hello".to_owned()));
     wait_until(&cluster, "the partition serves", || http(&address, &format!("GET /{news}/0"), "") == message);
+}
+
+/// Host 1 has the first entries of some partitions that the other two have then founded anew.
+#[test]
+fn a_recovery_does_not_count_a_host_whose_founding_was_taken_over() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    let elections = || metric(&cluster, 1, "seawall_replica_elections_total");
+    let elections_before = elections();
+    let address = cluster.http()[1].clone();
+    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
+    let creating = spawn(move || http(&address, &request, ""));
+    // A coordinator campaigns as soon as it has written the first entries.
+    while elections() == elections_before && !creating.is_finished() {
+        sleep(Duration::from_millis(5));
+    }
+    cluster.kill(1);
+    drop(creating.join().unwrap());
+    let first = create_events(&cluster, 2);
+    append_to_all(&cluster, 3, first);
+    (2..=3).for_each(|id| cluster.kill(id));
+
+    let refused = recover(&cluster, &[1, 3], "--all-groups --voters 1,3");
+    let text = String::from_utf8(refused.stdout).unwrap();
+    let is_skipped = |group: &u64| text.contains(&format!("`--group {group} --voters 3`"));
+    let skipped = (first..first + TOPIC_PARTITIONS).filter(is_skipped);
+    let skipped: Vec<String> = skipped.map(|group| group.to_string()).collect();
+    println!("{} partitions need a recovery", skipped.len());
+    if !skipped.is_empty() {
+        let advice = format!("--group {} --voters 3 --yes", skipped.join(","));
+        assert!(recover(&cluster, &[1, 3], &advice).status.success());
+    }
+    cluster.start(1, 0);
+    cluster.start(3, 0);
+    append_to_all(&cluster, 3, first);
 }
 
 #[test]
