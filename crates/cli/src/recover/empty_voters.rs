@@ -68,7 +68,9 @@ fn empty_voters(
     let mut empty = Vec::new();
     for (survey, of_dir) in surveys.iter().zip(origins) {
         let Some(node) = survey.node() else { continue };
-        let is_of_other_founding = of_dir.has_other_founding_than(of_best, best.group);
+        // A coordinator may have died before or after it wrote its first entries.
+        let is_of_other_founding =
+            of_dir.is_reserved_by(node, best.group) || of_dir.has_other_founding_than(of_best, best.group);
         let votes = match survey.replica(best.group) {
             Some(replica) if is_of_other_founding && replica.state.commit <= FIRST_ENTRIES => false,
             Some(replica) => replica.state.last_index > 0 || of_dir.of(best.group) == Origin::Reserved,

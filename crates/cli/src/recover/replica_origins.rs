@@ -33,6 +33,8 @@ struct Record {
     origin: Origin,
     /// That of the registry which the replica has met, or 0.
     cluster_id: u64,
+    /// The key of the founding for which the replica is reserved.
+    reservation: Option<u64>,
 }
 
 /// The origins of one directory's replicas.
@@ -82,6 +84,13 @@ impl Origins {
         self.by_group.get(&group).map_or(Origin::Restored, |record| record.origin)
     }
 
+    /// Whether the directory's member, `node`, has reserved the replica for a founding that it was
+    /// coordinating itself.
+    pub(super) fn is_reserved_by(&self, node: u64, group: u64) -> bool {
+        let key = self.by_group.get(&group).and_then(|record| record.reservation);
+        key.is_some_and(|key| key >> 32 == hash_of_coordinator(node))
+    }
+
     /// Whether the two directories have registered replicas of different foundings of this group.
     pub(super) fn has_other_founding_than(&self, other: &Origins, group: u64) -> bool {
         let (Some(own), Some(other)) = (self.by_group.get(&group), other.by_group.get(&group)) else {
@@ -91,6 +100,13 @@ impl Origins {
             && other.origin == Origin::Original
             && own.cluster_id != other.cluster_id
     }
+}
+
+/// The upper half of a reservation's key: that of the finalizer of `SplitMix64`.
+fn hash_of_coordinator(id: u64) -> u64 {
+    let number = (id ^ (id >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    (number ^ (number >> 31)) >> 32
 }
 
 fn read_file(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
@@ -143,8 +159,12 @@ fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> O
     for _ in 0..count {
         let [group, _nonce, cluster_id, _history] = incarnations.numbers()?;
         let [code] = incarnations.bytes()?;
+        let mut reservation = None;
         if matches!(code, 6 | 7) {
-            incarnations.numbers::<1>()?;
+            let [number] = incarnations.numbers()?;
+            if code == 6 {
+                reservation = Some(number);
+            }
         }
         let [_is_removed] = incarnations.bytes()?;
         let origin = match code {
@@ -153,7 +173,7 @@ fn decode_origins(identity: &mut Fields<'_>, incarnations: &mut Fields<'_>) -> O
             3 | 4 | 5 | 7 => Origin::Unregistered,
             _ => Origin::Restored,
         };
-        by_group.insert(group, Record { origin, cluster_id });
+        by_group.insert(group, Record { origin, cluster_id, reservation });
     }
     Some(by_group)
 }
