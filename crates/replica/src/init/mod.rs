@@ -45,14 +45,14 @@
 //! * Both foundings have the same voters, and a leader commits only what a majority has stored. Two
 //!   majorities share a voter, so at most one founding stops being tentative. Only that one accepts
 //!   commands, and only for that one does a call succeed.
-//! * `Partitions` deletes a tentative replica only if a voter has another founding that is no longer
-//!   tentative. The deleted replica has no commands, and the founding that has won never loses a
-//!   replica in this way. The host joins the group with a new, empty replica.
+//! * `Partitions` deletes a tentative replica only if a voter has another founding that is no
+//!   longer tentative. The deleted replica has no commands, and the founding that has won never
+//!   loses a replica in this way. The host joins the group with a new, empty replica.
 //!
 //! Two foundings cannot split the voters either. A voter takes a first snapshot only from a leader,
-//! and ignores that of an earlier term. So the majority that has elected the latest leader can still
-//! receive its founding. A deadlock needs a second fault, such as a second takeover among five
-//! voters. The calls then fail, and nothing has been acknowledged.
+//! and ignores that of an earlier term. So the majority that has elected the latest leader can
+//! still receive its founding. A deadlock needs a second fault, such as a second takeover among
+//! five voters. The calls then fail, and nothing has been acknowledged.
 //!
 //! A host of an earlier release never shares its replica between two foundings: it asks the first
 //! coordinator, and changes the id.

@@ -390,7 +390,7 @@ async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
     assert!(superseded > 0);
 }
 
-/// Host 1 dies when only it has the first entries, and hosts 2 and 3 found the partition without it.
+/// Host 1 dies when only it has the first entries, and hosts 2 and 3 found the partition anew.
 /// Returns the disk of host 1, and the other two.
 async fn taken_over(cluster: &Cluster) -> (SimDisk, [(Host, Partitions<Journal>, Syncing); 2]) {
     let disk = SimDisk::new();
