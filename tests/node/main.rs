@@ -12,6 +12,7 @@ mod fault_isolation;
 mod healing;
 mod input;
 mod joining;
+mod members;
 mod proposals;
 mod recover;
 mod restart;

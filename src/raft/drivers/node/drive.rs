@@ -1,5 +1,9 @@
 //! A node's Ready loop: writes raft's Ready to the log, and releases its messages once it is
 //! durable.
+//!
+//! **Invariant.** A leader reveals that a change of the members is committed only once its commit
+//! index is durable. A removed member may be deleted as soon as anyone knows, and a leader that had
+//! forgotten the commit would wait for that member's vote forever.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,6 +32,9 @@ use crate::raft::{Error, GroupStorage, SnapshotPolicy, WriteBatch};
 pub(super) enum FollowUp {
     /// The write records that a durable state machine is about to install a snapshot.
     Announced,
+    /// The write has a leader's commit index that covers a change of the members. All messages and
+    /// committed entries wait for it.
+    CommitOfChange,
     /// The write installs a snapshot in the log.
     Installed {
         index: u64,
@@ -117,7 +124,9 @@ impl<'a> PendingWrite<'a> {
             Taken::Nothing | Taken::Announcement(_) => 0,
         };
         let must_sync = match &taken {
-            Taken::Ready(ready) => ready.must_sync() || node.has_unstored_bookkeeping(),
+            Taken::Ready(ready) => {
+                ready.must_sync() || node.has_unstored_bookkeeping() || node.raft.commits_change()
+            }
             Taken::Nothing | Taken::Announcement(_) => true,
         };
         Some(PendingWrite { node, taken, bytes, must_sync })
@@ -279,16 +288,24 @@ impl Node {
         self.persists.len()
     }
 
-    /// Whether to take a Ready now. While the state machine is behind, or its next entry is
-    /// corrupt, a Ready that holds only committed entries is left in raft.
+    /// Whether to take a Ready now. While the state machine is behind, or its next entry is corrupt
+    /// or held back, a Ready that holds only committed entries is left in raft.
     pub(super) fn wants_ready(&self) -> bool {
-        self.raft.has_ready()
-            && (self.raft.has_more_than_committed() || !(self.is_behind() || self.is_apply_blocked()))
+        if !self.raft.has_ready() {
+            return false;
+        }
+        self.raft.has_more_than_committed()
+            || !(self.is_behind() || self.is_apply_blocked() || self.is_committing_change())
     }
 
     /// Whether the state machine's backlog exceeds `max_unapplied_size`.
     pub(super) fn is_behind(&self) -> bool {
         self.applying.unapplied_bytes() > self.config.max_unapplied_size
+    }
+
+    /// Whether a write with a [`FollowUp::CommitOfChange`] is not durable yet.
+    pub(super) fn is_committing_change(&self) -> bool {
+        self.persists.follow_ups().any(|action| matches!(action, FollowUp::CommitOfChange))
     }
 
     /// Whether there is something to write without a Ready.
@@ -419,9 +436,21 @@ impl Node {
             commit = self.raft.raft_log.committed,
             "ready submitted"
         );
+        let commits_change = self.raft.commits_change();
+        debug_assert!(ticket.is_some() || !commits_change);
         let advanced = self.raft.advance(ready, ticket, &self.persists);
-        let Advanced { write: mut item, messages, reads, snapshot } = advanced.map_err(|e| self.fail(e))?;
-        self.send(messages)?;
+        let Advanced { write: mut item, mut messages, reads, snapshot } =
+            advanced.map_err(|e| self.fail(e))?;
+        if commits_change {
+            item.follow_up = Some(FollowUp::CommitOfChange);
+        }
+        let is_held_back = commits_change || self.is_committing_change();
+        if is_held_back {
+            messages.append(&mut item.messages);
+            item.messages = messages;
+        } else {
+            self.send(messages)?;
+        }
         for state in reads {
             if let Some(context) = EntryContext::from_bytes(&state.request_ctx)
                 && self.reads.answered(context)
@@ -429,7 +458,6 @@ impl Node {
                 self.out.reads.push((ReadId(context), state.index));
             }
         }
-        let committed = self.raft.take_committed();
         if let Some(snapshot) = snapshot {
             self.install.finish();
             let meta = snapshot.get_metadata();
@@ -442,14 +470,22 @@ impl Node {
                 for_state_machine: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),
             });
         }
-        if !committed.is_empty() {
-            if self.proposals.len() > 0 {
-                let leader = self.leader();
-                committed.iter().for_each(|entry| self.proposals.committed(entry, leader));
-            }
-            self.hand_out_entries(committed)?;
+        if !is_held_back {
+            self.hand_out_committed()?;
         }
         Ok(item)
+    }
+
+    fn hand_out_committed(&mut self) -> NodeResult<()> {
+        let committed = self.raft.take_committed();
+        if committed.is_empty() {
+            return Ok(());
+        }
+        if self.proposals.len() > 0 {
+            let leader = self.leader();
+            committed.iter().for_each(|entry| self.proposals.committed(entry, leader));
+        }
+        self.hand_out_entries(committed)
     }
 
     pub(super) fn hand_out(&mut self, apply: Apply) {
@@ -503,6 +539,9 @@ impl Node {
         self.send(item.messages)?;
         match item.follow_up {
             Some(FollowUp::Announced) => self.announced(),
+            // The entries may include a later change, whose own write then releases them.
+            Some(FollowUp::CommitOfChange) if self.is_committing_change() => {}
+            Some(FollowUp::CommitOfChange) => self.hand_out_committed()?,
             Some(FollowUp::Installed { index, for_state_machine }) => {
                 if let Some(snapshot) = for_state_machine {
                     self.proposals.passed(self.applying.handed_out, index);

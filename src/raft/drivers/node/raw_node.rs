@@ -212,6 +212,11 @@ impl Raw {
         self.readys.has_unwritten_state(self)
     }
 
+    /// See [`Readys::commits_change`].
+    pub(super) fn commits_change(&self) -> bool {
+        self.readys.commits_change(self)
+    }
+
     /// Whether there is a Ready.
     pub(super) fn has_ready(&self) -> bool {
         self.readys.has_ready(&self.node)

@@ -368,9 +368,6 @@ impl Cluster {
     /// A member that learns of its removal may delete its group, so its leader must never need its
     /// vote again. Returns whether a leader has announced a new change.
     fn note_announced_changes(&mut self, id: u64, outputs: &[Handout]) -> bool {
-        if self.mix.driver() != DriverKind::ReadyLoop {
-            return false;
-        }
         let mut has_announced = false;
         for envelope in outputs.iter().flat_map(|out| &out.messages) {
             let message = &envelope.message;

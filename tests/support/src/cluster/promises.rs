@@ -2,7 +2,7 @@
 //!
 //! Each of these implies that some data is durable: a vote, a vote request, an accepted append, a
 //! leader's own match index, a committed entry handed to the state machine, a saved snapshot, and
-//! a `ReadyLoop` leader's commit index beyond a change of the members.
+//! a leader's commit index beyond a change of the members.
 //! These promises are compared
 //!
 //! * at each output, with the log's durable LSN, using the LSNs at which the states were submitted;

@@ -60,6 +60,8 @@ impl Node {
         let why =
             if self.is_adopting() || self.pending_snapshot_index().is_some() || self.is_writing_snapshot() {
                 "another snapshot is being installed; the node asks again if it needs one afterwards"
+            } else if self.is_committing_change() {
+                "earlier entries are about to be applied; the node asks again"
             } else if needed.is_none_or(|needed| meta.index < needed) {
                 "the node does not need this snapshot for a repair; drop it"
             } else if meta.index > log.persisted || !log.match_term(meta.index, meta.term) {

@@ -38,6 +38,10 @@ impl Node {
         if !is_removed_member || !raft.commit_to_current_term() {
             return;
         }
+        // For the same reason, it would reveal the commit of a change too early.
+        if raft.commits_change() || self.is_committing_change() {
+            return;
+        }
         if after + 1 >= end || !log.match_term(after, asks.commit_term) {
             return;
         }

@@ -53,7 +53,8 @@ impl Node {
         }
         // Raft includes at least one committed entry in every Ready, so 1 is the lowest possible
         // limit.
-        let most = if self.is_behind() { 1 } else { self.config.max_apply_size };
+        let most =
+            if self.is_behind() || self.is_committing_change() { 1 } else { self.config.max_apply_size };
         self.with_raft(|raft| raft.ready_with(most)).map(Taken::Ready)
     }
 
