@@ -169,7 +169,8 @@ impl GroupStorage {
     ///
     /// `index` is the state machine's position, never just the log's last entry. The call stores it
     /// as applied and committed, because raft lets a loop leave its commit index unstored. Only
-    /// while a [`ReadyLoop`](crate::raft::ReadyLoop) drives the group can the log check that.
+    /// while a [`ReadyLoop`](crate::raft::ReadyLoop) or a [`Node`](crate::raft::Node) drives the
+    /// group can the log check that.
     ///
     /// The next [purge](crate::raft::RaftLog::purge) frees the disk space of the compacted entries.
     /// With a [`ReadyLoop`](crate::raft::ReadyLoop), use its own `checkpoint`, which knows the
@@ -177,7 +178,7 @@ impl GroupStorage {
     ///
     /// # Errors
     /// [`Error::SnapshotBeyondApplied`] for an index that the log does not have yet, or that the
-    /// group's `ReadyLoop` does not know to be committed;
+    /// group's `ReadyLoop` or `Node` does not know to be committed;
     /// [`Error::EmptyConfState`], [`Error::SnapshotsOnDemand`], [`Error::NoSuchGroup`];
     /// [`Error::Log`] when it cannot be written.
     pub fn checkpoint(
@@ -189,9 +190,10 @@ impl GroupStorage {
     ) -> Result<()> {
         self.shared().check_opener()?;
         // Under backpressure, a loop hands out entries before it has stored their commit index.
-        if let Some(applied) = self.shared().handed_out(self.id())
-            && index > applied.max(state_fields::commit_of(self.read()?.state()))
+        if let Some(handed_out) = self.shared().handed_out(self.id())
+            && index > handed_out.max(state_fields::commit_of(self.read()?.state()))
         {
+            let applied = handed_out.max(self.applied().0);
             return Err(Error::SnapshotBeyondApplied { group: self.id(), index, applied });
         }
         let compact_to = index.saturating_sub(keep);

@@ -202,10 +202,14 @@ impl RaftShared {
         Some(Drive { shared: self.clone(), group, streams_snapshots: false })
     }
 
-    /// The index of the last entry that the group's `ReadyLoop` has handed out, if it has a loop.
+    /// The index of the last entry that the group's `ReadyLoop` has handed out; `None` without a
+    /// driver. It is 0 for a `Node`, which stores its commit index before it hands out an entry.
     pub(crate) fn handed_out(&self, group: u64) -> Option<u64> {
         let driven = self.files.driven.lock();
-        Some(driven.get(&group)?.as_ref()?.load(Ordering::Acquire))
+        match driven.get(&group)? {
+            Some(index) => Some(index.load(Ordering::Acquire)),
+            None => Some(0),
+        }
     }
 
     /// Whether more than one group has a driver.
