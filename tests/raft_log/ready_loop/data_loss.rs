@@ -108,6 +108,43 @@ fn late_heartbeats_of_an_earlier_group_cost_no_member() {
     }
 }
 
+/// The sender is a healthy follower, whose log later grows beyond the index that it has claimed.
+#[test]
+fn one_stray_heartbeat_costs_no_vote_after_the_leader_has_died() {
+    for term in [1, 2, 7] {
+        for receiver in [0, 1] {
+            let case = format!("a heartbeat in term {term} for member {}", receiver + 1);
+            let mut members = three_members();
+            members[0].lead();
+            pass(&mut members, 1);
+            members[receiver].step(heartbeat(3, receiver as u64 + 1, term)).unwrap_err();
+            assert_commits(&mut members, &case);
+
+            let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader);
+            members.swap(0, leader.unwrap());
+            for _ in 0..60 {
+                members[0].propose(b"", b"x").unwrap();
+            }
+            pass(&mut members, 1);
+            assert_commits(&mut members[1..], &case);
+        }
+    }
+}
+
+/// The leader steps down at the heartbeat, and needs no word from its sender to be elected again.
+#[test]
+fn a_late_heartbeat_of_a_member_that_is_down_costs_no_quorum_in_the_leaders_term() {
+    for receiver in [0, 1] {
+        let mut members = three_members();
+        members[0].lead();
+        pass(&mut members, 1);
+        members[receiver].step(heartbeat(3, receiver as u64 + 1, 1)).unwrap_err();
+        assert_commits(&mut members[..2], "with the sender down");
+        pass(&mut members[..2], TIMEOUT);
+        members[receiver].campaign().unwrap();
+    }
+}
+
 #[test]
 fn stray_heartbeats_that_are_far_apart_confirm_nothing() {
     let mut member = on(&SimDisk::new(), 2, &[1, 2, 3]);
@@ -164,6 +201,17 @@ fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbea
     for _ in 0..2 * TIMEOUT {
         members[1].raw.tick();
     }
+    let sent = pass(&mut members[1..], 20 * TIMEOUT);
+    assert!(!sent.iter().any(|message| is_vote_of(2, message)));
+    assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
+}
+
+/// The member was started like a new one, so it cannot know that the sender is a voter.
+#[test]
+fn an_emptied_member_without_members_does_not_vote_if_its_leader_dies() {
+    let mut members = after_a_wipe(&SimDisk::new());
+    members[1] = on(&SimDisk::new(), 2, &[]);
+    pass(&mut members[..2], 4);
     let sent = pass(&mut members[1..], 20 * TIMEOUT);
     assert!(!sent.iter().any(|message| is_vote_of(2, message)));
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);

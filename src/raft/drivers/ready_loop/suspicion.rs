@@ -9,19 +9,20 @@
 //!   healthy ─────────> suspect ───────────────────────────────────> marked, and stopped
 //!      ^                  │ the sender contradicts its claim;
 //!      └──────────────────┘ or an entry of a later term is committed here;
-//!                           or the sender is no voter, and has been silent for two timeouts
+//!                           or the sender has been silent for two timeouts, and either is no voter
+//!                           or claims a term that another node has led
 //! ```
 //!
 //! **Invariants.**
 //!
 //! * Raft never sees a claim, nor another message of its sender in that term, which could hide the
 //!   loss by replacing a part of it.
-//! * A suspect neither votes, campaigns nor leads. The silence of a voter does not end that,
-//!   because the moment after a leader's death is when a vote does harm.
+//! * A suspect neither votes, campaigns nor leads. Silence does not end that if the sender may be
+//!   the leader, because the moment after a leader's death is when a vote does harm.
 //! * A claim is not stored. After a restart, the member is one that has never received it.
 
 use ::raft::eraftpb::{Message, MessageType};
-use ::raft::{Raft, Storage};
+use ::raft::{INVALID_ID, Raft, Storage};
 
 use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
 
@@ -42,6 +43,8 @@ struct Claim {
     age: u64,
     /// The ticks since the sender last made it.
     silence: u64,
+    /// Whether the member has been up to date with another leader of the claim's term.
+    has_other_leader: bool,
 }
 
 /// The decision about a message.
@@ -79,15 +82,18 @@ impl Suspicion {
     #[inline(always)]
     pub(super) fn judge<S: Storage>(&mut self, raft: &Raft<S>, message: &Message) -> Verdict {
         match find_proof(raft, message) {
-            Some(proof) => self.note_claim(message.from, proof, raft.election_timeout() as u64),
+            Some(proof) => self.note_claim(raft, message.from, proof),
             None if self.claims.is_empty() => Verdict::Admit,
             None => self.judge_as_suspect(message),
         }
     }
 
     #[cold]
-    fn note_claim(&mut self, from: u64, proof: Proof, timeout: u64) -> Verdict {
-        let new = Claim { from, proof, age: 0, silence: 0 };
+    fn note_claim<S: Storage>(&mut self, raft: &Raft<S>, from: u64, proof: Proof) -> Verdict {
+        let timeout = raft.election_timeout() as u64;
+        let mut new = Claim { from, proof, age: 0, silence: 0, has_other_leader: false };
+        // A leader is about to step down, and then no longer knows that it has led.
+        new.note_leader(raft);
         let is_full = self.claims.len() >= MAX_CLAIMS;
         match self.claims.iter_mut().find(|claim| claim.from == from) {
             Some(claim) if claim.proof.term != proof.term || claim.silence >= timeout => *claim = new,
@@ -111,22 +117,38 @@ impl Suspicion {
 
     /// Lets some ticks pass, perhaps none, and drops the claims that no longer matter.
     pub(super) fn advance<S: Storage>(&mut self, raft: &Raft<S>, ticks: u64) {
-        let log = &raft.raft_log;
+        let voters = raft.prs().conf().voters();
         let longest_silence = (raft.election_timeout() as u64).saturating_mul(2);
         self.claims.retain_mut(|claim| {
             claim.age = claim.age.saturating_add(ticks);
             claim.silence = claim.silence.saturating_add(ticks);
+            claim.note_leader(raft);
             // That term's leader was elected without this member, so its log is complete.
-            let committed_term = log.term(log.committed.min(log.persisted)).unwrap_or(0);
-            let has_caught_up = committed_term > claim.proof.term;
-            // Only a voter is sure to send something that contradicts its claim, when it campaigns.
-            let is_voter = raft.prs().conf().voters().contains(claim.from);
-            !has_caught_up && (is_voter || claim.silence < longest_silence)
+            let has_caught_up = committed_term(raft) > claim.proof.term;
+            // A member that was emptied and started like a new one knows no voters.
+            let may_be_voter = voters.contains(claim.from) || raft.prs().iter().len() == 0;
+            let may_be_leader = may_be_voter && !claim.has_other_leader;
+            !has_caught_up && (may_be_leader || claim.silence < longest_silence)
         });
     }
 }
 
+/// The term of the last committed entry that is durable here.
+fn committed_term<S: Storage>(raft: &Raft<S>) -> u64 {
+    let log = &raft.raft_log;
+    log.term(log.committed.min(log.persisted)).unwrap_or(0)
+}
+
 impl Claim {
+    /// Notes whether another node than the sender leads the claim's term. That leader has all
+    /// committed entries, and makes a claim of its own if this member has lost any.
+    fn note_leader<S: Storage>(&mut self, raft: &Raft<S>) {
+        let is_up_to_date = raft.term == self.proof.term && committed_term(raft) == raft.term;
+        if is_up_to_date && raft.leader_id != INVALID_ID && raft.leader_id != self.from {
+            self.has_other_leader = true;
+        }
+    }
+
     /// Whether a message that is no claim shows that its sender has not reached the claim's term or
     /// index, or leads that term and misses nothing.
     fn is_contradicted_by(&self, message: &Message) -> bool {
