@@ -29,9 +29,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
         edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
     ]),
-    mutant("MigrationFirstEntry", "a snapshot that a later call of `migrate` gets lacks its next entry",
+    mutant("MigrationFirstEntry", "an error of the old store's snapshot costs the entry that follows it",
         &[at("raft_log", &["migration::passing_snapshot_errors"])], &[
-        edit("src/raft/offline/migration/copy.rs", "recovered.first_index - 1 == old_first", "false"),
+        edit("src/raft/offline/migration/copy.rs",
+            "e != StorageError::SnapshotTemporarilyUnavailable.into()", "false"),
     ]),
     mutant("VoteCheck", "a vote may change within a term", &[at("raft_log", &["validation::"])], &[
         edit("src/raft/store/validate_batch.rs", "hard.vote != now.vote", "false"),
@@ -58,7 +59,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/raft/drivers/node/data_loss.rs", "self.known.is_none()", "true"),
     ]),
     mutant("ChangeRevealedEarly", "a leader reveals a committed change before its commit index is durable",
-        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"])], &[
+        &[at("raft_log", &["ready_loop::members::a_leader_that_has_revealed"]),
+          at("node", &["members::a_leader_that_has_revealed"])], &[
         edit("src/raft/drivers/driving/readys.rs", "newly_committed.contains(&raft.pending_conf_index)", "false"),
     ]),
     mutant("MarkedAtOnce", "a burst of late heartbeats marks a member as having lost data",
@@ -68,7 +70,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("SuspectVotes", "a member that may have lost data votes once its leader is silent",
         &[at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
         edit("src/raft/drivers/ready_loop/suspicion.rs",
-            "raft.prs().conf().voters().contains(claim.from)", "false"),
+            "may_be_voter && !claim.has_other_leader", "false"),
+    ]),
+    mutant("SuspectForGood", "a stray heartbeat of a healthy follower keeps a member from voting",
+        &[at("raft_log", &["ready_loop::data_loss::one_stray_heartbeat"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.has_other_leader = «true»", "false"),
     ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
