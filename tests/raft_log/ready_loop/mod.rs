@@ -15,6 +15,7 @@ mod released;
 mod run_all;
 mod safety;
 mod sizes;
+mod snapshot_thread;
 mod snapshots;
 
 use seawall::Options;
