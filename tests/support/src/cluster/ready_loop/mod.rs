@@ -271,11 +271,21 @@ impl LoopDriver {
         }
     }
 
+    /// Tells raft of the background reads that have finished since the loop's last call, as its
+    /// next call would. Returns whether there were any.
+    fn pass_on_finished_reads(&mut self) -> bool {
+        let raw = self.member.parts().raw;
+        let contexts = raw.store().take_fetched().unwrap();
+        let has_finished = !contexts.is_empty();
+        for context in contexts {
+            raw.on_entries_fetched(context);
+        }
+        has_finished
+    }
+
     /// Checks what holds once the loop has no more work.
     fn check_drained(&mut self, pace: Pace) {
-        // A background read may finish at any moment.
-        let reads_in_background = self.has_waker;
-        if pace == Pace::Wait && !self.is_idle() && !reads_in_background {
+        if pace == Pace::Wait && !self.is_idle() && !self.pass_on_finished_reads() {
             self.complain(Kind::BrokenPromise, "`next` has no work, but the loop is not idle".to_owned());
         }
         let raw = self.member.raw();
