@@ -225,9 +225,16 @@ impl RaftLog {
     /// # Errors
     /// As [`WriteBatch::remove_group`] and [`RaftLog::commit`].
     pub fn remove_group(&self, id: u64) -> Result<()> {
-        let mut batch = self.batch();
-        batch.remove_group(id)?;
-        self.commit(batch)?;
+        loop {
+            let mut batch = self.batch();
+            batch.remove_group(id)?;
+            match self.commit(batch) {
+                Ok(_) => break,
+                // The log's snapshot thread may have just recorded a checkpoint of the group.
+                Err(Error::BatchConflict { .. }) => {}
+                Err(e) => return Err(e),
+            }
+        }
         self.shared.sweep_snapshots();
         Ok(())
     }
