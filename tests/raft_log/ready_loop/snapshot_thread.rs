@@ -42,7 +42,7 @@ impl GroupHandler for Server {
     }
 }
 
-/// What a group's leader knows.
+/// The log of a group's scripted leader, and the last index that the member has acknowledged.
 #[derive(Clone, Default)]
 struct Leader {
     /// One byte for each committed entry. The state at index `n` is the first `n` of them.
