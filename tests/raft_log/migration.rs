@@ -13,6 +13,7 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall::raft::migration::{MigrationError, OldGroup, Record};
 use seawall::raft::{Error, RaftLog, RaftOptions, ReadyLoop, Work};
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
+use seawall_test_support::search::sized;
 
 /// A whole group, a compacted one, and one that waits for its first snapshot.
 struct Old {
@@ -419,37 +420,62 @@ fn a_later_call_copies_no_snapshot_once_the_node_has_applied_more() {
     assert_eq!(migrate(&readable, 90).group(7).unwrap().recovered().snapshot, None);
 }
 
-/// Without the snapshot's term, the copy would have to leave out entry 91.
+/// Without the snapshot's term, the first call has to leave out entry 91.
 #[test]
 fn passing_snapshot_errors_of_a_store_that_forgets_terms_lose_nothing() {
-    let old = WithSnapshot::forgetful(5000, 0);
-    let unreadable = WithSnapshot { snapshot: None, ..WithSnapshot::forgetful(5000, 0) };
-    let (new, old_dir) = (SimDisk::new(), SimDisk::new());
-    for _ in 0..3 {
-        let refused = unreadable.migrate_forgetful(&new, &old_dir).unwrap_err();
-        assert!(matches!(refused, MigrationError::OldStore { group: 7, .. }), "{refused}");
-        assert!(old_dir.files().is_empty());
+    for failures in 0..8 {
+        let old = WithSnapshot::forgetful(100, failures);
+        let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+        let log = old.migrate_forgetful(&new, &old_dir).unwrap();
+        let mut batch = log.batch();
+        batch.put(7, b"key", b"value").unwrap();
+        log.commit(batch).unwrap();
+        drop(log);
+        for _ in 0..failures {
+            drop(old.migrate_forgetful(&new, &old_dir).unwrap());
+        }
+        let left: Arc<dyn seawall::io::Disk> = Arc::new(new.crash(CrashStyle::LoseAll));
+        assert!(seawall::raft::verify_on(&left, &options(), |_| {}).unwrap().problems.is_empty());
+        let log = options().open_on(left).unwrap();
+        assert_eq!(log.get(7, b"key").unwrap().unwrap(), b"value");
+        old.assert_restores_from(&log);
     }
-    let log = old.migrate_forgetful(&new, &old_dir).unwrap();
+}
+
+#[test]
+fn one_snapshot_error_does_not_matter_to_a_log_of_many_segments() {
+    let old = WithSnapshot::forgetful(5000, 1);
+    let log = old.migrate_forgetful(&SimDisk::new(), &SimDisk::new()).unwrap();
     assert!(log.wal().stats().segments > 1);
     old.assert_restores_from(&log);
 }
 
-#[test]
-fn a_snapshot_that_is_temporarily_unavailable_is_asked_for_again() {
-    let old = WithSnapshot::forgetful(100, 1);
-    old.assert_restores_from(&old.migrate_forgetful(&SimDisk::new(), &SimDisk::new()).unwrap());
-}
-
 /// A node whose state machine is durable needs neither the snapshot nor the first entry.
 #[test]
-fn a_store_that_forgets_terms_and_has_no_snapshots_is_migrated() {
-    let unavailable = WithSnapshot::forgetful(100, u32::MAX);
-    let unimplemented = WithSnapshot { is_implemented: false, ..WithSnapshot::forgetful(100, 0) };
-    for old in [unavailable, unimplemented] {
-        let log = old.migrate_forgetful(&SimDisk::new(), &SimDisk::new()).unwrap();
-        let new = log.group(7).unwrap().recovered();
-        assert_eq!((new.first_index, new.last_index), (92, 100));
+fn a_log_that_is_too_large_to_rewrite_still_opens() {
+    let old = WithSnapshot::forgetful(5000, u32::MAX);
+    let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+    let before = old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered();
+    assert_eq!((before.first_index, before.last_index), (92, 5000));
+    old.failures.set(0);
+    assert_eq!(old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered(), before);
+}
+
+#[test]
+fn a_crash_while_the_first_entry_is_restored_loses_nothing() {
+    let old = WithSnapshot::forgetful(100, u32::MAX);
+    let (migrated, old_dir) = (SimDisk::new(), SimDisk::new());
+    drop(old.migrate_forgetful(&migrated, &old_dir).unwrap());
+    old.failures.set(0);
+    let whole = migrated.crash(CrashStyle::KeepAll);
+    let _log = old.migrate_forgetful(&whole, &old_dir).unwrap();
+    for call in (0..whole.calls()).step_by(sized(5, 1)) {
+        let new = migrated.crash(CrashStyle::KeepAll);
+        new.plan(FaultPlan::power_off_at(call));
+        let _interrupted = old.migrate_forgetful(&new, &old_dir);
+        for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
+            old.assert_restores_from(&old.migrate_forgetful(&new.crash(style), &old_dir).unwrap());
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use ::raft::{GetEntriesContext, Storage, StorageError};
 use super::{MigrationError, Progress, Result};
 use crate::groups::Position;
 use crate::raft::store::snapshot::Meta;
-use crate::raft::{Error, GroupStorage, RaftLog, SnapshotPolicy};
+use crate::raft::{Error, GroupStorage, RaftLog, Recovered, SnapshotPolicy};
 use crate::util::trace::event;
 
 /// The maximum bytes of entries that are read at once.
@@ -84,38 +84,28 @@ impl<S: Storage> OldGroup<'_, S> {
 
     /// The position after which the new log begins. Raft needs the term of the entry before the
     /// first, but `MemStorage` and stores like it forget that term when they compact. The snapshot
-    /// may have it; otherwise the first entry itself is left out, if it is applied.
+    /// may have it; otherwise the first entry itself is left out, if it is applied. A snapshot
+    /// that the old store returns later then needs [`OldGroup::restore_first_entry`].
     fn start(&self, first: u64, log: &RaftLog) -> Result<Position> {
         let index = first.saturating_sub(1);
         if index == 0 {
             return Ok(Position::default());
         }
-        let forgotten = match self.storage.term(index) {
-            Ok(term) => return Ok(Position { index, term }),
-            Err(e) => e,
-        };
-        // A log without its first entry can never take the snapshot at `index`, so a passing error
-        // must not count as a store without snapshots.
-        let mut snapshot = self.snapshot(log);
-        if snapshot.is_err() {
-            snapshot = self.snapshot(log);
+        let term = self.storage.term(index);
+        let mut snapshot = None;
+        if term.is_err() {
+            // Ask twice, because only a log that fits in one batch can get its first entry back.
+            snapshot = self.snapshot(log).or_else(|| self.snapshot(log));
         }
-        self.read(|old| match (snapshot, forgotten) {
-            (Ok(Some(snapshot)), _) if snapshot.get_metadata().index == index => {
-                Ok(Position { index, term: snapshot.get_metadata().term })
-            }
-            // Raft lets a store without snapshots return only that error.
-            (Err(e), _) if e != StorageError::SnapshotTemporarilyUnavailable.into() => {
-                let why = format!(
-                    "its snapshot is needed for the term of entry {index}: {e} (a store without snapshots \
-                     returns `SnapshotTemporarilyUnavailable`)"
-                );
-                Err(StorageError::Other(why.into()).into())
-            }
-            (_, ::raft::Error::Store(StorageError::Compacted)) if first <= self.applied => {
+        let of_snapshot =
+            snapshot.as_ref().map(Snapshot::get_metadata).filter(|metadata| metadata.index == index);
+        self.read(|old| match (term, of_snapshot) {
+            (Ok(term), _) => Ok(Position { index, term }),
+            (Err(_), Some(metadata)) => Ok(Position { index, term: metadata.term }),
+            (Err(::raft::Error::Store(StorageError::Compacted)), None) if first <= self.applied => {
                 Ok(Position { index: first, term: old.term(first)? })
             }
-            (_, e) => {
+            (Err(e), None) => {
                 let why = format!("the term of entry {index}, which precedes the first, is needed: {e}");
                 Err(StorageError::Other(why.into()).into())
             }
@@ -127,25 +117,17 @@ impl<S: Storage> OldGroup<'_, S> {
     ///
     /// A store that never had to send a snapshot may fail or panic when it is asked for one. Its
     /// state machine has applied the compacted entries durably, so the node can run without.
-    fn snapshot(&self, log: &RaftLog) -> ::raft::Result<Option<Snapshot>> {
+    fn snapshot(&self, log: &RaftLog) -> Option<Snapshot> {
         if log.shared().providers().policy() == SnapshotPolicy::OnDemand {
-            return Ok(None);
+            return None;
         }
-        let warn = |error: &str| {
-            event!(warn, target: "seawall::raft", group = self.id, error = error, "no snapshot was migrated");
+        let error = match catch_unwind(AssertUnwindSafe(|| self.storage.snapshot(0, 0))) {
+            Ok(Ok(snapshot)) => return (!snapshot.data.is_empty()).then_some(snapshot),
+            Ok(Err(e)) => e.to_string(),
+            Err(_) => "`Storage::snapshot` has panicked".to_owned(),
         };
-        match catch_unwind(AssertUnwindSafe(|| self.storage.snapshot(0, 0))) {
-            Ok(Ok(snapshot)) if snapshot.data.is_empty() => Ok(None),
-            Ok(Ok(snapshot)) => Ok(Some(snapshot)),
-            Ok(Err(e)) => {
-                warn(&e.to_string());
-                Err(e)
-            }
-            Err(_) => {
-                warn("`Storage::snapshot` has panicked");
-                Ok(None)
-            }
-        }
+        event!(warn, target: "seawall::raft", group = self.id, error = error.as_str(), "no snapshot was migrated");
+        None
     }
 
     /// Copies a snapshot that the copied entries continue from. The applied index stays the
@@ -157,13 +139,19 @@ impl<S: Storage> OldGroup<'_, S> {
         if new.recovered().first_index == 1 {
             return Ok(());
         }
-        // After an error, a later call asks again.
-        let Ok(Some(snapshot)) = self.snapshot(log) else { return Ok(()) };
+        let Some(snapshot) = self.snapshot(log) else { return Ok(()) };
         let metadata = snapshot.get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
         let conf = metadata.get_conf_state();
         let recovered = new.recovered();
-        if new.applied_position(at.index).ok().flatten() != Some(at) || conf.voters.is_empty() {
+        if conf.voters.is_empty() {
+            return Ok(());
+        }
+        let old_first = self.read(S::first_index)?;
+        if at.index.checked_add(1) == Some(old_first) && recovered.first_index - 1 == old_first {
+            self.restore_first_entry(&new, at)?;
+        }
+        if new.applied_position(at.index).ok().flatten() != Some(at) {
             // No member could continue from it with these entries.
             return Ok(());
         }
@@ -174,6 +162,44 @@ impl<S: Storage> OldGroup<'_, S> {
         batch.refer_to_file(group, file)?;
         log.commit(batch)?;
         new.shared().note_migrated_snapshot(group, file);
+        Ok(())
+    }
+
+    /// Puts back the entry that [`OldGroup::start`] left out, now that a snapshot has the term of
+    /// the entry `before` it.
+    ///
+    /// A log cannot grow at its start, so this rewrites all entries. The migration may be recorded
+    /// already, and nothing would resume an interrupted rewrite, so it must be one atomic batch.
+    fn restore_first_entry(&self, new: &GroupStorage, before: Position) -> Result<()> {
+        let log = new.log();
+        let blocking = || GetEntriesContext::empty(false);
+        let Recovered { first_index: first, last_index: last, .. } = new.recovered();
+        let mut entries = self.read(|old| old.entries(first - 1, first, None, blocking()))?;
+        let differs = MigrationError::Differs { group: self.id, index: first - 1 };
+        let [left_out] = entries.as_slice() else { return Err(differs) };
+        if new.applied_position(first - 1)? != Some(Position { index: left_out.index, term: left_out.term }) {
+            return Err(differs);
+        }
+        if before.term > left_out.term {
+            // The snapshot does not belong to this log.
+            return Ok(());
+        }
+        let limit = log.wal().max_batch_size();
+        if first <= last {
+            let unreadable = |_| MigrationError::Differs { group: self.id, index: first };
+            entries.extend(new.entries(first, last + 1, limit, blocking()).map_err(unreadable)?);
+        }
+        if entries.last().is_some_and(|entry| entry.index == last) {
+            let mut batch = log.batch();
+            batch.rewrite_log(self.id, before, &entries)?;
+            match log.commit(batch) {
+                Ok(_) => return Ok(()),
+                Err(Error::Log(crate::Error::BatchTooLarge { .. })) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+        let error = "the entries after the snapshot exceed one segment";
+        event!(warn, target: "seawall::raft", group = self.id, error = error, "no snapshot was migrated");
         Ok(())
     }
 

@@ -43,12 +43,8 @@ impl RaftOptions {
     /// The snapshot is what `Storage::snapshot` returns. It is copied only for a log that does not
     /// begin at entry 1, and only if it has data and members, and the log has its index and term.
     /// If that call fails or panics, the group is migrated without a snapshot, and later calls ask
-    /// again until the group has run. With [`RaftOptions::snapshots_on_demand`], no snapshot is
-    /// copied.
-    ///
-    /// A store that forgets the term of its last compacted entry must return its snapshot to the
-    /// first call, which asks twice. A panic or `SnapshotTemporarilyUnavailable` means that it has
-    /// none. Any other error fails the call before the migration is recorded.
+    /// again until the group has run. With
+    /// [`RaftOptions::snapshots_on_demand`], no snapshot is copied.
     ///
     /// If `dir` already holds groups but there is no record, the call checks that the old store is
     /// not ahead of them and writes the record. The old store is not modified. Without `groups`,

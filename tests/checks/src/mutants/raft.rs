@@ -29,10 +29,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
         edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
     ]),
-    mutant("MigrationFirstEntry", "an error of the old store's snapshot costs the entry that follows it",
+    mutant("MigrationFirstEntry", "a snapshot that a later call of `migrate` gets lacks its next entry",
         &[at("raft_log", &["migration::passing_snapshot_errors"])], &[
-        edit("src/raft/offline/migration/copy.rs",
-            "e != StorageError::SnapshotTemporarilyUnavailable.into()", "false"),
+        edit("src/raft/offline/migration/copy.rs", "recovered.first_index - 1 == old_first", "false"),
     ]),
     mutant("VoteCheck", "a vote may change within a term", &[at("raft_log", &["validation::"])], &[
         edit("src/raft/store/validate_batch.rs", "hard.vote != now.vote", "false"),
