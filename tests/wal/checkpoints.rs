@@ -332,3 +332,38 @@ fn concurrent_checkpoints_never_break_a_replay() {
     drop(wal);
     assert_eq!(lsns(options().open(dir.path()).unwrap().replay()), []);
 }
+
+/// XFS and Btrfs can refuse even an empty file, and a release that recycles frees no space.
+#[test]
+fn the_first_checkpoint_succeeds_without_space_for_its_mark() {
+    const ENOSPC: i32 = 28;
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    let all = append(&wal, 3);
+    disk.plan(FaultPlan::none().with(Trigger::Nth(Call::Create, 0), Fault::Os(ENOSPC)));
+    wal.checkpoint(all[0]).unwrap();
+    assert_eq!(disk.contents("checkpointed"), None);
+    assert_eq!(lsns(open(&disk.crash(CrashStyle::LoseAll)).replay()), all[1..]);
+
+    wal.checkpoint(all[1]).unwrap();
+    let disk = disk.crash(CrashStyle::LoseAll);
+    rebuild_superblock(&disk);
+    assert_eq!(problem(open(&disk).replay()), ReplayProblem::CheckpointLost);
+}
+
+#[test]
+fn either_superblock_slot_has_the_checkpoint() {
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    let all = append(&wal, 19);
+    for saved in [0, 9, 10] {
+        wal.checkpoint(all[saved]).unwrap();
+        for offset in [20, 1144, 1152, 4096 + 20, 4096 + 1144, 4096 + 1152] {
+            let crashed = disk.crash(CrashStyle::LoseAll);
+            let mut bytes = crashed.contents("superblock").unwrap();
+            bytes[offset] ^= 1;
+            crashed.put("superblock", bytes);
+            assert_eq!(lsns(open(&crashed).replay()), all[saved + 1..], "byte {offset}");
+        }
+    }
+}

@@ -47,8 +47,12 @@ impl SegmentManager {
         debug_assert!(release <= checkpoint && checkpoint < self.progress.durable());
         self.release_with(release, Some(checkpoint))?;
         if !self.is_marked_checkpointed.load(Ordering::Relaxed) {
-            create_mark(&*self.dirs.active_disk(), CHECKPOINTED)?;
-            self.is_marked_checkpointed.store(true, Ordering::Relaxed);
+            match create_mark(&*self.dirs.active_disk(), CHECKPOINTED) {
+                Ok(()) => self.is_marked_checkpointed.store(true, Ordering::Relaxed),
+                // A checkpoint must work on a full disk. A later checkpoint or open tries again.
+                Err(e) if e.is_full() => {}
+                Err(e) => return Err(e),
+            }
         }
         Ok(())
     }

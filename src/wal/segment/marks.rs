@@ -13,8 +13,8 @@ use crate::io::{Disk, sync_names};
 /// such a log from one that never had a checkpoint.
 ///
 /// **Invariant.** The mark is created after the first checkpoint is durable, and before that
-/// checkpoint is acknowledged. A crash in between leaves a checkpoint without the mark, which the
-/// next open creates.
+/// checkpoint is acknowledged. A crash in between, or a full disk, leaves a checkpoint without the
+/// mark. The next open or checkpoint creates it.
 pub(crate) const CHECKPOINTED: &str = "checkpointed";
 
 /// Durably creates a mark, unless it exists.

@@ -181,4 +181,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at(UNIT_TESTS, &["a_torn_slot_does_not_mix"])], &[
         edit("src/format/superblock.rs", "LEN_WITH_CHECKPOINT]) ^ «LE::read_u32(&page[..4])»", "0"),
     ]),
+    mutant("MarkNeedsSpace", "a log's first checkpoint fails on a full disk",
+        &[at("wal", &["checkpoints::the_first_checkpoint_succeeds"])], &[
+        edit("src/wal/manager/release.rs", "Err(e) if «e.is_full()» => {}", "false"),
+    ]),
+    mutant("IdleSpares", "an idle plain log keeps its large spare files",
+        &[at(UNIT_TESTS, &["an_idle_log_keeps_no_large_file"])], &[
+        edit("src/wal/manager/recycle_pool.rs", "frees_large_files { «SMALL_SPARES» }", "u64::MAX"),
+    ]),
 ];
