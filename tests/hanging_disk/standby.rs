@@ -1259,3 +1259,39 @@ fn footer_times_exclude_failed_block() {
     });
     assert_eq!(footer.unwrap().times, (100, 100));
 }
+
+#[test]
+fn a_checkpoint_survives_a_failover_and_a_failback() {
+    let mut disks = Disks::new();
+    let wal = disks.open();
+    let checkpoint = |wal: &Wal, number: u32| {
+        let record = wal.iter().map(Result::unwrap).find(|r| r.payload().starts_with(&number.to_le_bytes()));
+        wal.checkpoint(record.unwrap().lsn()).unwrap();
+    };
+    append(&wal, 0..10);
+    disks.gate.close_all();
+    append(&wal, 10..60);
+    checkpoint(&wal, 40);
+    assert_eq!(numbers(wal.replay().unwrap()), (41..60).collect::<Vec<_>>());
+
+    disks.gate.open();
+    let deadline = Instant::now() + DEADLINE;
+    let mut next = 60;
+    let newest = || LogView::open(disks.first()).unwrap().segments().last().unwrap().file_name().to_owned();
+    while !disks.first().join(newest()).exists() {
+        assert!(Instant::now() < deadline, "the log does not fail back");
+        append(&wal, next..next + 20);
+        next += 20;
+    }
+    wal.close().unwrap();
+    drop(wal);
+    let wal = Disks::options().open(disks.first()).unwrap();
+    assert_eq!(numbers(wal.replay().unwrap()), (41..next).collect::<Vec<_>>());
+    checkpoint(&wal, 50);
+    drop(wal);
+
+    drop(Disks::options().give_up_standby(true).open(disks.first()).unwrap());
+    assert!(disks.first().join("checkpointed").exists(), "the mark has left with the standby");
+    let wal = Disks::options().open(disks.first()).unwrap();
+    assert_eq!(numbers(wal.replay().unwrap()), (51..next).collect::<Vec<_>>());
+}

@@ -50,3 +50,17 @@ fn a_checkpoint_without_new_records_is_archived() {
     archiver.save().unwrap();
     assert_eq!(replayed(&world.restore_and_open("restored", Moment::Latest)), Ok(Vec::new()));
 }
+
+#[test]
+fn the_idle_time_before_a_checkpoint_stays_restorable() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    let last = world.write(&wal, 1);
+    archiver.save().unwrap();
+    world.set_clock(10);
+    wal.checkpoint(last).unwrap();
+    archiver.save().unwrap();
+    assert_eq!(replayed(&world.restore_and_open("before", Moment::At(at(5)))), Ok(vec![last]));
+    assert_eq!(replayed(&world.restore_and_open("after", Moment::At(at(10)))), Ok(Vec::new()));
+}
