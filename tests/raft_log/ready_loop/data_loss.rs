@@ -206,6 +206,30 @@ fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbea
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
 }
 
+/// Member 3 does not know that it is deposed, and reaches only member 2, which has forgotten that.
+#[test]
+fn a_suspect_does_not_help_a_deposed_leader_to_commit() {
+    let mut members = three_members();
+    members.swap(1, 2);
+    members[1].lead();
+    pass(&mut members[..2], 1);
+    members.swap(1, 2);
+    members[0].lead();
+    pass(&mut members[..2], 1);
+    members[0].commit(b"x");
+    pass(&mut members[..2], 1);
+    assert_eq!(members[0].state, b"x");
+    members[1] = on(&SimDisk::new(), 2, &[1, 2, 3]);
+
+    members[2].propose(b"", b"y").unwrap();
+    for _ in 0..TIMEOUT {
+        pass(&mut members[..2], 2);
+        pass(&mut members[1..], 2);
+        assert_eq!(members[2].state, b"");
+    }
+    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
+}
+
 /// The member was started like a new one, so it cannot know that the sender is a voter.
 #[test]
 fn an_emptied_member_without_members_does_not_vote_if_its_leader_dies() {

@@ -19,6 +19,9 @@
 //!   loss by replacing a part of it.
 //! * A suspect neither votes, campaigns nor leads. Silence does not end that if the sender may be
 //!   the leader, because the moment after a leader's death is when a vote does harm.
+//! * For an election timeout after a claim, a suspect takes no entries of an earlier term. Their
+//!   leader may be deposed, and would overwrite committed entries with this member's help. The
+//!   limit keeps a stray message from stopping replication for good.
 //! * A claim is not stored. After a restart, the member is one that has never received it.
 
 use ::raft::eraftpb::{Message, MessageType};
@@ -84,7 +87,7 @@ impl Suspicion {
         match find_proof(raft, message) {
             Some(proof) => self.note_claim(raft, message.from, proof),
             None if self.claims.is_empty() => Verdict::Admit,
-            None => self.judge_as_suspect(message),
+            None => self.judge_as_suspect(message, raft.election_timeout() as u64),
         }
     }
 
@@ -106,10 +109,9 @@ impl Suspicion {
     }
 
     #[cold]
-    fn judge_as_suspect(&mut self, message: &Message) -> Verdict {
+    fn judge_as_suspect(&mut self, message: &Message, timeout: u64) -> Verdict {
         self.claims.retain(|claim| !claim.is_contradicted_by(message));
-        let is_of_claim = |claim: &Claim| claim.from == message.from && claim.proof.term == message.term;
-        match self.claims.iter().find(|claim| is_about_votes(message) || is_of_claim(claim)) {
+        match self.claims.iter().find(|claim| claim.bars(message, timeout)) {
             Some(claim) => Verdict::Drop { claimant: claim.from },
             None => Verdict::Admit,
         }
@@ -140,6 +142,14 @@ fn committed_term<S: Storage>(raft: &Raft<S>) -> u64 {
 }
 
 impl Claim {
+    /// Whether raft must not see a message while this claim is open.
+    fn bars(&self, message: &Message, timeout: u64) -> bool {
+        let is_of_claim = message.from == self.from && message.term == self.proof.term;
+        let is_earlier_append =
+            message.get_msg_type() == MessageType::MsgAppend && message.term < self.proof.term;
+        is_about_votes(message) || is_of_claim || (is_earlier_append && self.silence < timeout)
+    }
+
     /// Notes whether another node than the sender leads the claim's term. That leader has all
     /// committed entries, and makes a claim of its own if this member has lost any.
     fn note_leader<S: Storage>(&mut self, raft: &Raft<S>) {

@@ -75,6 +75,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["ready_loop::data_loss::one_stray_heartbeat"])], &[
         edit("src/raft/drivers/ready_loop/suspicion.rs", "self.has_other_leader = «true»", "false"),
     ]),
+    mutant("SuspectHelpsDeposed", "a member that may have lost its term acknowledges a deposed leader's entries",
+        &[at("raft_log", &["ready_loop::data_loss::a_suspect_does_not_help"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "is_earlier_append && «self.silence < timeout»", "false"),
+    ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
         edit("src/raft/drivers/driving/pending_writes.rs",
