@@ -200,6 +200,28 @@ fn a_stream_is_not_lost_while_it_waits_in_the_senders_queue() {
     }
 }
 
+/// The sender of the first group hangs, before or after its first read. The transport has dropped
+/// the message of the second group.
+#[test]
+fn a_sender_that_hangs_stops_no_deadline() {
+    for bytes_read in [0, 1] {
+        let log = options(false).open_on(Arc::new(SimDisk::new())).unwrap();
+        let start = |group| Member::start(&Config::new(1), log.create_group(group, conf(&[1])).unwrap());
+        let (mut leaders, messages): (Vec<_>, Vec<_>) =
+            (1..=2).map(|group| begin_sending(start(group), b"state")).unzip();
+        let metadata = messages[0].get_snapshot().get_metadata();
+        let mut data = leaders[0].storage().take_snapshot(2, metadata).unwrap();
+        std::io::Read::read_exact(&mut data, &mut vec![0; bytes_read]).unwrap();
+        for leader in &mut leaders {
+            for _ in 0..210 {
+                leader.raw.tick();
+                leader.run();
+            }
+            assert_eq!(leader.raw.raft.prs().get(2).unwrap().state, ProgressState::Probe);
+        }
+    }
+}
+
 #[test]
 fn each_deadline_repeats_a_snapshot_once() {
     let (mut leader, _) = sending_leader(b"state");

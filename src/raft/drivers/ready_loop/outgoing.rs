@@ -42,8 +42,8 @@ pub(super) struct Compaction {
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     transfers: Transfers,
-    /// The value of `Senders::taken` that was last seen.
-    streams_taken: u64,
+    /// The value of `Providers::sender_activity` that was last seen.
+    sender_activity: u64,
 }
 
 fn hold_limits(interval: u64) -> HoldLimits {
@@ -81,7 +81,7 @@ impl Outgoing {
         let to = message.to;
         let storage = raft.store().group();
         let providers = storage.shared().providers();
-        self.streams_taken = providers.senders().taken;
+        self.sender_activity = providers.sender_activity();
         let mut bytes = message.get_snapshot().data.len() as u64;
         let mut election_timeouts = ELECTION_TIMEOUTS;
         let mut progress = Arc::default();
@@ -131,12 +131,13 @@ impl Outgoing {
             return self.transfers.abandon_all();
         }
         if self.has_transfers() {
-            // A stream that nobody reads yet may be queued behind those of other groups.
-            let senders = raft.store().group().shared().providers().senders();
-            if senders.hold_data || senders.taken != self.streams_taken {
+            // A stream that nobody reads yet may be queued behind those of other groups. Only
+            // progress counts, because a sender that hangs must not stop the deadlines.
+            let activity = raft.store().group().shared().providers().sender_activity();
+            if activity != self.sender_activity {
                 self.transfers.restart_unread();
             }
-            self.streams_taken = senders.taken;
+            self.sender_activity = activity;
         }
         for lost in self.transfers.advance(ticks, raft.prs(), raft.raft_log.committed, hold_limits(interval))
         {

@@ -165,8 +165,8 @@ pub struct SnapshotData {
     read: u64,
     source: Source,
     progress: Arc<DataProgress>,
-    /// A clone of `Providers::sending`, once the application has taken the data.
-    _sending: Option<Arc<()>>,
+    /// `Providers::activity`, once the application has taken the data.
+    activity: Option<Arc<AtomicU64>>,
 }
 
 /// The progress of a snapshot's data, as far as its sender can see.
@@ -206,7 +206,7 @@ impl SnapshotData {
     }
 
     fn of(len: u64, source: Source) -> Self {
-        SnapshotData { len, read: 0, source, progress: Arc::default(), _sending: None }
+        SnapshotData { len, read: 0, source, progress: Arc::default(), activity: None }
     }
 
     /// The [length](SnapshotData::len) of data whose end has not been read yet.
@@ -275,7 +275,13 @@ impl Read for SnapshotData {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let outcome = self.read_source(buf);
         match &outcome {
-            Ok(_) => self.progress.bytes.store(self.read, Ordering::Relaxed),
+            Ok(0) => {}
+            Ok(_) => {
+                self.progress.bytes.store(self.read, Ordering::Relaxed);
+                if let Some(activity) = &self.activity {
+                    activity.fetch_add(1, Ordering::Relaxed);
+                }
+            }
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => self.progress.is_unreadable.store(true, Ordering::Relaxed),
         }
@@ -325,18 +331,8 @@ pub(crate) struct Providers {
     /// For each group that streams its snapshots, the data that the sender has yet to take, by the
     /// receiver's id.
     streaming: Mutex<HashMap<u64, HashMap<u64, Waiting>>>,
-    /// The data of each stream that the application has taken holds a clone.
-    sending: Arc<()>,
-    taken: AtomicU64,
-}
-
-/// How busy the application's senders are with the streams of all groups of a log.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::raft) struct Senders {
-    /// The number of streams that they have taken so far.
-    pub(in crate::raft) taken: u64,
-    /// Whether they have not dropped the data of all of those yet.
-    pub(in crate::raft) hold_data: bool,
+    /// Grows whenever the application takes or reads a stream of any group.
+    activity: Arc<AtomicU64>,
 }
 
 /// The data of a snapshot whose message was built but not yet sent.
@@ -358,8 +354,7 @@ impl Providers {
             provider,
             providers: RwLock::default(),
             streaming: Mutex::default(),
-            sending: Arc::default(),
-            taken: AtomicU64::new(0),
+            activity: Arc::default(),
         }
     }
 
@@ -414,11 +409,12 @@ impl Providers {
         if waiting.at != at {
             return None;
         }
-        self.taken.fetch_add(1, Ordering::Relaxed);
-        Some(SnapshotData { _sending: Some(Arc::clone(&self.sending)), ..waiting.data })
+        self.activity.fetch_add(1, Ordering::Relaxed);
+        Some(SnapshotData { activity: Some(Arc::clone(&self.activity)), ..waiting.data })
     }
 
-    pub(in crate::raft) fn senders(&self) -> Senders {
-        Senders { taken: self.taken.load(Ordering::Relaxed), hold_data: Arc::strong_count(&self.sending) > 1 }
+    /// A number that grows while the application's senders make progress with any stream.
+    pub(in crate::raft) fn sender_activity(&self) -> u64 {
+        self.activity.load(Ordering::Relaxed)
     }
 }
