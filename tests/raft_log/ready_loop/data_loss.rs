@@ -207,8 +207,7 @@ fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbea
 }
 
 /// Member 3 does not know that it is deposed, and reaches only member 2, which has forgotten that.
-#[test]
-fn a_suspect_does_not_help_a_deposed_leader_to_commit() {
+fn with_a_deposed_leader() -> [Member; 3] {
     let mut members = three_members();
     members.swap(1, 2);
     members[1].lead();
@@ -220,13 +219,64 @@ fn a_suspect_does_not_help_a_deposed_leader_to_commit() {
     pass(&mut members[..2], 1);
     assert_eq!(members[0].state, b"x");
     members[1] = on(&SimDisk::new(), 2, &[1, 2, 3]);
+    members
+}
 
+/// Pings the members from this leader, and returns the heartbeat for member 2.
+fn next_heartbeat(leader: &mut Member) -> Message {
+    leader.raw.ping();
+    leader.run();
+    leader.outbox.drain(..).rfind(|message| message.to == 2).unwrap()
+}
+
+#[test]
+fn a_suspect_does_not_help_a_deposed_leader_to_commit() {
+    let mut members = with_a_deposed_leader();
     members[2].propose(b"", b"y").unwrap();
     for _ in 0..TIMEOUT {
         pass(&mut members[..2], 2);
         pass(&mut members[1..], 2);
         assert_eq!(members[2].state, b"");
     }
+    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
+}
+
+/// The deposed leader's heartbeat arrives after the claim, or so shortly before it that the answer
+/// has not been sent.
+#[test]
+fn a_suspect_does_not_confirm_a_read_of_a_deposed_leader() {
+    for is_claim_first in [true, false] {
+        let mut members = with_a_deposed_leader();
+        let claim = next_heartbeat(&mut members[0]);
+        members[2].raw.read_index(b"read".to_vec());
+        // With a commit index, this heartbeat would be a claim too.
+        let request = Message { commit: 0, ..next_heartbeat(&mut members[2]) };
+        assert!(!request.context.is_empty());
+        let messages = if is_claim_first { [claim, request] } else { [request, claim] };
+        for message in messages {
+            drop(members[1].step(message));
+        }
+        members[1].run();
+        // An answer without the context keeps a healthy leader with `check_quorum` in office.
+        assert_eq!(members[1].outbox.len(), usize::from(is_claim_first));
+        assert!(members[1].outbox.iter().all(|answer| answer.context.is_empty()));
+    }
+}
+
+/// The leader sent the older heartbeats before member 2 had acknowledged anything.
+#[test]
+fn a_reordered_heartbeat_does_not_let_an_emptied_member_vote() {
+    let mut members = after_a_wipe(&SimDisk::new());
+    for _ in 0..3 {
+        let claim = next_heartbeat(&mut members[0]);
+        let older = Message { commit: 0, ..claim.clone() };
+        members[1].step(claim).unwrap_err();
+        drop(members[1].step(older));
+        members[2].lead();
+        let sent = pass(&mut members[1..], TIMEOUT / 2);
+        assert!(!sent.iter().any(|message| is_vote_of(2, message)));
+    }
+    pass(&mut members[..2], TIMEOUT + 5);
     assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
 }
 

@@ -3,7 +3,7 @@
 use ::raft::eraftpb::{ConfChangeV2, Message, MessageType};
 use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 
-use super::suspicion::{Verdict, is_about_votes};
+use super::suspicion::Verdict;
 use super::{ReadyLoop, incoming};
 use crate::groups::Position;
 use crate::raft::drivers::driving::changes::{ChangeProblem, check_change};
@@ -25,7 +25,7 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// The message was dropped.
-    pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, message: Message) -> Result<(), Refusal> {
+    pub fn step(&mut self, raw: &mut RawNode<SafeStorage>, mut message: Message) -> Result<(), Refusal> {
         self.check_running(raw)?;
         self.writer.guard(raw).check_envelope(&message)?;
         if message.get_msg_type() == MessageType::MsgSnapshot {
@@ -39,7 +39,7 @@ impl ReadyLoop {
                 return Err(Refusal::SnapshotWithoutData { group: storage.id(), from: message.from, index });
             }
         }
-        if !self.admits(raw, &message)? {
+        if !self.admits(raw, &mut message)? {
             return Ok(());
         }
         self.step_admitted(raw, message)
@@ -56,7 +56,7 @@ impl ReadyLoop {
     pub fn step_snapshot(
         &mut self,
         raw: &mut RawNode<SafeStorage>,
-        message: Message,
+        mut message: Message,
         received: ReceivedSnapshot,
     ) -> ::raft::Result<()> {
         let metadata = message.get_snapshot().get_metadata();
@@ -67,7 +67,7 @@ impl ReadyLoop {
             return Ok(());
         }
         let stepped = self.writer.guard(raw).check_envelope(&message).and_then(|()| {
-            if self.admits(raw, &message)? { self.step_admitted(raw, message) } else { Ok(()) }
+            if self.admits(raw, &mut message)? { self.step_admitted(raw, message) } else { Ok(()) }
         });
         stepped.map_err(|refusal| StorageError::Other(Box::new(refusal)))?;
         if raw.snap().is_some_and(|pending| pending.get_metadata().index == at.index) {
@@ -158,7 +158,7 @@ impl ReadyLoop {
 
     /// Checks a message whose envelope was checked. `false` if it is valid, but must be ignored.
     #[inline(always)]
-    fn admits(&mut self, raw: &mut RawNode<SafeStorage>, message: &Message) -> Result<bool, Refusal> {
+    fn admits(&mut self, raw: &mut RawNode<SafeStorage>, message: &mut Message) -> Result<bool, Refusal> {
         // The checks need the whole log, also after a direct call of `RawNode::step`.
         incoming::keep_later_entries(&mut raw.raft).map_err(|e| self.stop(e))?;
         let guard = self.writer.guard(raw);
@@ -171,6 +171,10 @@ impl ReadyLoop {
         }
         match self.suspicion.judge(&raw.raft, message) {
             Verdict::Admit => Ok(true),
+            Verdict::AdmitWithoutRead => {
+                message.context = Default::default();
+                Ok(true)
+            }
             Verdict::Drop { claimant } => {
                 self.abstain(raw);
                 Err(Refusal::MayHaveLostData { group: self.writer.storage().id(), from: claimant })
@@ -188,7 +192,8 @@ impl ReadyLoop {
         self.suspicion.claimant().is_some()
     }
 
-    /// Takes a suspect out of any election, including one that the application's ticks have begun.
+    /// Takes a suspect out of any election, including one that the application's ticks have begun,
+    /// and discards the messages that it must not send.
     #[cold]
     pub(super) fn abstain(&mut self, raw: &mut RawNode<SafeStorage>) {
         self.clock.count(&raw.raft);
@@ -197,7 +202,8 @@ impl ReadyLoop {
         }
         raw.raft.election_elapsed = 0;
         self.clock.skip(&raw.raft);
-        self.writer.retain_messages(raw, |message| !is_about_votes(message));
+        let timeout = raw.raft.election_timeout() as u64;
+        self.writer.retain_messages(raw, |message| !self.suspicion.withholds(message, timeout));
     }
 
     #[inline(always)]

@@ -7,7 +7,7 @@
 //! ```text
 //!             claim              repeated for an election timeout
 //!   healthy ─────────> suspect ───────────────────────────────────> marked, and stopped
-//!      ^                  │ the sender contradicts its claim;
+//!      ^                  │ the sender has contradicted its claim, and not made it for a timeout;
 //!      └──────────────────┘ or an entry of a later term is committed here;
 //!                           or the sender has been silent for two timeouts, and either is no voter
 //!                           or claims a term that another node has led
@@ -19,9 +19,11 @@
 //!   loss by replacing a part of it.
 //! * A suspect neither votes, campaigns nor leads. Silence does not end that if the sender may be
 //!   the leader, because the moment after a leader's death is when a vote does harm.
-//! * For an election timeout after a claim, a suspect takes no entries of an earlier term. Their
-//!   leader may be deposed, and would overwrite committed entries with this member's help. The
-//!   limit keeps a stray message from stopping replication for good.
+//! * For an election timeout after its last repetition, a claim is *fresh*, and no message refutes
+//!   it. A contradiction may be an older message that the claim has overtaken.
+//! * While a claim is fresh, a suspect acknowledges neither entries nor reads of an earlier term.
+//!   Their leader may be deposed, and would overwrite committed entries or serve a stale read with
+//!   this member's help. The limit keeps a stray message from stopping replication for good.
 //! * A claim is not stored. After a restart, the member is one that has never received it.
 
 use ::raft::eraftpb::{Message, MessageType};
@@ -48,12 +50,16 @@ struct Claim {
     silence: u64,
     /// Whether the member has been up to date with another leader of the claim's term.
     has_other_leader: bool,
+    /// Whether the sender has contradicted the claim since it last made it.
+    is_contradicted: bool,
 }
 
 /// The decision about a message.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Verdict {
     Admit,
+    /// Answer the heartbeat, so that a healthy leader stays in office, but confirm no read.
+    AdmitWithoutRead,
     /// Drop it, because of this node's claim.
     Drop {
         claimant: u64,
@@ -63,7 +69,7 @@ pub(super) enum Verdict {
 }
 
 /// Whether a message asks for a vote, or answers such a request.
-pub(super) fn is_about_votes(message: &Message) -> bool {
+fn is_about_votes(message: &Message) -> bool {
     matches!(
         message.get_msg_type(),
         MessageType::MsgRequestVote
@@ -94,12 +100,13 @@ impl Suspicion {
     #[cold]
     fn note_claim<S: Storage>(&mut self, raft: &Raft<S>, from: u64, proof: Proof) -> Verdict {
         let timeout = raft.election_timeout() as u64;
-        let mut new = Claim { from, proof, age: 0, silence: 0, has_other_leader: false };
+        let mut new =
+            Claim { from, proof, age: 0, silence: 0, has_other_leader: false, is_contradicted: false };
         // A leader is about to step down, and then no longer knows that it has led.
         new.note_leader(raft);
         let is_full = self.claims.len() >= MAX_CLAIMS;
         match self.claims.iter_mut().find(|claim| claim.from == from) {
-            Some(claim) if claim.proof.term != proof.term || claim.silence >= timeout => *claim = new,
+            Some(claim) if claim.proof.term != proof.term || claim.is_interrupted(timeout) => *claim = new,
             Some(claim) if claim.age >= timeout => return Verdict::Confirmed(proof),
             Some(claim) => claim.silence = 0,
             None if is_full => {}
@@ -110,17 +117,36 @@ impl Suspicion {
 
     #[cold]
     fn judge_as_suspect(&mut self, message: &Message, timeout: u64) -> Verdict {
-        self.claims.retain(|claim| !claim.is_contradicted_by(message));
-        match self.claims.iter().find(|claim| claim.bars(message, timeout)) {
-            Some(claim) => Verdict::Drop { claimant: claim.from },
-            None => Verdict::Admit,
+        for claim in &mut self.claims {
+            claim.is_contradicted |= claim.is_contradicted_by(message);
         }
+        self.claims.retain(|claim| !claim.is_refuted(timeout));
+        if let Some(claim) = self.claims.iter().find(|claim| claim.bars(message, timeout)) {
+            return Verdict::Drop { claimant: claim.from };
+        }
+        let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
+        if is_heartbeat && self.claims.iter().any(|claim| claim.supersedes(message.term, timeout)) {
+            return Verdict::AdmitWithoutRead;
+        }
+        Verdict::Admit
+    }
+
+    /// Whether a suspect must discard a message that it has yet to send.
+    pub(super) fn withholds(&self, message: &Message, timeout: u64) -> bool {
+        let is_acknowledgement = match message.get_msg_type() {
+            MessageType::MsgAppendResponse => true,
+            MessageType::MsgHeartbeatResponse => !message.context.is_empty(),
+            _ => false,
+        };
+        let is_superseded = self.claims.iter().any(|claim| claim.supersedes(message.term, timeout));
+        is_about_votes(message) || (is_acknowledgement && is_superseded)
     }
 
     /// Lets some ticks pass, perhaps none, and drops the claims that no longer matter.
     pub(super) fn advance<S: Storage>(&mut self, raft: &Raft<S>, ticks: u64) {
         let voters = raft.prs().conf().voters();
-        let longest_silence = (raft.election_timeout() as u64).saturating_mul(2);
+        let timeout = raft.election_timeout() as u64;
+        let longest_silence = timeout.saturating_mul(2);
         self.claims.retain_mut(|claim| {
             claim.age = claim.age.saturating_add(ticks);
             claim.silence = claim.silence.saturating_add(ticks);
@@ -130,7 +156,7 @@ impl Suspicion {
             // A member that was emptied and started like a new one knows no voters.
             let may_be_voter = voters.contains(claim.from) || raft.prs().iter().len() == 0;
             let may_be_leader = may_be_voter && !claim.has_other_leader;
-            !has_caught_up && (may_be_leader || claim.silence < longest_silence)
+            !has_caught_up && !claim.is_refuted(timeout) && (may_be_leader || claim.silence < longest_silence)
         });
     }
 }
@@ -142,12 +168,29 @@ fn committed_term<S: Storage>(raft: &Raft<S>) -> u64 {
 }
 
 impl Claim {
+    fn is_fresh(&self, timeout: u64) -> bool {
+        self.silence < timeout
+    }
+
+    /// Whether a repetition counts as a new claim.
+    fn is_interrupted(&self, timeout: u64) -> bool {
+        self.is_contradicted || !self.is_fresh(timeout)
+    }
+
+    fn is_refuted(&self, timeout: u64) -> bool {
+        self.is_contradicted && !self.is_fresh(timeout)
+    }
+
+    /// Whether the leader of `term` must be treated as deposed.
+    fn supersedes(&self, term: u64, timeout: u64) -> bool {
+        term < self.proof.term && self.is_fresh(timeout)
+    }
+
     /// Whether raft must not see a message while this claim is open.
     fn bars(&self, message: &Message, timeout: u64) -> bool {
         let is_of_claim = message.from == self.from && message.term == self.proof.term;
-        let is_earlier_append =
-            message.get_msg_type() == MessageType::MsgAppend && message.term < self.proof.term;
-        is_about_votes(message) || is_of_claim || (is_earlier_append && self.silence < timeout)
+        let is_append = message.get_msg_type() == MessageType::MsgAppend;
+        is_about_votes(message) || is_of_claim || (is_append && self.supersedes(message.term, timeout))
     }
 
     /// Notes whether another node than the sender leads the claim's term. That leader has all

@@ -77,7 +77,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("SuspectHelpsDeposed", "a member that may have lost its term acknowledges a deposed leader's entries",
         &[at("raft_log", &["ready_loop::data_loss::a_suspect_does_not_help"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "is_earlier_append && «self.silence < timeout»", "false"),
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "term < self.proof.term && «self.is_fresh(timeout)»", "false"),
+    ]),
+    mutant("SuspicionEndsAtOnce", "a reordered heartbeat lets a member that has lost data vote",
+        &[at("raft_log", &["ready_loop::data_loss::a_reordered_heartbeat"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.is_contradicted && «!self.is_fresh(timeout)»", "true"),
     ]),
     mutant("MessagesEarly", "votes and acknowledgements do not wait for the ticket",
         &[at("node", &["durability::"]), SIMULATOR], &[
