@@ -280,6 +280,16 @@ fn a_reordered_heartbeat_does_not_let_an_emptied_member_vote() {
     assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
 }
 
+/// Node 1 led term 1, was replaced by node 3 in term 2, and leads again in term 3.
+#[test]
+fn a_reordered_claim_does_not_replace_that_of_a_later_term() {
+    let mut member = on(&SimDisk::new(), 2, &[1, 2, 3]);
+    member.step(heartbeat(1, 2, 3)).unwrap_err();
+    member.step(heartbeat(1, 2, 1)).unwrap_err();
+    let append = Message { from: 3, term: 2, ..from_leader(MessageType::MsgAppend) };
+    assert!(matches!(member.step(append), Err(Refusal::MayHaveLostData { from: 1, .. })));
+}
+
 /// The member was started like a new one, so it cannot know that the sender is a voter.
 #[test]
 fn an_emptied_member_without_members_does_not_vote_if_its_leader_dies() {

@@ -106,6 +106,8 @@ impl Suspicion {
         new.note_leader(raft);
         let is_full = self.claims.len() >= MAX_CLAIMS;
         match self.claims.iter_mut().find(|claim| claim.from == from) {
+            // An overtaken claim must not lower the term below which leaders count as deposed.
+            Some(claim) if claim.supersedes(proof.term, timeout) => claim.is_contradicted = false,
             Some(claim) if claim.proof.term != proof.term || claim.is_interrupted(timeout) => *claim = new,
             Some(claim) if claim.age >= timeout => return Verdict::Confirmed(proof),
             Some(claim) => claim.silence = 0,
