@@ -36,7 +36,7 @@ impl CheckpointBatch {
     /// Each file has its own fsync. All share one sync of their directory, and one of the log.
     ///
     /// # Errors
-    /// The first error of a checkpoint, as for [`GroupStorage::checkpoint`]. The others may have
+    /// The first error of a checkpoint, as for `GroupStorage::checkpoint`. The others may have
     /// been saved. Each loop continues, and asks again for a checkpoint that has failed.
     pub fn commit(self) -> Result<()> {
         let by_log = self.checkpoints.chunk_by(|a, b| a.storage.shared().is_same(b.storage.shared()));
@@ -67,13 +67,14 @@ impl ReadyLoop {
     /// that it has sent.
     ///
     /// Call it for each [`Work::Checkpoint`](super::Work::Checkpoint), and at any other time. As
-    /// with [`GroupStorage::checkpoint`], the call can be repeated, is durable when it returns, and
+    /// with `GroupStorage::checkpoint`, the call can be repeated, is durable when it returns, and
     /// is atomic. It does nothing at index 0, and it may do nothing while a replay has not reached
     /// the last change of the members.
     ///
     /// # Errors
     /// [`Error::SnapshotBeyondApplied`] for an index that was not handed out; otherwise as
-    /// [`GroupStorage::checkpoint`]. The loop continues after an error, and repeats its request
+    /// [`GroupStorage::checkpoint`](crate::raft::GroupStorage::checkpoint).
+    /// The loop continues after an error, and repeats its request
     /// after an election timeout. That pause doubles with each further failure, up to five times.
     pub fn checkpoint(
         &mut self,
