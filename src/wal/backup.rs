@@ -69,8 +69,7 @@ pub struct BackupReport {
 #[doc(hidden)]
 pub struct Capture {
     opener: Opener,
-    /// The log's directory.
-    source: Arc<dyn Disk>,
+    drop_marks: Vec<String>,
     superblock: Superblock,
     segments: Vec<Arc<Segment>>,
     end: Lsn,
@@ -201,7 +200,7 @@ impl Wal {
         drop(held);
         Ok(Capture {
             opener: self.opener().clone(),
-            source: Arc::clone(self.disk()),
+            drop_marks: self.log().drop_marks.clone(),
             superblock,
             segments: captured,
             end,
@@ -342,7 +341,7 @@ impl Capture {
             lock,
         };
         self.copy_segments(&*copy.disk, &mut copy.report)?;
-        for name in names(&*self.source)?.iter().filter(|name| is_drop_mark(name)) {
+        for name in &self.drop_marks {
             create_mark(&*copy.disk, name)?;
         }
         Ok(copy)

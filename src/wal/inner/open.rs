@@ -84,9 +84,8 @@ impl Log {
         };
         let opener = Opener::of(dirs.disk().path());
         let counters = Arc::new(Counters::default());
-        let superblock_caller = Arc::clone(&opened.superblock.caller);
-        let monitor =
-            Arc::new(Monitor::new(opener.clone(), options, Arc::clone(&counters), superblock_caller));
+        let caller = Arc::clone(&opened.superblock.caller);
+        let monitor = Arc::new(Monitor::new(opener.clone(), options, Arc::clone(&counters), caller));
         let progress = Arc::new(Progress::new(opened.tip.end, options.threads));
         let segments = Arc::new(SegmentManager::new(SegmentManagerParts {
             dirs: dirs.clone(),
@@ -131,6 +130,7 @@ impl Log {
             is_closed: AtomicBool::new(false),
             history: opened.history.number(),
             has_history_file: AtomicBool::new(opened.history.is_tracked()),
+            drop_marks: opened.drop_marks,
             opener,
             dirs,
             pipeline,

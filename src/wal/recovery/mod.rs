@@ -115,6 +115,8 @@ pub(crate) struct Opened {
     pub(crate) history: History,
     /// Whether the directory has the mark of a log with a checkpoint.
     is_checkpointed: bool,
+    /// The files that record the groups which a repair has dropped.
+    pub(crate) drop_marks: Vec<String>,
     /// The corruption that was accepted because the layer above can repair it.
     pub(crate) corrupt: Vec<CorruptBlock>,
     pub(crate) leftovers: Leftovers,
@@ -386,6 +388,7 @@ pub(crate) fn open(
         report,
         history: catalog.history.clone(),
         is_checkpointed: catalog.is_checkpointed,
+        drop_marks: catalog.drop_marks.clone(),
         corrupt: tail_scan.corrupt,
         ends: SealedSegment::all(&catalog),
         leftovers: Leftovers { spare: catalog.recyclable, replaced: catalog.replaced },
