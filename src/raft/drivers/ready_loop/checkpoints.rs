@@ -73,9 +73,9 @@ impl ReadyLoop {
     ///
     /// # Errors
     /// [`Error::SnapshotBeyondApplied`] for an index that was not handed out; otherwise as
-    /// [`GroupStorage::checkpoint`](crate::raft::GroupStorage::checkpoint).
-    /// The loop continues after an error, and repeats its request
-    /// after an election timeout. That pause doubles with each further failure, up to five times.
+    /// [`GroupStorage::checkpoint`](crate::raft::GroupStorage::checkpoint). The loop continues
+    /// after an error, and repeats its request after an election timeout. That pause doubles with
+    /// each further failure, up to five times.
     pub fn checkpoint(
         &mut self,
         raw: &RawNode<SafeStorage>,

@@ -36,7 +36,7 @@ enum Seen {
 
 /// The result of a trial.
 struct Outcome {
-    /// What has detected the mutant, or `None` if it has survived.
+    /// The test that has detected the mutant, or `None` if it has survived.
     found_by: Option<String>,
     took: Duration,
 }
