@@ -377,7 +377,6 @@ pub(crate) fn open(
         return Err(Error::Exhausted { dir: disk.path().to_owned(), lsn: tail_scan.tip.end, id: next_id });
     }
     tail_scan.fill(&mut report, &catalog);
-
     let mut opened = Opened {
         superblock,
         segments: catalog.members.iter().map(|m| Arc::clone(&m.segment)).collect(),
