@@ -219,7 +219,11 @@ fn a_backup_has_the_marks() {
 
 #[test]
 fn the_golden_marks_and_a_form_of_a_later_release_apply_to_their_groups() {
-    let dir = seawall_test_support::golden::copy_of("v1-drop-marks");
+    use seawall_test_support::golden;
+    let dir = tempfile::tempdir().unwrap();
+    // The marks are among the library's golden files, and this package has its own.
+    let marks = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/v1-drop-marks");
+    golden::put(dir.path(), &golden::files_in(&marks));
     std::fs::write(dir.path().join("dropped-group-9.v2.anything"), b"").unwrap();
     let log = open(&dir);
     for (group, expected) in [(GROUP, Some((5, 3))), (8, Some((0, 0))), (9, Some((0, 0))), (10, None)] {
