@@ -22,7 +22,8 @@ impl Cluster {
         let items = handouts.iter().flat_map(|handout| &handout.items);
         let has_installed = items.into_iter().any(|item| matches!(item, Item::Snapshot { .. }));
         let has_failed = handouts.iter().any(|handout| !handout.errors.is_empty());
-        let is_of_guide = handouts.iter().all(|handout| handout.was_run_together);
+        // A round of `Node`s, which promise no shared sync, may hand out nothing.
+        let is_of_guide = !handouts.is_empty() && handouts.iter().all(|handout| handout.was_run_together);
         if is_of_guide && !has_failed && syncs > 1 + u64::from(has_installed) {
             let what = format!("node {id} has synced its directory of snapshots {syncs} times in one round");
             return Err(Violation::new(Kind::Waste, what));
