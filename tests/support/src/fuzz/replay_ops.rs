@@ -197,6 +197,10 @@ impl Model {
         let segments = self.wal.segments();
         // A repair refuses to leave nothing, so the first segment stays intact.
         let Some(segment) = segments.iter().skip(1).rev().nth(usize::from(input.below(2))) else { return };
+        let before = segments[0].first_lsn..segment.first_lsn;
+        if !self.records.iter().any(|(lsn, _)| before.contains(lsn)) {
+            return;
+        }
         let disk = self.closed();
         let name = file_name(segment.id, segment.first_lsn);
         let mut bytes = disk.contents(&name).unwrap();
