@@ -8,8 +8,14 @@ use crate::groups::{KeyScope, KeyValue, ScanOrder};
 use crate::raft::error::Error;
 use crate::raft::error::Result;
 
-/// The key in which a `ReadyLoop` keeps a group's recent members. It is hidden from applications.
+/// The key in which a `ReadyLoop` keeps a group's recent members.
 pub(in crate::raft) const MEMBER_HISTORY: &[u8] = b"\xff\xffseawall/members";
+
+/// The key in which a `ReadyLoop` keeps the unsettled claims that its member has lost data.
+pub(in crate::raft) const LOSS_CLAIMS: &[u8] = b"\xff\xffseawall/claims";
+
+/// The keys that are hidden from applications.
+const RESERVED: [&[u8]; 2] = [MEMBER_HISTORY, LOSS_CLAIMS];
 
 impl RaftLog {
     /// The value of a key of a group, or of [`KeyScope::Log`]. It is read from memory, and includes
@@ -34,8 +40,9 @@ impl RaftLog {
         order: ScanOrder,
         limit: usize,
     ) -> Result<Vec<KeyValue>> {
-        let mut found = self.shared().log().scan(scope, range, order, limit.saturating_add(1))?;
-        found.retain(|found| found.key != MEMBER_HISTORY);
+        let mut found =
+            self.shared().log().scan(scope, range, order, limit.saturating_add(RESERVED.len()))?;
+        found.retain(|found| !RESERVED.contains(&&found.key[..]));
         found.truncate(limit);
         Ok(found)
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, StateRole};
+use seawall::groups::ScanOrder;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
 use seawall_test_support::raft::conf;
@@ -204,6 +205,49 @@ fn a_member_that_was_emptied_does_not_vote_if_its_leader_dies_after_one_heartbea
     let sent = pass(&mut members[1..], 20 * TIMEOUT);
     assert!(!sent.iter().any(|message| is_vote_of(2, message)));
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
+}
+
+/// Member 2 after a power failure.
+fn restarted(disk: &SimDisk) -> Member {
+    on(&disk.crash(CrashStyle::LoseAll), 2, &[1, 2, 3])
+}
+
+/// The group has no leader, which makes an operator restart its members.
+#[test]
+fn a_restart_does_not_let_an_emptied_member_vote() {
+    let disk = SimDisk::new();
+    let mut members = after_a_wipe(&disk);
+    let claim = next_heartbeat(&mut members[0]);
+    members[1].step(claim).unwrap_err();
+    members[1] = restarted(&disk);
+    let log = members[1].storage().log();
+    assert_eq!(log.scan(GROUP, .., ScanOrder::Ascending, 10).unwrap(), []);
+
+    let sent = pass(&mut members[1..], 20 * TIMEOUT);
+    assert!(!sent.iter().any(|message| is_vote_of(2, message)));
+    assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
+    pass(&mut members[..2], TIMEOUT + 5);
+    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
+}
+
+#[test]
+fn a_restart_does_not_keep_a_stray_claim_open_or_bring_it_back() {
+    for restarts_as_suspect in [true, false] {
+        let disk = SimDisk::new();
+        let mut members = three_members();
+        members[1] = on(&disk, 2, &[1, 2, 3]);
+        members[0].lead();
+        pass(&mut members, 1);
+        members[1].step(heartbeat(1, 2, 7)).unwrap_err();
+        if !restarts_as_suspect {
+            assert_commits(&mut members, "before the restart");
+        }
+        members[1] = restarted(&disk);
+        if restarts_as_suspect {
+            assert_commits(&mut members, "after the restart");
+        }
+        assert_commits(&mut members[1..], "without the sender");
+    }
 }
 
 /// Member 3 does not know that it is deposed, and reaches only member 2, which has forgotten that.

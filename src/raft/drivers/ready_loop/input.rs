@@ -5,6 +5,7 @@ use ::raft::{INVALID_ID, RawNode, StateRole, StorageError};
 
 use super::suspicion::Verdict;
 use super::{ReadyLoop, incoming};
+use crate::Flush;
 use crate::groups::Position;
 use crate::raft::drivers::driving::changes::{ChangeProblem, check_change};
 use crate::raft::drivers::driving::data_loss::Proof;
@@ -21,7 +22,8 @@ impl ReadyLoop {
     /// A message may claim that this member has acknowledged data which it lacks. The member then
     /// steps down, and takes no part in elections until the claim is settled
     /// ([`Refusal::MayHaveLostData`]). If the sender repeats it for an election timeout, the loop
-    /// records the loss in the log, waits for that write, and stops with [`Error::LostData`].
+    /// stops with [`Error::LostData`]. The log records the claim and its outcome, and this call
+    /// waits for those writes.
     ///
     /// # Errors
     /// The message was dropped.
@@ -169,7 +171,15 @@ impl ReadyLoop {
         if message.get_msg_type() == MessageType::MsgTimeoutNow {
             guard.check_may_elect()?;
         }
-        match self.suspicion.judge(&raw.raft, message) {
+        if self.suspicion.must_judge(&raw.raft, message) { self.judge(raw, message) } else { Ok(true) }
+    }
+
+    /// Checks a message that claims a loss of data, or that reaches a suspect.
+    #[cold]
+    fn judge(&mut self, raw: &mut RawNode<SafeStorage>, message: &mut Message) -> Result<bool, Refusal> {
+        let verdict = self.suspicion.judge(&raw.raft, message);
+        self.suspicion.store(self.writer.storage(), Flush::ByCaller).map_err(|e| self.stop(e))?;
+        match verdict {
             Verdict::Admit => Ok(true),
             Verdict::AdmitWithoutRead => {
                 message.context = Default::default();
@@ -228,7 +238,7 @@ impl ReadyLoop {
     fn mark_data_loss(&self, proof: Proof, term: u64) -> Result<(), Error> {
         let storage = self.writer.storage();
         let forgotten = Forgotten { index: proof.index, term: proof.term.max(term), is_final: false };
-        let ticket = storage.submit_until_admitted(crate::Flush::ByCaller, |batch| {
+        let ticket = storage.submit_until_admitted(Flush::ByCaller, |batch| {
             batch.set_forgotten(storage.id(), Some(forgotten))
         })?;
         ticket.wait()?;

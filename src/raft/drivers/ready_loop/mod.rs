@@ -19,7 +19,7 @@
 //! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
 //! | `outgoing` | sends a lost snapshot again, and decides how far a checkpoint compacts |
 //! | `checkpoint_requests`, `checkpoints` | asks for checkpoints, and saves them |
-//! | `suspicion` | tells a loss of data from a stray message |
+//! | `suspicion`, `stored_claims` | tells a loss of data from a stray message |
 //! | `clock` | counts raft's ticks |
 
 mod bookkeeping;
@@ -34,6 +34,7 @@ mod members;
 mod outgoing;
 mod snapshot_request;
 mod start;
+mod stored_claims;
 mod streamed;
 mod suspicion;
 mod work;
@@ -193,13 +194,13 @@ impl ReadyLoop {
             .map_err(|e| start::invalid_config(storage.id(), &e))?;
         storage.shared().log().start_purger()?;
         let ready_loop = ReadyLoop {
+            suspicion: Suspicion::load(&storage)?,
             requests: CheckpointRequests::new(&storage, start.applied),
             writer: ReadyWriter::start(&mut raw, storage, config.applied, restore, &start.conf_changes)?,
             is_drained: false,
             clock: Clock::default(),
             outgoing: Outgoing::default(),
             snapshot_request: SnapshotRequest::default(),
-            suspicion: Suspicion::default(),
             unsaved: Vec::new(),
             saving: None,
             deferred: None,
@@ -421,6 +422,8 @@ impl ReadyLoop {
         }
         let ticks = self.clock.take_ticks(&raw.raft);
         self.suspicion.advance(&raw.raft, ticks);
+        // Time only weakens claims, so a crash may undo this write.
+        self.suspicion.store(self.writer.storage(), Flush::Now)?;
         if self.is_suspect() {
             self.abstain(raw);
         }

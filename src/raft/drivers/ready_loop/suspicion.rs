@@ -24,32 +24,34 @@
 //! * While a claim is fresh, a suspect acknowledges neither entries nor reads of an earlier term.
 //!   Their leader may be deposed, and would overwrite committed entries or serve a stale read with
 //!   this member's help. The limit keeps a stray message from stopping replication for good.
-//! * A claim is not stored. After a restart, the member is one that has never received it.
+//! * A claim is durable before `step` returns, and is fresh again after a restart.
 
 use ::raft::eraftpb::{Message, MessageType};
 use ::raft::{INVALID_ID, Raft, Storage};
 
+use super::stored_claims::{self, StoredClaim};
+use crate::Flush;
 use crate::raft::drivers::driving::data_loss::{Proof, find_proof};
+use crate::raft::{GroupStorage, Result};
 
 /// The most senders whose claims are kept. One is enough to keep the member from voting.
 const MAX_CLAIMS: usize = 16;
 
 /// The claims that are neither confirmed nor refuted, at most one for each sender.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Suspicion {
     claims: Vec<Claim>,
+    /// The claims as the log has them.
+    in_log: Vec<StoredClaim>,
 }
 
 #[derive(Debug)]
 struct Claim {
-    from: u64,
-    proof: Proof,
+    stored: StoredClaim,
     /// The ticks since the sender began to repeat it without a long pause.
     age: u64,
     /// The ticks since the sender last made it.
     silence: u64,
-    /// Whether the member has been up to date with another leader of the claim's term.
-    has_other_leader: bool,
     /// Whether the sender has contradicted the claim since it last made it.
     is_contradicted: bool,
 }
@@ -81,34 +83,52 @@ fn is_about_votes(message: &Message) -> bool {
 }
 
 impl Suspicion {
+    pub(super) fn load(storage: &GroupStorage) -> Result<Suspicion> {
+        let in_log = stored_claims::load(storage)?;
+        Ok(Suspicion { claims: in_log.iter().copied().map(Claim::new).collect(), in_log })
+    }
+
+    /// Writes the claims if they have changed. With [`Flush::ByCaller`], it waits for the disk.
+    pub(super) fn store(&mut self, storage: &GroupStorage, flush: Flush) -> Result<()> {
+        let claims: Vec<StoredClaim> = self.claims.iter().map(|claim| claim.stored).collect();
+        if claims != self.in_log {
+            stored_claims::store(storage, &claims, flush)?;
+            self.in_log = claims;
+        }
+        Ok(())
+    }
+
     /// A node whose claim is open, if the member is a suspect.
     #[inline]
     pub(super) fn claimant(&self) -> Option<u64> {
-        self.claims.first().map(|claim| claim.from)
+        self.claims.first().map(|claim| claim.stored.from)
+    }
+
+    /// Whether a message needs [`Suspicion::judge`]. Any other one is admitted.
+    #[inline(always)]
+    pub(super) fn must_judge<S: Storage>(&self, raft: &Raft<S>, message: &Message) -> bool {
+        !self.claims.is_empty() || find_proof(raft, message).is_some()
     }
 
     /// Judges a message that has passed the other checks.
-    #[inline(always)]
     pub(super) fn judge<S: Storage>(&mut self, raft: &Raft<S>, message: &Message) -> Verdict {
         match find_proof(raft, message) {
             Some(proof) => self.note_claim(raft, message.from, proof),
-            None if self.claims.is_empty() => Verdict::Admit,
             None => self.judge_as_suspect(message, raft.election_timeout() as u64),
         }
     }
 
-    #[cold]
     fn note_claim<S: Storage>(&mut self, raft: &Raft<S>, from: u64, proof: Proof) -> Verdict {
         let timeout = raft.election_timeout() as u64;
         let mut new =
-            Claim { from, proof, age: 0, silence: 0, has_other_leader: false, is_contradicted: false };
+            Claim::new(StoredClaim { from, index: proof.index, term: proof.term, has_other_leader: false });
         // A leader is about to step down, and then no longer knows that it has led.
         new.note_leader(raft);
         let is_full = self.claims.len() >= MAX_CLAIMS;
-        match self.claims.iter_mut().find(|claim| claim.from == from) {
+        match self.claims.iter_mut().find(|claim| claim.stored.from == from) {
             // An overtaken claim must not lower the term below which leaders count as deposed.
             Some(claim) if claim.supersedes(proof.term, timeout) => claim.is_contradicted = false,
-            Some(claim) if claim.proof.term != proof.term || claim.is_interrupted(timeout) => *claim = new,
+            Some(claim) if claim.stored.term != proof.term || claim.is_interrupted(timeout) => *claim = new,
             Some(claim) if claim.age >= timeout => return Verdict::Confirmed(proof),
             Some(claim) => claim.silence = 0,
             None if is_full => {}
@@ -117,14 +137,13 @@ impl Suspicion {
         Verdict::Drop { claimant: from }
     }
 
-    #[cold]
     fn judge_as_suspect(&mut self, message: &Message, timeout: u64) -> Verdict {
         for claim in &mut self.claims {
             claim.is_contradicted |= claim.is_contradicted_by(message);
         }
         self.claims.retain(|claim| !claim.is_refuted(timeout));
         if let Some(claim) = self.claims.iter().find(|claim| claim.bars(message, timeout)) {
-            return Verdict::Drop { claimant: claim.from };
+            return Verdict::Drop { claimant: claim.stored.from };
         }
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         if is_heartbeat && self.claims.iter().any(|claim| claim.supersedes(message.term, timeout)) {
@@ -154,10 +173,10 @@ impl Suspicion {
             claim.silence = claim.silence.saturating_add(ticks);
             claim.note_leader(raft);
             // That term's leader was elected without this member, so its log is complete.
-            let has_caught_up = committed_term(raft) > claim.proof.term;
+            let has_caught_up = committed_term(raft) > claim.stored.term;
             // A member that was emptied and started like a new one knows no voters.
-            let may_be_voter = voters.contains(claim.from) || raft.prs().iter().len() == 0;
-            let may_be_leader = may_be_voter && !claim.has_other_leader;
+            let may_be_voter = voters.contains(claim.stored.from) || raft.prs().iter().len() == 0;
+            let may_be_leader = may_be_voter && !claim.stored.has_other_leader;
             !has_caught_up && !claim.is_refuted(timeout) && (may_be_leader || claim.silence < longest_silence)
         });
     }
@@ -170,6 +189,10 @@ fn committed_term<S: Storage>(raft: &Raft<S>) -> u64 {
 }
 
 impl Claim {
+    fn new(stored: StoredClaim) -> Claim {
+        Claim { stored, age: 0, silence: 0, is_contradicted: false }
+    }
+
     fn is_fresh(&self, timeout: u64) -> bool {
         self.silence < timeout
     }
@@ -185,12 +208,12 @@ impl Claim {
 
     /// Whether the leader of `term` must be treated as deposed.
     fn supersedes(&self, term: u64, timeout: u64) -> bool {
-        term < self.proof.term && self.is_fresh(timeout)
+        term < self.stored.term && self.is_fresh(timeout)
     }
 
     /// Whether raft must not see a message while this claim is open.
     fn bars(&self, message: &Message, timeout: u64) -> bool {
-        let is_of_claim = message.from == self.from && message.term == self.proof.term;
+        let is_of_claim = message.from == self.stored.from && message.term == self.stored.term;
         let is_append = message.get_msg_type() == MessageType::MsgAppend;
         is_about_votes(message) || is_of_claim || (is_append && self.supersedes(message.term, timeout))
     }
@@ -198,19 +221,19 @@ impl Claim {
     /// Notes whether another node than the sender leads the claim's term. That leader has all
     /// committed entries, and makes a claim of its own if this member has lost any.
     fn note_leader<S: Storage>(&mut self, raft: &Raft<S>) {
-        let is_up_to_date = raft.term == self.proof.term && committed_term(raft) == raft.term;
-        if is_up_to_date && raft.leader_id != INVALID_ID && raft.leader_id != self.from {
-            self.has_other_leader = true;
+        let is_up_to_date = raft.term == self.stored.term && committed_term(raft) == raft.term;
+        if is_up_to_date && raft.leader_id != INVALID_ID && raft.leader_id != self.stored.from {
+            self.stored.has_other_leader = true;
         }
     }
 
     /// Whether a message that is no claim shows that its sender has not reached the claim's term or
     /// index, or leads that term and misses nothing.
     fn is_contradicted_by(&self, message: &Message) -> bool {
-        if message.from != self.from {
+        if message.from != self.stored.from {
             return false;
         }
-        let Proof { index, term, .. } = self.proof;
+        let StoredClaim { index, term, .. } = self.stored;
         match message.get_msg_type() {
             MessageType::MsgHeartbeat => message.term <= term,
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {

@@ -71,13 +71,17 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("src/raft/drivers/ready_loop/suspicion.rs",
             "may_be_voter && !claim.has_other_leader", "false"),
     ]),
+    mutant("ClaimForgotten", "a member that may have lost data votes after a restart",
+        &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "claims != self.in_log", "false"),
+    ]),
     mutant("SuspectForGood", "a stray heartbeat of a healthy follower keeps a member from voting",
         &[at("raft_log", &["ready_loop::data_loss::one_stray_heartbeat"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.has_other_leader = «true»", "false"),
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "self.stored.has_other_leader = «true»", "false"),
     ]),
     mutant("SuspectHelpsDeposed", "a member that may have lost its term acknowledges a deposed leader's entries",
         &[at("raft_log", &["ready_loop::data_loss::a_suspect_does_not_help"])], &[
-        edit("src/raft/drivers/ready_loop/suspicion.rs", "term < self.proof.term && «self.is_fresh(timeout)»", "false"),
+        edit("src/raft/drivers/ready_loop/suspicion.rs", "term < self.stored.term && «self.is_fresh(timeout)»", "false"),
     ]),
     mutant("SuspicionEndsAtOnce", "a reordered heartbeat lets a member that has lost data vote",
         &[at("raft_log", &["ready_loop::data_loss::a_reordered_heartbeat"])], &[
