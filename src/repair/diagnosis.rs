@@ -6,7 +6,7 @@
 //!       ^────────────────────────────────────────┘      earlier ones have left
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::new_segments::Layout;
 use super::offline::OfflineLog;
 use super::overlay::Overlay;
 use super::rebuild_blocks::{Replacements, rebuild_blocks};
-use super::restore_bytes::{FileStep, Restorer};
+use super::restore_bytes::{FileAction, FileStep, Restorer};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, Result, StandbyProblem};
 use crate::format::segment::{Predecessor, parse_file_name};
 use crate::format::superblock::{FILE_NAME, Superblock};
@@ -254,21 +254,24 @@ impl Diagnosis {
         for FilePatch { file, offset, bytes } in patches {
             overlay.patch(&file, Patch { offset, bytes });
         }
-        let mut rebuilt = BTreeSet::new();
+        let mut steps = Vec::new();
         for one in Unchained::read(&overlay.as_disk(), &self.superblock)?.segments {
             let Some(replacements) = replacements.get(&one.segment.id()) else { continue };
             for patch in rebuild_blocks(&one, replacements)? {
+                let file = one.segment.name.clone();
+                steps.push(FileStep { file, action: FileAction::RebuildBlock(patch.offset) });
                 overlay.patch(&one.segment.name, patch);
-                rebuilt.insert(one.segment.id());
             }
         }
         if !damage_under(&overlay.as_disk(), &self.superblock)?.is_empty() {
             return Ok(false);
         }
         let view = LogView::open_damaged_on(&overlay.as_disk())?.with_codecs_of(&self.request.options);
-        if !view.segments().iter().filter(|segment| rebuilt.contains(&segment.id())).all(is_faithful) {
+        let is_rebuilt = |segment: &&SegmentReader| steps.iter().any(|step| step.file == segment.file_name());
+        if !view.segments().iter().filter(is_rebuilt).all(is_faithful) {
             return Ok(false);
         }
+        self.steps.extend(steps);
         self.overlay = overlay;
         self.problems_left.clear();
         Ok(true)

@@ -49,6 +49,8 @@ pub struct FileStep {
 pub enum FileAction {
     /// Rebuilds the page at this offset, which is one of the first two.
     RebuildPage(u64),
+    /// Rebuilds the block at this offset from its intact records, the footer and the sources.
+    RebuildBlock(u64),
     /// Corrects the byte at this offset by a checksum.
     CorrectByte(u64),
     /// Zeroes the padding at this offset.

@@ -12,7 +12,7 @@ use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, Fate, SimDisk};
 use seawall::raft::repair::{CopyPlan, DropPlan};
 use seawall::raft::{Error, RaftLog, RaftOptions};
-use seawall::repair::{Choice, Diagnosis, Plan, Request, undo};
+use seawall::repair::{Choice, Consent, Diagnosis, Plan, Request, undo};
 use seawall::{LogView, Lsn, Options, RecordHead, verify_on};
 use seawall_test_support::damage::{Files, disk_of, files_of, segments};
 use seawall_test_support::raft::model::{Models, see, see_one};
@@ -753,9 +753,12 @@ fn a_lost_sector_is_not_rebuilt_with_other_effects_than_its_footer_has() {
         let mut bytes = disk.contents(segment.file_name()).unwrap();
         bytes[(seawall::format::DATA_START + distance) as usize..][..48].fill(0);
         disk.put(segment.file_name(), bytes);
-        let diagnosis = Diagnosis::of(&on(&disk), Request::default()).unwrap();
-        let plan = RepairPlan::of(diagnosis, Some(seawall::raft::repair::rules())).unwrap();
+        let diagnosis = Diagnosis::locked(&on(&disk), Request::default()).unwrap();
+        let mut plan = RepairPlan::of(diagnosis, Some(seawall::raft::repair::rules())).unwrap();
         assert!(!plan.has_loss());
         assert_eq!(plan.rewrites(), !is_rebuilt, "{kind:#x}");
+        // No group changes, so the rebuilt block is the plan's only step.
+        plan.apply(Consent::Lossless, None).unwrap();
+        assert!(seawall::verify_on(&on(&disk)).unwrap().is_ok(), "{kind:#x}");
     }
 }

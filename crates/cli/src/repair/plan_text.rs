@@ -145,6 +145,7 @@ fn print_what_could_help(args: &Args, planned: &Planned) {
 fn file_step(FileStep { file, action }: &FileStep) -> String {
     match action {
         FileAction::RebuildPage(offset) => format!("{file}: rebuild the page at offset {offset}"),
+        FileAction::RebuildBlock(offset) => format!("{file}: rebuild the block at offset {offset}"),
         FileAction::CorrectByte(offset) => {
             format!("{file}: correct the byte at offset {offset} by its checksum")
         }
