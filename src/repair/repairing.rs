@@ -16,6 +16,7 @@ use super::space::{SpaceNeeded, size_of_copy, usable_space};
 use super::undo_dir::{Layer, Selection, copy, files_of, replace, size_of_copies};
 use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
+use crate::format::PAGE;
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::format::{TEMPORARY, UNDO, VERSION};
@@ -82,7 +83,7 @@ impl Diagnosis {
         size_of_copies(self.real_disk(), &self.left_alone(untouched), layers)
     }
 
-    /// The space that [`Repairing::restore_files`] needs for the files of backups.
+    /// The space that the files of backups need at their peak, or together with a new superblock.
     pub(crate) fn size_of_restored_files(&self) -> Result<u64> {
         let mut added = 0;
         let mut peak = 0;
@@ -91,7 +92,15 @@ impl Diagnosis {
             peak = added.max(peak);
             added = added.saturating_sub(size_of_copy(self.real_disk(), name)?);
         }
-        Ok(peak)
+        Ok(peak.max(added + self.growth_of_superblock()?))
+    }
+
+    /// The space that a new superblock needs beyond the file that it overwrites.
+    pub(crate) fn growth_of_superblock(&self) -> Result<u64> {
+        if !self.is_superblock_lost() {
+            return Ok(0);
+        }
+        Ok((2 * PAGE as u64).saturating_sub(size_of_copy(self.real_disk(), FILE_NAME)?))
     }
 
     /// Segments that are only laid out, to learn their size.

@@ -344,7 +344,7 @@ impl RepairPlan {
         let scope = self.scope(consent);
         let undo = self.diagnosis.size_of_copies(&self.untouched(scope)?, self.layer().as_slice())?;
         let mut log = match scope.cleanup {
-            Cleanup::Rewrite { bytes } => bytes,
+            Cleanup::Rewrite { bytes } => bytes + self.diagnosis.growth_of_superblock()?,
             Cleanup::Purge => self.diagnosis.size_of_restored_files()? + self.size_of_purge()?,
             Cleanup::None => self.diagnosis.size_of_restored_files()?,
         };

@@ -57,7 +57,7 @@ struct Outcome {
 #[test]
 fn a_repair_fits_into_the_space_that_its_plan_states() {
     let mut outcomes = Vec::new();
-    for seed in search::seeds((0..12).chain([1024])) {
+    for seed in search::seeds((0..12).chain([1024, 520_157_439_000_003])) {
         let mut rng = Rng::new(seed);
         let world = World::build(&mut rng);
         if world.setup.has_standby {
