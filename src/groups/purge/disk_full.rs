@@ -54,7 +54,7 @@ pub(super) fn free_with_reserve(
     let account = account(&store.wal, &store.groups, Accuracy::Exact)?;
     let segments = freeable(store, &account, end);
     let budget = limit.saturating_sub(relocation.bytes());
-    let reserve = store.admission().state();
+    let reserve = store.admission().state_for_purge();
     let planned = plan(reserve, wanted_level(store, reserve), budget, &segments);
     if planned == 0 && reserve.level < reserve.target {
         regain_unused_ends(store, relocation)?;
@@ -67,7 +67,7 @@ pub(super) fn free_with_reserve(
     let (mut rest, _) = segments.split_at(planned);
     while !rest.is_empty() {
         // A reader or another program may have kept the space of the last step from the reserve.
-        let reserve = store.admission().state();
+        let reserve = store.admission().state_for_purge();
         let (step, later) = rest.split_at(reserve.step(rest));
         if step.is_empty() {
             break;

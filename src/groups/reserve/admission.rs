@@ -319,6 +319,14 @@ impl<'a> Admission<'a> {
         }
     }
 
+    /// The reserve, with only as much of the newest piece as the States and keys need. The rest may
+    /// be the last space for the commits that drop entries, which is cheaper than relocating them.
+    pub(in crate::groups) fn state_for_purge(self) -> ReserveState {
+        let reserve = self.state();
+        let lasting = reserve.packing.blocks_of(self.groups.state_bytes() + self.groups.key_bytes());
+        ReserveState { in_piece: reserve.in_piece.min(lasting), ..reserve }
+    }
+
     /// Calls `write`, which writes a file of about `file_bytes`, with disk space from the log's
     /// spare files, or with up to `max_loan` bytes of the primary's reserve if the rule admits the
     /// file. Returns `None` if there is none.

@@ -102,7 +102,8 @@
 //! purge the level itself is at least the floor. That pays for a commit that drops everything. Then
 //! only States and keys are live, and the rest of the floor pays for relocating them, which frees
 //! every segment. The reach leaves out the unused end of a piece, because a restart cannot append
-//! to it. The real purge may use that end too, which only adds to what it can free.
+//! to it. The real purge may use that end for as many bytes as the States and keys have, which only
+//! adds to what it can free.
 //!
 //! **The log opens.** Recovery copies the last block into the reserve, so no commit may leave less
 //! than a piece for that block. Recovery needs no space for a block that has only relocated

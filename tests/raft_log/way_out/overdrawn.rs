@@ -28,7 +28,8 @@ fn a_restarted_log_frees_an_overdrawn_volume_with_one_piece() {
         Layer::Raft(Driver::ReadyLoop, SnapshotPolicy::OnDemand, Habits::PLAIN),
         Layer::Raft(Driver::Node, SnapshotPolicy::OnDemand, Habits::PLAIN),
     ];
-    for seed in seeds(0..8) {
+    // With the last seed, a purge runs between the drops of two groups.
+    for seed in seeds((0..8).chain([2_828_987_525_000_062])) {
         let rng = &mut Rng::new(seed);
         let layer = layers[seed as usize % layers.len()];
         let groups = 1 + rng.below(3);
