@@ -149,11 +149,11 @@ pub enum Error {
         source: Arc<io::Error>,
     },
 
-    /// A repair has dropped the group, so a new store for it could vote twice in a term.
+    /// A repair has dropped the group with its vote, so this vote could be the second in its term.
     #[error(
-        "group {group} cannot be created, because a repair has dropped it together with its vote: remove this \
-         node from the group, and add it under a new id on an empty directory. Only if this node's id was never in \
-         the group, or the group has no other member, delete {} and open the log again",
+        "group {group} must not vote, because a repair has dropped it together with its earlier vote: remove this \
+         node from the group, and add it under a new id on an empty directory. Only if this node has never been in \
+         the group that now has this id, delete {} and open the log again",
         mark.display()
     )]
     Dropped {

@@ -22,12 +22,14 @@ pub(super) fn initial_state(shared: &RaftShared, group: u64, members: &ConfState
     let marks = shared.drop_marks();
     let Some(dropped) = marks.dropped(group) else { return new };
     let owner = shared.wal().owner();
-    // If the members are known, the group had other voters, whatever its initial members are.
-    let was_alone = dropped.members.is_empty() && may_be_only_voter(members, owner);
-    if was_alone || owner.is_some_and(|node| dropped.is_new_member(node)) {
-        return new;
-    }
-    Fixed { forgotten: Some(mark_of(dropped)), ..new }
+    let may_start = if dropped.members.is_empty() {
+        // Only a node id shows that the member is the old one.
+        owner.is_none() || may_be_only_voter(members, owner)
+    } else {
+        // The group had other voters, whatever its initial members are.
+        owner.is_some_and(|node| dropped.is_new_member(node))
+    };
+    if may_start { new } else { Fixed { forgotten: Some(mark_of(dropped)), ..new } }
 }
 
 /// Removes the group's marks if `member` was not in the dropped group. Such a member has made no

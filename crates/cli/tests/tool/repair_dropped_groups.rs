@@ -21,6 +21,10 @@ fn open(dir: &TempDir) -> RaftLog {
     options().open(dir).unwrap()
 }
 
+fn open_as_node_1(dir: &TempDir) -> RaftLog {
+    options().node_id(1).open(dir).unwrap()
+}
+
 fn voters(ids: &[u64]) -> ConfState {
     ConfState::from((ids.to_vec(), vec![]))
 }
@@ -125,15 +129,15 @@ fn an_undo_removes_the_mark_unless_it_discards_writes() {
     repair(&dir, &["--accept-loss"]);
     open(&dir).create_group(8, voters(&[1, 2, 3])).unwrap();
     repair(&dir, &["--undo", "--accept-loss"]);
-    let log = open(&dir);
+    let log = open_as_node_1(&dir);
     log.create_group(8, voters(&[1, 2, 3])).unwrap();
     assert!(is_refused(&log, 8, 1));
     log.create_group(9, voters(&[1, 2, 3])).unwrap();
     assert!(!is_refused(&log, 9, 1));
 }
 
-#[test]
-fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
+/// A log of which `--cut` has kept only group 1.
+fn truncated(open: fn(&TempDir) -> RaftLog) -> TempDir {
     let dir = TempDir::new().unwrap();
     let log = open(&dir);
     log.create_group(1, voters(&[1])).unwrap();
@@ -151,8 +155,21 @@ fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
         bytes[at] ^= 1;
     });
     repair(&dir, &["--cut"]);
+    dir
+}
 
+#[test]
+fn a_log_without_a_node_id_takes_a_new_member_after_a_truncation() {
+    let dir = truncated(open);
     let log = open(&dir);
+    log.create_group(GROUP, ConfState::default()).unwrap();
+    assert!(!is_refused(&log, GROUP, 4));
+}
+
+#[test]
+fn a_truncation_marks_the_groups_that_it_discards_and_no_others() {
+    let dir = truncated(open_as_node_1);
+    let log = open_as_node_1(&dir);
     // A dropped group, a dropped only voter, a removed group, and a new one.
     for (group, members) in [(GROUP, &[1, 2, 3][..]), (8, &[1]), (9, &[1, 2, 3]), (10, &[1, 2, 3])] {
         log.create_group(group, voters(members)).unwrap();
@@ -225,7 +242,7 @@ fn the_golden_marks_and_a_form_of_a_later_release_apply_to_their_groups() {
     let marks = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/v1-drop-marks");
     golden::put(dir.path(), &golden::files_in(&marks));
     std::fs::write(dir.path().join("dropped-group-9.v2.anything"), b"").unwrap();
-    let log = open(&dir);
+    let log = open_as_node_1(&dir);
     for (group, expected) in [(GROUP, Some((5, 3))), (8, Some((0, 0))), (9, Some((0, 0))), (10, None)] {
         let forgotten = log.create_group(group, voters(&[1, 2, 3])).unwrap().recovered().forgotten;
         assert_eq!(forgotten.map(|it| (it.term, it.index)), expected, "group {group}");

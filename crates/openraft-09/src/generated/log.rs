@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -150,12 +150,6 @@ impl Log {
 
     /// Stages the creation of a group.
     fn creation(&self, mut batch: WriteBatch, id: u64, kind: &str, codec: &str) -> Result<WriteBatch> {
-        // openraft cannot keep a member out of elections. A snapshot's group holds no vote.
-        if let Some(mark) = self.drop_marks.file_of(id)
-            && kind != SNAPSHOT
-        {
-            return Err(Error::Dropped { group: id, mark: mark.clone() });
-        }
         // A new group must not inherit the snapshot of an earlier one with the same id.
         if self.holds_snapshot(snapshot_group(id)) {
             batch.remove_group(snapshot_group(id))?;
@@ -200,6 +194,11 @@ impl Log {
         let store = Arc::new(SnapshotStore::new(self.raw_log(group), self.groups.wal()));
         self.snapshots.lock().insert(id, Arc::downgrade(&store));
         Ok(store)
+    }
+
+    /// The file that says that a repair has dropped a group with this id.
+    pub(crate) fn drop_mark(&self, id: u64) -> Option<&PathBuf> {
+        self.drop_marks.file_of(id)
     }
 
     pub(crate) fn threads(&self) -> &Threads {

@@ -24,8 +24,8 @@ use crate::purge_gate::PurgeGate;
 use crate::raw::{COMMITTED, Encoded, NewEntries, PURGED, RawLog, VOTE};
 use crate::snapshots::Snapshots;
 use crate::version::{
-    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, log_id, on_durable, position,
-    position_of_entry, term_of_vote,
+    EntryOf, LogIdOf, LogState, OptionalSend, RaftTypeConfig, VoteOf, follows, is_committed,
+    is_for_same_node, log_id, on_durable, position, position_of_entry, term_of_vote,
 };
 
 impl Log {
@@ -223,12 +223,36 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     /// Saves a vote durably, unless it is lower than the stored one.
     pub(crate) async fn set_vote(&self, vote: &VoteOf<C>) -> Result<()> {
         let _writing = self.writer.lock.lock().await;
-        if let Some(stored) = self.reader.vote()?.filter(|stored| !follows::<C>(vote, stored)) {
-            let stored = stored.to_string();
-            let offered = vote.to_string();
-            return Err(Error::VoteFalls { group: self.reader.raw.id(), stored, offered });
+        let group = self.reader.raw.id();
+        let stored = self.reader.vote()?;
+        if let Some(stored) = &stored
+            && !follows::<C>(vote, stored)
+        {
+            return Err(Error::VoteFalls { group, stored: stored.to_string(), offered: vote.to_string() });
+        }
+        if let Some(mark) = self.writer.log.drop_mark(group)
+            && !self.may_vote_after_drop(vote, stored.as_ref())?
+        {
+            return Err(Error::Dropped { group, mark: mark.clone() });
         }
         self.reader.raw.save_vote(&self.encode_vote(vote)?).await
+    }
+
+    /// Whether a group that a repair has dropped, and that was created again, may save this vote.
+    ///
+    /// The store does not know its member's id. But the only voter of a group votes just for
+    /// itself, and a new member follows a leader before it votes. Any other member may be the old
+    /// one, which has forgotten its vote.
+    fn may_vote_after_drop(&self, vote: &VoteOf<C>, stored: Option<&VoteOf<C>>) -> Result<bool> {
+        let has_had_leader = stored.is_some_and(is_committed::<C>) || self.committed()?.is_some();
+        let is_for_itself = match stored {
+            Some(stored) => is_for_same_node::<C>(vote, stored),
+            // A first candidacy is in term 1, and needs the members from an entry or a snapshot.
+            None => term_of_vote::<C>(vote) <= 1 && self.reader.raw.has_had_entries()?,
+        };
+        // A log with a node id belongs to the old member.
+        let may_be_new_member = self.writer.log.group_log().wal().owner().is_none();
+        Ok(has_had_leader || is_for_itself || (may_be_new_member && is_committed::<C>(vote)))
     }
 
     fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {
