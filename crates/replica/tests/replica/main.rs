@@ -9,6 +9,7 @@ mod corruption;
 mod durable;
 mod empty_replicas;
 mod encryption;
+mod founding_faults;
 mod identity;
 mod init;
 mod left_behind;

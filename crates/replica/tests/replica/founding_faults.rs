@@ -1,0 +1,64 @@
+//! Foundings on slow disks. These tests run in real time, because a paused clock does not advance
+//! while a thread blocks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use seawall::Options;
+use seawall::io::sim::SimDisk;
+use seawall::raft::{RaftLog, RaftOptions};
+use seawall_replica::{Host, Partitions, StreamState};
+use seawall_test_support::gated_disk::{Gate, HangingDisk};
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, GROUP, address};
+use crate::init::{LONG, planned};
+
+struct GatedHost {
+    host: Host,
+    partitions: Partitions<StreamState>,
+    gate: Arc<Gate>,
+}
+
+async fn gated_hosts(cluster: &Cluster) -> Vec<GatedHost> {
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        let (disk, gate) = HangingDisk::new(Arc::new(SimDisk::new()));
+        let log_options = RaftOptions::new().node_id(id).wal(Options::new().segment_size(256 << 10));
+        let log = log_options.open_on(disk).unwrap();
+        let options = (cluster.options)(id).timeout(LONG).transport(cluster.mesh.listen(&address(id)));
+        let host = options.start(log, cluster.addresses.clone()).await.unwrap();
+        let partitions = Partitions::start(&host, GROUP.., |_| StreamState::new()).await.unwrap();
+        hosts.push(GatedHost { host, partitions, gate });
+    }
+    hosts
+}
+
+/// While the coordinator syncs the record of its first snapshot, Raft already offers that snapshot,
+/// and the log is not compacted yet. A stream's snapshot then names the first entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
+    let cluster = planned(3);
+    let mut hosts = gated_hosts(&cluster).await;
+    hosts[0].gate.slow_down(Duration::from_millis(300));
+    cluster.mesh.set_latency(&address(1), Duration::from_millis(30));
+    let caller = hosts[2].partitions.clone();
+    let logs = [&hosts[1], &hosts[2]].map(|it| it.host.log().unwrap());
+    let last_index = |log: &RaftLog| log.group(GROUP).map_or(0, |storage| storage.recovered().last_index);
+    let received = async {
+        while logs.iter().all(|log| last_index(log) == 0) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = received => {}
+        result = caller.init_new(GROUP, 1..=3) => panic!("{result:?}"),
+    }
+    cluster.mesh.cut(&address(1));
+    drop(hosts.remove(0));
+
+    // A replica does not campaign before its log has the second entry, which is the registry.
+    caller.init_new(GROUP, 1..=3).await.unwrap();
+    assert_eq!(caller.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
+}
