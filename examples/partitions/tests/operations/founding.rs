@@ -151,3 +151,21 @@ fn init_says_only_what_is_so() {
     let output = init.env("SEAWALL_ENDPOINTS", cluster.endpoint(4)).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn a_topic_that_cannot_be_created_does_not_block_a_later_one() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    start_new(&mut cluster, 4);
+    cluster.run("add 0 4", 0);
+    // The metadata group keeps its majority, because host 4 is only a learner there.
+    (3..=4).for_each(|id| cluster.kill(id));
+    wait_until(&cluster, "all groups have failed over", || cluster.status()["verdict"] == "degraded");
+
+    // Partition 2 gets the voters 3, 4 and 1, and partition 3 the voters 4, 1 and 2.
+    let address = &cluster.http()[0];
+    let (status, why) = http(address, "PUT /topics/blocked?partitions=1", "").unwrap();
+    assert!(status == 503 && why.contains("not founded yet"), "{status}: {why}");
+    let later = create_topic(&cluster, 1, "later?partitions=1");
+    assert_eq!(http(address, &format!("POST /{later}"), "hello").unwrap().0, 200);
+}
