@@ -95,6 +95,15 @@ impl InitResponder {
                 );
                 if is_unfinished && self.has_stalled() { stalled } else { answer }
             }
+            InitRequest::Reserve { key } if self.has_stalled() && !is_busy() => {
+                // A founding that can spare this voter continues at once. Any other waits for the
+                // second answer, because the disk may only be slow.
+                incoming.answer(&self.network, stalled);
+                match self.reserve(group, incoming.sender, *key).await {
+                    Some(reserved @ InitAnswer::Reserved(_)) => reserved,
+                    _ => return,
+                }
+            }
             InitRequest::Reserve { .. } | InitRequest::Found { .. } if self.has_stalled() => stalled,
             InitRequest::Reserve { .. } if is_busy() => InitAnswer::Busy,
             InitRequest::Reserve { key } => match self.reserve(group, incoming.sender, *key).await {

@@ -62,3 +62,28 @@ async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
     caller.init_new(GROUP, 1..=3).await.unwrap();
     assert_eq!(caller.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
 }
+
+/// Under load, such a voter always has a write that is old enough to count as stalled.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founding_that_needs_a_slow_voter_waits_for_it() {
+    let cluster = planned(3);
+    let hosts = gated_hosts(&cluster).await;
+    hosts[0].partitions.init_new(GROUP + 1, 1..=3).await.unwrap();
+    hosts[2].gate.slow_down(Duration::from_millis(2200));
+    let stream = hosts[0].partitions.get(GROUP + 1).unwrap().stream();
+    let load = async {
+        loop {
+            stream.append(&["load"]).await.unwrap();
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let founding = async {
+        sleep(Duration::from_secs(3)).await;
+        hosts[0].host.init(GROUP, 1..=3).await
+    };
+    tokio::select! {
+        result = founding => assert!(result.unwrap()),
+        () = load => {}
+    }
+    hosts[2].gate.slow_down(Duration::ZERO);
+}
