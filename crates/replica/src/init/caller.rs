@@ -73,11 +73,13 @@ impl Completion<'_> {
         if holders.values().all(|known| known.is_tentative) {
             return Err(Unfinished::NoFirstLeader { holders: holders.keys().copied().collect() });
         }
-        // Another call of `Host::init` may have named other voters.
-        if self.founding.scope == InitScope::AllHosts && self.founder(holders) == Founder::OtherCall {
+        // Another call may have named other voters. A final id shows that a majority of those has
+        // the group, but a host of protocol 5 reports no id.
+        let final_id = final_cluster_id(holders);
+        let may_skip_count = self.founding.scope == InitScope::AllHosts || final_id.is_some();
+        if may_skip_count && self.founder(holders) == Founder::OtherCall {
             return Ok(());
         }
-        let final_id = final_cluster_id(holders);
         let mut lacking = self.founding.voters.clone();
         for (host, known) in holders {
             let is_superseded = known.cluster_id.zip(final_id).is_some_and(|(held, last)| held != last);

@@ -356,6 +356,25 @@ fn slow_down(cluster: &Cluster, hosts: u64) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn init_new_returns_false_for_a_founding_with_other_voters_that_is_under_way() {
+    let cluster = planned(3);
+    let mut hosts = Vec::new();
+    for id in 1..=3 {
+        hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
+    }
+    slow_down(&cluster, 3);
+    let log = hosts[0].0.log().unwrap();
+    let late_call = async {
+        while log.group(GROUP).is_none_or(|storage| storage.recovered().last_index == 0) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        hosts[0].1.init_new(GROUP, [1, 3]).await
+    };
+    let (first, second) = tokio::join!(hosts[0].0.init(GROUP, [1, 2]), late_call);
+    assert!(first.unwrap() && !second.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_partition_is_founded_once_whenever_its_coordinator_stops() {
     let mut superseded = 0;
     for millis in (20..800).step_by(90) {
