@@ -1,11 +1,11 @@
 //! [`MaskedDisk`]: a read-only view of a directory, in which unreadable sectors are corrupt ones.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::io::{Access, Allocated, Disk, File, Lock};
+use crate::io::read_only::{ReadDisk, ReadFile, ReadOnly};
+use crate::io::{Access, Disk, File};
 
 const SECTOR: u64 = 512;
 
@@ -20,61 +20,21 @@ struct MaskedFile(Arc<dyn File>);
 
 impl MaskedDisk {
     pub(crate) fn over(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-        Arc::new(MaskedDisk(disk))
+        Arc::new(ReadOnly(MaskedDisk(disk)))
     }
 }
 
-fn read_only<T>() -> io::Result<T> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
-}
-
-impl Disk for MaskedDisk {
-    fn path(&self) -> &Path {
-        self.0.path()
+impl ReadDisk for MaskedDisk {
+    fn inner(&self) -> &dyn Disk {
+        &*self.0
     }
 
-    fn path_of(&self, name: &str) -> PathBuf {
-        self.0.path_of(name)
-    }
-
-    fn create(&self, _: &str) -> io::Result<Arc<dyn File>> {
-        read_only()
-    }
-
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(MaskedFile(self.0.open(name, access)?)))
-    }
-
-    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        read_only()
-    }
-
-    fn remove(&self, _: &str) -> io::Result<()> {
-        read_only()
+    fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(ReadOnly(MaskedFile(self.0.open(name, Access::Read)?))))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
         self.0.list()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.0.sync()
-    }
-
-    fn subdir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.open_dir(name)
-    }
-
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.0.open_dir(name).map(MaskedDisk::over)
-    }
-
-    fn lock(&self, _: &str) -> io::Result<Box<dyn Lock>> {
-        read_only()
-    }
-
-    fn free_space(&self) -> io::Result<u64> {
-        self.0.free_space()
     }
 }
 
@@ -102,7 +62,11 @@ impl MaskedFile {
     }
 }
 
-impl File for MaskedFile {
+impl ReadFile for MaskedFile {
+    fn inner(&self) -> Option<&dyn File> {
+        Some(&*self.0)
+    }
+
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         match self.0.read_at(buf, offset) {
             Err(e) if Error::is_device_failure(&e) => self.read_sectors(buf, offset),
@@ -110,36 +74,7 @@ impl File for MaskedFile {
         }
     }
 
-    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-        read_only()
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
-    }
-
     fn len(&self) -> io::Result<u64> {
         self.0.len()
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn allocate(&self, _: u64) -> io::Result<Allocated> {
-        read_only()
-    }
-
-    /// A mapping would bypass the mask.
-    fn as_std(&self) -> Option<&std::fs::File> {
-        None
-    }
-
-    fn identity(&self) -> io::Result<Option<u64>> {
-        self.0.identity()
     }
 }

@@ -22,6 +22,7 @@ pub(crate) mod mapping;
 pub(crate) mod patched;
 pub(crate) mod pin;
 pub(crate) mod process;
+pub(crate) mod read_only;
 mod real;
 #[cfg(feature = "encryption")]
 pub(crate) mod secret_file;

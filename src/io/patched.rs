@@ -1,9 +1,10 @@
 //! [`Patched`]: a read-only file with some of its bytes replaced in memory.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::sync::Arc;
 
-use super::{Allocated, File};
+use super::File;
+use super::read_only::{ReadFile, ReadOnly};
 use crate::util::size_conversions::in_memory;
 
 /// Bytes, and their offset in the file that they belong to.
@@ -29,19 +30,19 @@ pub(crate) struct Patched {
 
 impl Patched {
     pub(crate) fn over(file: Arc<dyn File>, patches: Vec<Patch>) -> Arc<dyn File> {
-        Arc::new(Patched { file: Some(file), patches })
+        Arc::new(ReadOnly(Patched { file: Some(file), patches }))
     }
 
     pub(crate) fn in_memory(bytes: Vec<u8>) -> Arc<dyn File> {
-        Arc::new(Patched { file: None, patches: vec![Patch { offset: 0, bytes }] })
+        Arc::new(ReadOnly(Patched { file: None, patches: vec![Patch { offset: 0, bytes }] }))
     }
 }
 
-fn read_only<T>() -> io::Result<T> {
-    Err(ErrorKind::PermissionDenied.into())
-}
+impl ReadFile for Patched {
+    fn inner(&self) -> Option<&dyn File> {
+        self.file.as_deref()
+    }
 
-impl File for Patched {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let got = match &self.file {
             Some(file) => file.read_at(buf, offset)?,
@@ -55,39 +56,10 @@ impl File for Patched {
         Ok(got)
     }
 
-    fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
-        read_only()
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.as_ref().map_or(Ok(()), |file| file.sync_data())
-    }
-
-    fn sync_all(&self) -> io::Result<()> {
-        self.file.as_ref().map_or(Ok(()), |file| file.sync_all())
-    }
-
     fn len(&self) -> io::Result<u64> {
         match &self.file {
             Some(file) => file.len(),
             None => Ok(self.patches.iter().map(Patch::end).max().unwrap_or(0)),
         }
-    }
-
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn allocate(&self, _: u64) -> io::Result<Allocated> {
-        read_only()
-    }
-
-    /// Prevents memory mapping, because reads through a mapping would bypass the patches.
-    fn as_std(&self) -> Option<&std::fs::File> {
-        None
-    }
-
-    fn identity(&self) -> io::Result<Option<u64>> {
-        self.file.as_ref().map_or(Ok(None), |file| file.identity())
     }
 }

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::{FILE_NAME, Superblock};
 use crate::io::patched::{Patch, Patched};
-use crate::io::{Access, Disk, File, Lock};
+use crate::io::read_only::{ReadDisk, ReadOnly};
+use crate::io::{Access, Disk, File};
 
 /// A file that takes the place of one of the log's segments.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl Overlay {
     }
 
     pub(super) fn as_disk(&self) -> Arc<dyn Disk> {
-        Arc::new(self.clone())
+        Arc::new(ReadOnly(self.clone()))
     }
 
     /// The overlay is one directory, even if the log has a standby.
@@ -68,42 +68,21 @@ impl Overlay {
     }
 }
 
-fn read_only<T>() -> io::Result<T> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
-}
-
-impl Disk for Overlay {
-    fn path(&self) -> &Path {
-        self.disk.path()
+impl ReadDisk for Overlay {
+    fn inner(&self) -> &dyn Disk {
+        &*self.disk
     }
 
-    fn path_of(&self, name: &str) -> PathBuf {
-        self.disk.path_of(name)
-    }
-
-    fn create(&self, _: &str) -> io::Result<Arc<dyn File>> {
-        read_only()
-    }
-
-    fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
+    fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let file = match (self.superblock, self.substitutes.get(name)) {
-            _ if access != Access::Read => return read_only(),
             (Some(superblock), _) if name == FILE_NAME => Patched::in_memory(superblock.encode().repeat(2)),
-            (_, Some(other)) => other.disk.open(&other.name, access)?,
-            (_, None) => self.disk.open(name, access)?,
+            (_, Some(other)) => other.disk.open(&other.name, Access::Read)?,
+            (_, None) => self.disk.open(name, Access::Read)?,
         };
         Ok(match self.patches.get(name) {
             Some(patches) => Patched::over(file, patches.clone()),
             None => file,
         })
-    }
-
-    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
-        read_only()
-    }
-
-    fn remove(&self, _: &str) -> io::Result<()> {
-        read_only()
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -116,25 +95,5 @@ impl Disk for Overlay {
             names.push(FILE_NAME.to_owned());
         }
         Ok(names)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-
-    fn subdir(&self, _: &str) -> io::Result<Arc<dyn Disk>> {
-        read_only()
-    }
-
-    fn open_dir(&self, name: &str) -> io::Result<Arc<dyn Disk>> {
-        self.disk.open_dir(name)
-    }
-
-    fn lock(&self, _: &str) -> io::Result<Box<dyn Lock>> {
-        read_only()
-    }
-
-    fn free_space(&self) -> io::Result<u64> {
-        self.disk.free_space()
     }
 }
