@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{RaftLog, RaftOptions};
+use seawall::raft::{RaftLog, RaftOptions, Recovered};
 use seawall::{Batch, Options};
 use seawall_replica::{
     Data, Error, Host, HostOptions, Proposal, Replica, StateMachine, Status, TroubleReason,
@@ -82,19 +82,19 @@ pub enum How {
     Open,
 }
 
-pub struct Server {
+pub struct Server<M = Journal> {
     pub host: Host,
-    pub replica: Replica<Journal>,
+    pub replica: Replica<M>,
     pub disk: SimDisk,
     pub syncing: Syncing,
 }
 
-pub struct Cluster {
+pub struct Cluster<M = Journal> {
     pub mesh: Mesh,
     /// The address list and, by member id, the options that hosts are started with.
     pub addresses: Vec<(u64, String)>,
     pub options: Box<dyn Fn(u64) -> HostOptions>,
-    pub servers: BTreeMap<u64, Server>,
+    pub servers: BTreeMap<u64, Server<M>>,
 }
 
 pub fn address(id: u64) -> String {
@@ -194,11 +194,58 @@ pub fn others(id: u64) -> (u64, u64) {
     (1 + id % 3, 1 + (id + 1) % 3)
 }
 
-impl Cluster {
+impl<M: StateMachine> Cluster<M> {
     /// No hosts yet.
-    pub fn new(seed: u64, options: impl Fn(u64) -> HostOptions + 'static) -> Cluster {
+    pub fn empty(seed: u64, options: impl Fn(u64) -> HostOptions + 'static) -> Self {
         let addresses = IDS.map(|id| (id, address(id))).collect();
         Cluster { mesh: Mesh::seeded(seed), addresses, options: Box::new(options), servers: BTreeMap::new() }
+    }
+
+    pub async fn start_with(&mut self, id: u64, disk: SimDisk, how: How, machine: M) -> Result<(), Error> {
+        let (host, syncing) = host_among(&self.mesh, id, &disk, (self.options)(id), &self.addresses).await;
+        let replica = match how {
+            How::Create(members) => host.create(GROUP, 1..=members, machine).await,
+            How::Join => host.join(GROUP, machine).await,
+            How::Open => host.open(GROUP, machine).await,
+        }?;
+        self.servers.insert(id, Server { host, replica, disk, syncing });
+        Ok(())
+    }
+
+    pub fn replica(&self, id: u64) -> &Replica<M> {
+        &self.servers[&id].replica
+    }
+
+    /// Stops a host as a power failure would. Returns its disk.
+    pub fn kill(&mut self, id: u64, style: CrashStyle) -> SimDisk {
+        let disk = self.servers.remove(&id).unwrap().disk;
+        disk.crash(style)
+    }
+
+    /// Waits until the group is protected, and makes member 1 its leader.
+    pub async fn elect_first(&self) {
+        for server in self.servers.values() {
+            status_when(&server.replica, |status| status.is_protected).await;
+        }
+        self.replica(1).transfer_leader(1).await.unwrap();
+    }
+
+    pub fn stored(&self, id: u64) -> Recovered {
+        self.servers[&id].host.log().unwrap().group(GROUP).unwrap().recovered()
+    }
+
+    /// The size of a member's files with this ending.
+    pub fn file_bytes(&self, id: u64, ending: &str) -> usize {
+        let disk = &self.servers[&id].disk;
+        let names = disk.files().into_iter().filter(|name| name.ends_with(ending));
+        names.filter_map(|name| disk.contents(&name)).map(|bytes| bytes.len()).sum()
+    }
+}
+
+impl Cluster {
+    /// An [empty](Cluster::empty) cluster whose state machine is a [`Journal`].
+    pub fn new(seed: u64, options: impl Fn(u64) -> HostOptions + 'static) -> Cluster {
+        Cluster::empty(seed, options)
     }
 
     /// A group of three.
@@ -237,23 +284,7 @@ impl Cluster {
     }
 
     pub async fn start(&mut self, id: u64, disk: SimDisk, how: How) {
-        let (host, syncing) = host_among(&self.mesh, id, &disk, (self.options)(id), &self.addresses).await;
-        let begun = match how {
-            How::Create(members) => host.create(GROUP, 1..=members, Journal::default()).await,
-            How::Join => host.join(GROUP, Journal::default()).await,
-            How::Open => host.open(GROUP, Journal::default()).await,
-        };
-        self.servers.insert(id, Server { replica: begun.unwrap(), host, disk, syncing });
-    }
-
-    pub fn replica(&self, id: u64) -> &Replica<Journal> {
-        &self.servers[&id].replica
-    }
-
-    /// Stops a host as a power failure would. Returns its disk.
-    pub fn kill(&mut self, id: u64, style: CrashStyle) -> SimDisk {
-        let disk = self.servers.remove(&id).unwrap().disk;
-        disk.crash(style)
+        self.start_with(id, disk, how, Journal::default()).await.unwrap();
     }
 
     pub async fn leader(&self) -> u64 {

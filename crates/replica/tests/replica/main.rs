@@ -36,7 +36,6 @@ mod streams;
 mod telemetry;
 mod tls;
 mod tutorial;
-mod typed_cluster;
 mod unfit;
 mod upgrade;
 mod versions;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::io::{Access, Disk as _};
 use seawall_replica::admin::cluster::{AnsweringHost, Cluster};
 use seawall_replica::admin::health::{Summary, Verdict, summarize};
@@ -14,7 +14,6 @@ use seawall_replica::{Durable, Error, HostOptions, SnapshotView, StateMachine, T
 use tokio::time::sleep;
 
 use crate::cluster::{How, Journal, Note, address, status_when, status_with};
-use crate::typed_cluster::TypedCluster;
 
 /// Makes a snapshot longer than the chunks that a transfer buffers.
 const BALLAST: usize = 3 << 20;
@@ -94,7 +93,7 @@ impl Durable for Database {
     }
 }
 
-type Databases = TypedCluster<Database>;
+type Databases = crate::cluster::Cluster<Database>;
 
 fn options(is_on_demand: bool) -> HostOptions {
     HostOptions::new().snapshot_every(10).snapshots_on_demand(is_on_demand).timeout(Duration::from_secs(60))
@@ -103,12 +102,12 @@ fn options(is_on_demand: bool) -> HostOptions {
 impl Databases {
     /// A group that has applied 55 commands.
     async fn of(databases: &[Database], is_on_demand: bool) -> Databases {
-        let mut cluster = Databases::new();
+        let mut cluster = Databases::empty(3, move |_| options(is_on_demand));
         for (id, database) in (1..).zip(databases) {
             let how = How::Create(databases.len() as u64);
-            cluster.start(id, SimDisk::new(), options(is_on_demand), how, database.clone()).await.unwrap();
+            cluster.start_with(id, SimDisk::new(), how, database.clone()).await.unwrap();
         }
-        cluster.settle().await;
+        cluster.elect_first().await;
         cluster.propose(0..55).await;
         cluster
     }
@@ -128,7 +127,7 @@ impl Databases {
     /// The result of `seawall cluster status`.
     async fn summary(&self) -> Summary {
         let mut hosts = Vec::new();
-        for member in self.members.values() {
+        for member in self.servers.values() {
             let call = AdminCall::Overview { first_group: 0 };
             let overview = call_directly(&member.host, call, Duration::from_secs(5)).await.unwrap();
             let overview = serde_json::from_value(overview).unwrap();
@@ -150,9 +149,9 @@ fn three() -> [Database; 3] {
 async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
     let databases = three();
     let mut cluster = Databases::of(&databases, true).await;
-    let disk = cluster.kill(2);
-    cluster.start(2, disk, options(true), How::Open, databases[1].after_power_failure()).await.unwrap();
-    cluster.start(4, SimDisk::new(), options(true), How::Join, Database::default()).await.unwrap();
+    let disk = cluster.kill(2, CrashStyle::KeepAll);
+    cluster.start_with(2, disk, How::Open, databases[1].after_power_failure()).await.unwrap();
+    cluster.start_with(4, SimDisk::new(), How::Join, Database::default()).await.unwrap();
     cluster.replica(1).add_learner(4).await.unwrap();
     cluster.propose(55..60).await;
     for id in 1..=4 {
@@ -167,13 +166,12 @@ async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
 /// In real time, because a blocked thread would stop the paused clock.
 #[tokio::test]
 async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
-    let hasty = || options(true).tick(Duration::from_millis(1));
-    let mut cluster = Databases::new();
-    cluster.start(1, SimDisk::new(), hasty(), How::Create(1), Database::default()).await.unwrap();
+    let mut cluster = Databases::empty(3, |_| options(true).tick(Duration::from_millis(1)));
+    cluster.start_with(1, SimDisk::new(), How::Create(1), Database::default()).await.unwrap();
     cluster.propose(0..55).await;
     let slow = Database::default();
     let gate = Arc::clone(&slow.load_gate).lock_owned().await;
-    cluster.start(2, SimDisk::new(), hasty(), How::Join, slow).await.unwrap();
+    cluster.start_with(2, SimDisk::new(), How::Join, slow).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_when(cluster.replica(2), |_| cluster.file_bytes(2, ".snap") > BALLAST).await;
     for round in 0..5 {
@@ -189,11 +187,10 @@ async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
 #[tokio::test]
 async fn a_snapshot_that_becomes_corrupt_before_it_is_loaded_is_sent_again() {
     for is_on_demand in [false, true] {
-        let hasty = || options(is_on_demand).tick(Duration::from_millis(10));
-        let mut cluster = Databases::new();
-        cluster.start(1, SimDisk::new(), hasty(), How::Create(1), Database::default()).await.unwrap();
+        let mut cluster = Databases::empty(3, move |_| options(is_on_demand).tick(Duration::from_millis(10)));
+        cluster.start_with(1, SimDisk::new(), How::Create(1), Database::default()).await.unwrap();
         cluster.propose(0..55).await;
-        cluster.start(2, SimDisk::new(), hasty(), How::Join, Database::default()).await.unwrap();
+        cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
         let (begun, has_begun) = tokio::sync::oneshot::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();
         let learner = cluster.replica(2).clone();
@@ -209,7 +206,7 @@ async fn a_snapshot_that_becomes_corrupt_before_it_is_loaded_is_sent_again() {
         cluster.replica(1).add_learner(2).await.unwrap();
         // The leader may first send an older snapshot, which Raft discards without loading it.
         let lists_learner = |name: &String| snapshot_index(name) > Some(without_learner);
-        let disk = &cluster.members[&2].disk;
+        let disk = &cluster.servers[&2].disk;
         let received = || disk.files().into_iter().find(lists_learner);
         let size = || received().and_then(|name| disk.contents(&name)).map(|bytes| bytes.len());
         status_when(cluster.replica(2), |_| size() > Some(BALLAST)).await;
@@ -229,17 +226,17 @@ async fn a_snapshot_that_becomes_corrupt_before_it_is_loaded_is_sent_again() {
 async fn a_receiver_that_has_stalled_does_not_keep_the_view_from_another() {
     // Less than the minute after which the stalled transfer times out.
     let patience = Duration::from_secs(40);
-    let hasty = || options(true).tick(Duration::from_millis(10)).timeout(patience);
+    let hasty = move |_| options(true).tick(Duration::from_millis(10)).timeout(patience);
     let database = Database::default();
-    let mut cluster = Databases::new();
-    cluster.start(1, SimDisk::new(), hasty(), How::Create(1), database.clone()).await.unwrap();
+    let mut cluster = Databases::empty(3, hasty);
+    cluster.start_with(1, SimDisk::new(), How::Create(1), database.clone()).await.unwrap();
     cluster.propose(0..55).await;
     for id in [2, 3] {
-        cluster.start(id, SimDisk::new(), hasty(), How::Join, Database::default()).await.unwrap();
+        cluster.start_with(id, SimDisk::new(), How::Join, Database::default()).await.unwrap();
     }
     let saving = database.save_gate.lock().await;
     cluster.replica(1).add_learner(2).await.unwrap();
-    let is_receiving = || cluster.members[&2].disk.files().iter().any(|name| name.contains(".snap"));
+    let is_receiving = || cluster.servers[&2].disk.files().iter().any(|name| name.contains(".snap"));
     status_when(cluster.replica(2), |_| is_receiving()).await;
     cluster.mesh.cut(&address(2));
     drop(saving);
@@ -258,16 +255,14 @@ async fn members_switch_one_at_a_time_and_back() {
     let mut cluster = Databases::of(&databases, false).await;
     let mut commands = 55;
     for is_on_demand in [true, false] {
+        cluster.options = Box::new(move |_| options(is_on_demand));
         for (id, database) in (1..).zip(&databases) {
-            let disk = cluster.kill(id);
-            cluster
-                .start(id, disk, options(is_on_demand), How::Open, database.after_power_failure())
-                .await
-                .unwrap();
+            let disk = cluster.kill(id, CrashStyle::KeepAll);
+            cluster.start_with(id, disk, How::Open, database.after_power_failure()).await.unwrap();
             cluster.assert_has(id, commands).await;
             sleep(Duration::from_secs(5)).await;
             assert_eq!(cluster.file_bytes(id, ".snap") == 0, is_on_demand);
-            assert_eq!(check_restorable(&cluster.members[&id].host.log().unwrap()).is_err(), is_on_demand);
+            assert_eq!(check_restorable(&cluster.servers[&id].host.log().unwrap()).is_err(), is_on_demand);
             cluster.propose(commands..commands + 25).await;
             commands += 25;
         }
@@ -277,13 +272,13 @@ async fn members_switch_one_at_a_time_and_back() {
 #[tokio::test(start_paused = true)]
 async fn a_lost_database_is_fetched_from_a_peer_or_else_refused() {
     let mut cluster = Databases::of(&three(), true).await;
-    let disk = cluster.kill(3);
-    cluster.start(3, disk, options(true), How::Open, Database::default()).await.unwrap();
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
+    cluster.start_with(3, disk, How::Open, Database::default()).await.unwrap();
     cluster.assert_has(3, 55).await;
 
     let mut alone = Databases::of(&[Database::default()], true).await;
-    let disk = alone.kill(1);
-    let refused = alone.start(1, disk, options(true), How::Open, Database::default()).await.unwrap_err();
+    let disk = alone.kill(1, CrashStyle::KeepAll);
+    let refused = alone.start_with(1, disk, How::Open, Database::default()).await.unwrap_err();
     assert!(refused.to_string().contains("Is it the right database?"), "{refused}");
 }
 
@@ -293,9 +288,9 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
     let mut cluster = Databases::of(&databases, true).await;
     let old = databases[0].after_power_failure().open;
     cluster.propose(55..150).await;
-    for (id, disk) in (1..).zip([1, 2, 3].map(|id| cluster.kill(id))) {
+    for (id, disk) in (1..).zip([1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll))) {
         let database = Database { open: old.clone(), ..Database::default() };
-        cluster.start(id, disk, options(true), How::Open, database).await.unwrap();
+        cluster.start_with(id, disk, How::Open, database).await.unwrap();
     }
     let mut led_samples = 0;
     for _ in 0..10 {
@@ -306,8 +301,8 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
     }
     assert!(led_samples > 0);
 
-    let disk = cluster.kill(2);
-    cluster.start(2, disk, options(true), How::Open, databases[1].after_power_failure()).await.unwrap();
+    let disk = cluster.kill(2, CrashStyle::KeepAll);
+    cluster.start_with(2, disk, How::Open, databases[1].after_power_failure()).await.unwrap();
     for id in 1..=3 {
         cluster.assert_has(id, 150).await;
     }
@@ -317,7 +312,7 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
 #[tokio::test(start_paused = true)]
 async fn a_view_that_fails_installs_nothing() {
     let mut cluster = Databases::of(&[Database { has_broken_view: true, ..Database::default() }], true).await;
-    cluster.start(2, SimDisk::new(), options(true), How::Join, Database::default()).await.unwrap();
+    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_with(cluster.replica(1), TroubleReason::SnapshotNotSaved).await;
     cluster.propose(55..100).await;
@@ -329,7 +324,8 @@ async fn a_view_that_fails_installs_nothing() {
 async fn a_member_that_is_removed_from_an_idle_group_before_its_snapshot_forgets_its_leader() {
     let mut cluster =
         Databases::of(&[Database { has_broken_view: true, ..Database::default() }], false).await;
-    cluster.start(2, SimDisk::new(), options(true), How::Join, Database::default()).await.unwrap();
+    cluster.options = Box::new(|_| options(true));
+    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_when(cluster.replica(2), |status| status.leader == Some(1)).await;
     sleep(Duration::from_secs(1)).await;
@@ -340,12 +336,13 @@ async fn a_member_that_is_removed_from_an_idle_group_before_its_snapshot_forgets
 #[tokio::test(start_paused = true)]
 async fn what_cannot_work_is_refused() {
     let database = Database { lacks_view: true, ..Database::default() };
-    let refused = Databases::new().start(1, SimDisk::new(), options(true), How::Create(1), database).await;
+    let mut alone = Databases::empty(3, |_| options(true));
+    let refused = alone.start_with(1, SimDisk::new(), How::Create(1), database).await;
     assert!(matches!(refused, Err(Error::Failed { .. })), "{refused:?}");
 
     let mut cluster = Databases::of(&[Database::default()], true).await;
-    let old = options(false).max_protocol(3);
-    cluster.start(2, SimDisk::new(), old, How::Join, Database::default()).await.unwrap();
+    cluster.options = Box::new(|_| options(false).max_protocol(3));
+    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_with(cluster.replica(1), TroubleReason::OldProtocol).await;
 }

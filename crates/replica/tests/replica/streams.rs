@@ -4,33 +4,32 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use seawall::io::Disk;
-use seawall::io::sim::SimDisk;
+use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::lost_quorum::{NewMembers, RecoverError, Survey};
 use seawall::streams::Keep;
 use seawall_replica::{BatchId, Error, FailureReason, HostOptions, Stream, StreamState};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{GROUP, How, Journal, Note, host, log_options, status_when};
+use crate::cluster::{Cluster, GROUP, How, Journal, Note, host, log_options, status_when};
 use crate::corruption::{FIRST, corrupt};
 use crate::mesh::Mesh;
 use crate::restores::{backup_of, recover};
-use crate::typed_cluster::TypedCluster;
 
-type Streams = TypedCluster<StreamState>;
+type Streams = Cluster<StreamState>;
 
 const MESSAGE_BYTES: usize = 20 << 10;
 
 impl Streams {
     async fn run(&mut self, id: u64, disk: SimDisk, how: How) {
-        self.start(id, disk, HostOptions::new(), how, StreamState::new()).await.unwrap();
+        self.start_with(id, disk, how, StreamState::new()).await.unwrap();
     }
 
-    async fn of_three() -> Streams {
-        let mut cluster = Streams::new();
+    async fn three() -> Streams {
+        let mut cluster = Streams::empty(3, |_| HostOptions::new());
         for id in 1..=3 {
             cluster.run(id, SimDisk::new(), How::Create(3)).await;
         }
-        cluster.settle().await;
+        cluster.elect_first().await;
         cluster
     }
 
@@ -61,7 +60,7 @@ async fn assert_has(stream: &Stream, offsets: std::ops::Range<u64>) {
 
 #[tokio::test(start_paused = true)]
 async fn offsets_are_dense_across_members_and_elections() {
-    let cluster = Streams::of_three().await;
+    let cluster = Streams::three().await;
     let waiting = tokio::spawn({
         let stream = cluster.stream(3);
         async move { stream.wait_for(8).await }
@@ -88,11 +87,11 @@ async fn offsets_are_dense_across_members_and_elections() {
 
 #[tokio::test(start_paused = true)]
 async fn a_producer_retries_at_another_host_without_a_duplicate() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     let producer = cluster.stream(1).register_producer().await.unwrap();
     let batch = |sequence| BatchId { producer, sequence };
     assert_eq!(cluster.stream(1).append_once(batch(0), &[message(0)]).await.unwrap(), 0..1);
-    cluster.kill(1);
+    cluster.kill(1, CrashStyle::KeepAll);
     let stream = cluster.stream(2).within(Duration::from_secs(30));
     assert_eq!(stream.append_once(batch(0), &[message(0)]).await.unwrap(), 0..1);
     assert!(matches!(stream.append_once(batch(2), &[message(2)]).await, Err(Error::Refused { .. })));
@@ -108,7 +107,7 @@ async fn a_producer_retries_at_another_host_without_a_duplicate() {
 
 #[tokio::test(start_paused = true)]
 async fn retention_is_replicated_and_frees_the_disk() {
-    let cluster = Streams::of_three().await;
+    let cluster = Streams::three().await;
     let stream = cluster.stream(2);
     append(&stream, 0..300).await;
     // The stream's times come from the real clock.
@@ -129,15 +128,15 @@ async fn retention_is_replicated_and_frees_the_disk() {
     for id in 1..=3 {
         assert_has(&cluster.stream(id), 300..310).await;
         // Up to 16 freed files stay as spares, so the directory shows less of the difference.
-        let segments = cluster.members[&id].host.log().unwrap().wal().segments().len();
+        let segments = cluster.servers[&id].host.log().unwrap().wal().segments().len();
         assert!(segments <= 3, "{segments} of 256 KiB each");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
-    let mut cluster = Streams::of_three().await;
-    let lagging = cluster.kill(3);
+    let mut cluster = Streams::three().await;
+    let lagging = cluster.kill(3, CrashStyle::KeepAll);
     let stream = cluster.stream(1);
     append(&stream, 0..200).await;
     stream.trim_before(150).await.unwrap();
@@ -148,7 +147,7 @@ async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
     for id in [3, 4] {
         assert_has(&cluster.stream(id), 150..200).await;
         assert_eq!(cluster.stored(id).first_index, cluster.stored(1).first_index);
-        let disk = cluster.kill(id);
+        let disk = cluster.kill(id, CrashStyle::KeepAll);
         cluster.run(id, disk, How::Open).await;
         assert_has(&cluster.stream(id), 150..200).await;
     }
@@ -158,8 +157,8 @@ async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
 
 /// Member 3 has its snapshot, and only a part of the retained messages `10..200`.
 async fn with_third_member_catching_up() -> Streams {
-    let mut cluster = Streams::of_three().await;
-    let lagging = cluster.kill(3);
+    let mut cluster = Streams::three().await;
+    let lagging = cluster.kill(3, CrashStyle::KeepAll);
     append(&cluster.stream(1), 0..200).await;
     cluster.stream(1).trim_before(10).await.unwrap();
     sleep(Duration::from_secs(10)).await;
@@ -172,7 +171,7 @@ async fn with_third_member_catching_up() -> Streams {
 #[tokio::test(start_paused = true)]
 async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_recovered() {
     let mut cluster = with_third_member_catching_up().await;
-    let disk = cluster.kill(3);
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
     let survey = Survey::of(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &log_options(Some(3))).unwrap();
     let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([3]));
     assert!(matches!(recovery, Err(RecoverError::CatchingUp { .. })), "{recovery:?}");
@@ -186,7 +185,7 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
 async fn a_member_that_is_catching_up_helps_to_replace_a_dead_leader() {
     let mut cluster = with_third_member_catching_up().await;
     let leader = cluster.replica(3).status().await.unwrap().leader.unwrap();
-    cluster.kill(leader);
+    cluster.kill(leader, CrashStyle::KeepAll);
     let survivor = if leader == 1 { 2 } else { 1 };
     append(&cluster.stream(survivor).within(Duration::from_secs(60)), 200..201).await;
     assert_has(&cluster.stream(3), 10..201).await;
@@ -194,12 +193,12 @@ async fn a_member_that_is_catching_up_helps_to_replace_a_dead_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     append(&cluster.stream(1), 0..250).await;
     assert_has(&cluster.stream(3), 0..250).await;
     sleep(Duration::from_secs(5)).await;
     assert!(cluster.stored(3).snapshot.is_some());
-    let [first, second, third] = [1, 2, 3].map(|id| cluster.kill(id));
+    let [first, second, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     corrupt(&third, ".seg", FIRST + 20);
     cluster.run(3, third, How::Open).await;
     let stream = cluster.stream(3);
@@ -215,10 +214,10 @@ async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() 
 
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_message_above_the_snapshot_does_not_look_like_the_end() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     append(&cluster.stream(1), 0..60).await;
     sleep(Duration::from_secs(5)).await;
-    let [first, _, third] = [1, 2, 3].map(|id| cluster.kill(id));
+    let [first, _, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     corrupt(&third, ".seg", FIRST + 20);
     cluster.run(3, third, How::Open).await;
     sleep(Duration::from_secs(5)).await;
@@ -235,15 +234,15 @@ async fn a_corrupt_message_above_the_snapshot_does_not_look_like_the_end() {
 
 #[tokio::test(start_paused = true)]
 async fn a_trim_just_past_a_corrupt_message_drops_it() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     append(&cluster.stream(1), 0..250).await;
     assert_has(&cluster.stream(3), 0..250).await;
     sleep(Duration::from_secs(5)).await;
-    for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id))) {
+    for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
         corrupt(&disk, ".seg", FIRST + 20);
         cluster.run(id, disk, How::Open).await;
     }
-    cluster.settle().await;
+    cluster.elect_first().await;
     assert!(cluster.stream(1).read(20, 1).await.is_err());
     let status = status_when(cluster.replica(1), |status| !status.node.corrupt.is_empty()).await;
     assert_eq!(cluster.stream(1).trim_before(21).await.unwrap(), 21);
@@ -254,11 +253,11 @@ async fn a_trim_just_past_a_corrupt_message_drops_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_snapshot_costs_no_message() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     append(&cluster.stream(1), 0..250).await;
     cluster.stream(1).trim_before(100).await.unwrap();
     status_when(cluster.replica(3), |status| status.node.first > 100).await;
-    let disk = cluster.kill(3);
+    let disk = cluster.kill(3, CrashStyle::KeepAll);
     for name in disk.files().into_iter().filter(|name| name.ends_with(".snap")) {
         disk.take(&name);
     }
@@ -280,23 +279,23 @@ async fn a_group_of_another_state_machine_does_not_run_as_a_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn the_id_changes_only_when_offsets_may_be_used_again() {
-    let mut cluster = Streams::of_three().await;
+    let mut cluster = Streams::three().await;
     append(&cluster.stream(1), 0..2).await;
     let first = cluster.stream(1).id().await.unwrap();
     cluster.replica(1).transfer_leader(3).await.unwrap();
     assert_eq!(cluster.stream(2).id().await.unwrap(), first);
-    let backups = [(); 2].map(|()| backup_of(&cluster.members[&1].host));
-    let in_place = cluster.members[&1].disk.kill();
+    let backups = [(); 2].map(|()| backup_of(&cluster.servers[&1].host));
+    let in_place = cluster.servers[&1].disk.kill();
 
     let mut ids = vec![0, first];
     for disk in backups.into_iter().chain([in_place]) {
-        cluster.members.clear();
+        cluster.servers.clear();
         recover(Arc::new(disk.clone()), 1, &NewMembers::voters([1]));
         cluster.run(1, disk.clone(), How::Open).await;
         let id = cluster.stream(1).id().await.unwrap();
         assert!(!ids.contains(&id), "{ids:?}");
         ids.push(id);
-        cluster.members.clear();
+        cluster.servers.clear();
         cluster.run(1, disk.kill(), How::Open).await;
         assert_eq!(cluster.stream(1).id().await.unwrap(), id);
     }
@@ -306,10 +305,9 @@ async fn the_id_changes_only_when_offsets_may_be_used_again() {
 async fn a_follower_with_a_full_disk_recovers_after_a_trim() {
     // The leader compacts beyond the follower's last entry in one case, and not in the other.
     for (first, end) in [(290, 300), (120, 210)] {
-        let mut cluster = Streams::new();
+        let mut cluster = Streams::empty(3, |_| HostOptions::new().require_init(true));
         for id in 1..=3 {
-            let options = HostOptions::new().require_init(true);
-            cluster.start(id, SimDisk::new(), options, How::Open, StreamState::new()).await.unwrap();
+            cluster.run(id, SimDisk::new(), How::Open).await;
         }
         // `init` needs every listed host.
         let mut others = Vec::new();
@@ -317,13 +315,13 @@ async fn a_follower_with_a_full_disk_recovers_after_a_trim() {
             let options = HostOptions::new().require_init(true);
             others.push(crate::cluster::host_with(&cluster.mesh, id, &SimDisk::new(), options).await);
         }
-        cluster.members[&1].host.init(GROUP, 1..=3).await.unwrap();
-        cluster.settle().await;
-        let disk = &cluster.members[&3].disk;
+        cluster.servers[&1].host.init(GROUP, 1..=3).await.unwrap();
+        cluster.elect_first().await;
+        let disk = &cluster.servers[&3].disk;
         disk.set_space(Some(cluster.file_bytes(3, "") as u64 + (3 << 20)));
         append(&cluster.stream(1), 0..end).await;
         sleep(Duration::from_secs(5)).await;
-        assert!(cluster.members[&3].host.log().unwrap().wal().health().full.is_some());
+        assert!(cluster.servers[&3].host.log().unwrap().wal().health().full.is_some());
 
         cluster.stream(1).trim_before(first).await.unwrap();
         assert_has(&cluster.stream(3), first..end).await;
