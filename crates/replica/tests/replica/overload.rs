@@ -12,8 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
 use crate::cluster::{
-    Cluster, GROUP, Journal, Note, Syncing, address, host_with, once, others, outcome, status_says,
-    status_when,
+    Cluster, GROUP, How, Journal, Note, address, host_with, once, others, outcome, status_says, status_when,
 };
 use crate::mesh::Mesh;
 
@@ -86,21 +85,18 @@ impl Drop for Unblock {
 
 const COST: Duration = Duration::from_millis(2);
 
-async fn start(machines: [Slow; 3], timeout: Duration) -> (Vec<(Host, Syncing)>, Vec<Replica<Slow>>) {
-    let mesh = Mesh::default();
-    let mut hosts = Vec::new();
-    let mut replicas = Vec::new();
+async fn start(machines: [Slow; 3], timeout: Duration) -> (Cluster<Slow>, Vec<Replica<Slow>>) {
+    let options = move |_| HostOptions::new().timeout(timeout).max_backlog(Duration::from_secs(1));
+    let mut cluster = Cluster::empty(0, options);
     for (id, machine) in (1..).zip(machines) {
-        let options = HostOptions::new().timeout(timeout).max_backlog(Duration::from_secs(1));
-        let host = host_with(&mesh, id, &SimDisk::new(), options).await;
-        replicas.push(host.0.create(GROUP, [1, 2, 3], machine).await.unwrap());
-        hosts.push(host);
+        cluster.start_with(id, SimDisk::new(), How::Create(3), machine).await.unwrap();
     }
+    let replicas = Vec::from_iter((1..=3).map(|id| cluster.replica(id).clone()));
     for replica in &replicas {
         status_when(replica, |status| status.cluster_id.is_some()).await;
         replica.propose(Note(0, 0)).await.unwrap();
     }
-    (hosts, replicas)
+    (cluster, replicas)
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -141,7 +137,7 @@ fn slow() -> [Slow; 3] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn excess_commands_are_refused_without_effect_and_every_member_is_served() {
-    let (_hosts, replicas) = start(slow(), Duration::from_secs(120)).await;
+    let (_cluster, replicas) = start(slow(), Duration::from_secs(120)).await;
     let counts = flood(&replicas, 3).await;
     assert!(counts.iter().all(|at| at.answered > 0 && at.refused > 0 && at.undecided == 0), "{counts:?}");
     let answered: u64 = counts.iter().map(|at| at.answered).sum();
@@ -169,7 +165,7 @@ async fn clients_that_wait_for_their_answers_within_the_timeout_are_not_refused(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes three minutes, and needs an idle machine"]
 async fn five_times_the_capacity_for_a_minute() {
-    let (_hosts, replicas) = start(slow(), Duration::from_secs(5)).await;
+    let (_cluster, replicas) = start(slow(), Duration::from_secs(5)).await;
     let before = replicas[0].status().await.unwrap();
     let leader = before.leader.unwrap() as usize - 1;
     let follower = before.leader.unwrap() as usize % 3;
@@ -208,7 +204,7 @@ async fn five_times_the_capacity_for_a_minute() {
 async fn a_member_that_is_slow_to_apply_says_so_and_is_not_the_next_leader() {
     let machines = slow().map(|machine| Slow { is_durable: true, ..machine });
     let blockers = machines.each_ref().map(|machine| Unblock(Arc::clone(&machine.is_blocked)));
-    let (mut hosts, replicas) = start(machines, Duration::from_secs(120)).await;
+    let (cluster, replicas) = start(machines, Duration::from_secs(120)).await;
     // Without a reason against it, member 2 would succeed member 1.
     replicas[0].transfer_leader(1).await.unwrap();
     blockers[1].0.store(true, Ordering::Relaxed);
@@ -218,8 +214,7 @@ async fn a_member_that_is_slow_to_apply_says_so_and_is_not_the_next_leader() {
     assert!(e.to_string().contains("this member is slow to apply"), "{e}");
     status_says(&replicas[0], "slow to apply").await;
 
-    let (leader, _syncing) = hosts.remove(0);
-    leader.shutdown().await;
+    cluster.servers[&1].host.clone().shutdown().await;
     let status = status_when(&replicas[2], |status| status.leader.is_some_and(|leader| leader != 1)).await;
     assert_eq!(status.leader, Some(3), "{status}");
 }

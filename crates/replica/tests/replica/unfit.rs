@@ -7,12 +7,10 @@ use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::raft::{GetEntriesContext, Storage as _};
-use seawall_replica::{Durable, Error, Host, HostOptions, Replica, StateMachine, TroubleReason};
+use seawall_replica::{Durable, Error, HostOptions, StateMachine, TroubleReason};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{
-    Cluster, GROUP, How, Note, Syncing, address, host_with, once, status_when, status_with,
-};
+use crate::cluster::{Cluster, GROUP, How, Note, address, host_with, once, status_when, status_with};
 use crate::mesh::Mesh;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -80,25 +78,16 @@ impl Durable for Sum {
     }
 }
 
-struct Member {
-    replica: Replica<Sum>,
-    _host: (Host, Syncing),
-}
-
 /// A member for each state machine. The first one leads.
-async fn start<const N: usize>(mesh: &Mesh, options: fn() -> HostOptions, machines: [Sum; N]) -> Vec<Member> {
-    let mut members = Vec::new();
+async fn start<const N: usize>(options: fn() -> HostOptions, machines: [Sum; N]) -> Cluster<Sum> {
+    let mut cluster = Cluster::empty(0, move |_| options().timeout(SOON));
     for (id, machine) in (1..).zip(machines) {
-        let host = host_with(mesh, id, &SimDisk::new(), options().timeout(SOON)).await;
-        members.push(Member {
-            replica: host.0.create(GROUP, 1..=N as u64, machine).await.unwrap(),
-            _host: host,
-        });
+        cluster.start_with(id, SimDisk::new(), How::Create(N as u64), machine).await.unwrap();
     }
-    status_when(&members[0].replica, |status| status.cluster_id.is_some()).await;
+    status_when(cluster.replica(1), |status| status.cluster_id.is_some()).await;
     sleep(Duration::from_millis(500)).await;
-    members[0].replica.transfer_leader(1).await.unwrap();
-    members
+    cluster.replica(1).transfer_leader(1).await.unwrap();
+    cluster
 }
 
 /// In real time, because a blocked thread stops the paused clock.
@@ -106,9 +95,9 @@ async fn start<const N: usize>(mesh: &Mesh, options: fn() -> HostOptions, machin
 async fn a_leader_whose_commit_hangs_hands_over() {
     let hangs = Arc::new(AtomicBool::new(false));
     let hanging = Sum { hangs: Some(Arc::clone(&hangs)), ..Sum::default() };
-    let members = start(&Mesh::default(), HostOptions::new, [hanging, Sum::default(), Sum::default()]).await;
+    let cluster = start(HostOptions::new, [hanging, Sum::default(), Sum::default()]).await;
     hangs.store(true, Ordering::Relaxed);
-    let healthy = &members[1].replica;
+    let healthy = cluster.replica(2);
     let answer = healthy.propose(1).await;
     let mut view = healthy.watch();
     let handover = view.wait_for(|view| view.leader.is_some_and(|leader| leader != 1));
@@ -171,18 +160,17 @@ async fn other_group_is_handed_over() -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
-    let mesh = Mesh::default();
     let faulty = Sum { is_faulty: true, ..Sum::default() };
-    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
-    members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
+    let mut cluster = start(options, [faulty, Sum::default(), Sum::default()]).await;
+    cluster.replica(2).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::Diverged { member: 1 }).await;
 
-    members.pop();
+    cluster.servers.remove(&3);
     for _ in 0..10 {
-        members[1].replica.propose(0).await.unwrap();
+        cluster.replica(2).propose(0).await.unwrap();
     }
-    let (host, _syncing) = host_with(&mesh, 3, &SimDisk::new(), options().timeout(SOON)).await;
-    let rebuilt = host.join(GROUP, Sum::default()).await.unwrap();
+    cluster.start_with(3, SimDisk::new(), How::Join, Sum::default()).await.unwrap();
+    let rebuilt = cluster.replica(3);
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
     assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
 }
@@ -192,9 +180,9 @@ async fn a_diverged_leader_passes_over_another_diverged_voter() {
     let options = || HostOptions::new().digest_interval(Duration::from_secs(1));
     for other in 2..=5 {
         let machines = [1, 2, 3, 4, 5].map(|id| Sum { is_faulty: id == 1 || id == other, ..Sum::default() });
-        let members = start(&Mesh::default(), options, machines).await;
-        members[0].replica.propose(UNLUCKY).await.unwrap();
-        let mut view = members[0].replica.watch();
+        let cluster = start(options, machines).await;
+        cluster.replica(1).propose(UNLUCKY).await.unwrap();
+        let mut view = cluster.replica(1).watch();
         let handover = view.wait_for(|view| view.leader.is_some_and(|id| id != 1 && id != other));
         assert!(tokio::time::timeout(SOON, handover).await.is_ok(), "member {other} has diverged too");
     }
@@ -203,42 +191,39 @@ async fn a_diverged_leader_passes_over_another_diverged_voter() {
 #[tokio::test(start_paused = true)]
 async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
     let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
-    let mesh = Mesh::default();
     let faulty = Sum { is_faulty: true, ..Sum::default() };
-    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
-    members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
-    mesh.cut(&address(3));
-    members[1].replica.transfer_leader(2).await.unwrap();
+    let mut cluster = start(options, [faulty, Sum::default(), Sum::default()]).await;
+    cluster.replica(2).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::Diverged { member: 1 }).await;
+    cluster.mesh.cut(&address(3));
+    cluster.replica(2).transfer_leader(2).await.unwrap();
     for _ in 0..20 {
-        members[1].replica.propose(0).await.unwrap();
+        cluster.replica(2).propose(0).await.unwrap();
     }
-    members.remove(1);
-    mesh.heal();
-    status_with(&members[0].replica, TroubleReason::SnapshotWithheld { member: 3 }).await;
-    assert_eq!(members[1].replica.status().await.unwrap().snapshots_received, 0);
+    cluster.servers.remove(&2);
+    cluster.mesh.heal();
+    status_with(cluster.replica(1), TroubleReason::SnapshotWithheld { member: 3 }).await;
+    assert_eq!(cluster.replica(3).status().await.unwrap().snapshots_received, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_diverged_leader_prefers_a_drained_successor_to_one_that_needs_its_snapshot() {
     let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).snapshot_every(3);
-    let mesh = Mesh::default();
     let faulty = Sum { is_faulty: true, ..Sum::default() };
-    let members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
-    members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
-    mesh.cut(&address(3));
-    members[1].replica.transfer_leader(2).await.unwrap();
+    let cluster = start(options, [faulty, Sum::default(), Sum::default()]).await;
+    cluster.replica(2).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::Diverged { member: 1 }).await;
+    cluster.mesh.cut(&address(3));
+    cluster.replica(2).transfer_leader(2).await.unwrap();
     for _ in 0..20 {
-        members[1].replica.propose(0).await.unwrap();
+        cluster.replica(2).propose(0).await.unwrap();
     }
-    let (drained, _) = &members[1]._host;
-    drop(drained.drain().await);
-    mesh.heal();
-    mesh.cut(&address(2));
-    status_with(&members[0].replica, TroubleReason::SnapshotWithheld { member: 3 }).await;
-    mesh.heal();
-    assert_eq!(members[2].replica.read(|state| state.sum).await.unwrap(), UNLUCKY);
+    drop(cluster.servers[&2].host.drain().await);
+    cluster.mesh.heal();
+    cluster.mesh.cut(&address(2));
+    status_with(cluster.replica(1), TroubleReason::SnapshotWithheld { member: 3 }).await;
+    cluster.mesh.heal();
+    assert_eq!(cluster.replica(3).read(|state| state.sum).await.unwrap(), UNLUCKY);
 }
 
 /// Member 1 leads, and has committed 40 commands that do not fit on the disk of member 3.
@@ -335,17 +320,15 @@ async fn one_snapshot_is_enough_however_long_its_transfer_takes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_diverged_only_voter_quiesces() {
-    let mesh = Mesh::default();
-    let options = || HostOptions::new().digest_interval(Duration::from_secs(1)).timeout(SOON);
-    let (host, _syncing) = host_with(&mesh, 1, &SimDisk::new(), options()).await;
-    let voter = host.create(GROUP, [1], Sum { is_faulty: true, ..Sum::default() }).await.unwrap();
-    let mut learners = Vec::new();
+    let options = |_| HostOptions::new().digest_interval(Duration::from_secs(1)).timeout(SOON);
+    let mut cluster = Cluster::empty(0, options);
+    let faulty = Sum { is_faulty: true, ..Sum::default() };
+    cluster.start_with(1, SimDisk::new(), How::Create(1), faulty).await.unwrap();
+    let voter = cluster.replica(1).clone();
     for id in [2, 3] {
-        let host = host_with(&mesh, id, &SimDisk::new(), options()).await;
-        let replica = host.0.join(GROUP, Sum::default()).await.unwrap();
+        cluster.start_with(id, SimDisk::new(), How::Join, Sum::default()).await.unwrap();
         voter.add_learner(id).await.unwrap();
-        replica.read(|_| ()).await.unwrap();
-        learners.push(Member { replica, _host: host });
+        cluster.replica(id).read(|_| ()).await.unwrap();
     }
     voter.propose(UNLUCKY).await.unwrap();
     status_with(&voter, TroubleReason::Diverged { member: 1 }).await;
@@ -355,13 +338,12 @@ async fn a_diverged_only_voter_quiesces() {
 #[tokio::test(start_paused = true)]
 async fn a_restarted_member_does_not_keep_handing_over_to_a_diverged_one() {
     let options = || HostOptions::new().digest_interval(Duration::from_secs(5));
-    let mesh = Mesh::default();
     let faulty = Sum { is_faulty: true, ..Sum::default() };
-    let mut members = start(&mesh, options, [faulty, Sum::default(), Sum::default()]).await;
-    members[1].replica.propose(UNLUCKY).await.unwrap();
-    status_with(&members[0].replica, TroubleReason::Diverged { member: 1 }).await;
-    members.pop();
-    let (host, _) = &members[1]._host;
+    let mut cluster = start(options, [faulty, Sum::default(), Sum::default()]).await;
+    cluster.replica(2).propose(UNLUCKY).await.unwrap();
+    status_with(cluster.replica(1), TroubleReason::Diverged { member: 1 }).await;
+    cluster.servers.remove(&3);
+    let host = &cluster.servers[&2].host;
     drop(host.drain().await);
     host.stop_group(GROUP).await;
     let restarted = host.open(GROUP, Sum::default()).await.unwrap();
