@@ -12,19 +12,19 @@ use crate::mesh::Mesh;
 
 const HALF_A_MINUTE: Duration = Duration::from_secs(30);
 
-struct Server {
+pub struct Server {
     host: Host,
-    replicas: BTreeMap<u64, Replica<Journal>>,
+    pub replicas: BTreeMap<u64, Replica<Journal>>,
     disk: SimDisk,
     _syncing: Syncing,
 }
 
 /// Three hosts that all vote in the groups from 1 to `groups`.
-struct Hosts {
-    mesh: Mesh,
-    groups: u64,
-    options: fn() -> HostOptions,
-    servers: BTreeMap<u64, Server>,
+pub struct Hosts {
+    pub mesh: Mesh,
+    pub groups: u64,
+    pub options: fn() -> HostOptions,
+    pub servers: BTreeMap<u64, Server>,
 }
 
 impl Hosts {
@@ -37,7 +37,7 @@ impl Hosts {
         hosts
     }
 
-    async fn start(&mut self, id: u64, disk: SimDisk) {
+    pub async fn start(&mut self, id: u64, disk: SimDisk) {
         let (host, syncing) = cluster::host_with(&self.mesh, id, &disk, (self.options)()).await;
         let mut replicas = BTreeMap::new();
         for group in 1..=self.groups {

@@ -2,14 +2,16 @@
 //!
 //! A throttled network stands in for a slow processor, because both limit the messages per tick.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Host, Replica};
+use seawall_replica::HostOptions;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Journal, Syncing, address, host};
+use crate::cluster::address;
 use crate::mesh::Mesh;
+use crate::placement::Hosts;
 
 const GROUPS: u64 = 1000;
 
@@ -18,38 +20,27 @@ const BYTES_PER_SECOND: u32 = 130_000;
 
 const MAX_SETTLING: Duration = Duration::from_secs(60);
 
-struct Server {
-    _host: Host,
-    _syncing: Syncing,
-    replicas: Vec<Replica<Journal>>,
-}
-
 /// Starts a host that is cut off until the next [`settle`], so that its groups appear at once.
-async fn start(mesh: &Mesh, id: u64, disk: &SimDisk) -> Server {
-    mesh.cut(&address(id));
-    let (host, syncing) = host(mesh, id, disk).await;
-    let mut replicas = Vec::new();
-    for group in 1..=GROUPS {
-        replicas.push(host.create(group, [1, 2, 3], Journal::default()).await.unwrap());
-    }
-    Server { _host: host, _syncing: syncing, replicas }
+async fn start(hosts: &mut Hosts, id: u64, disk: SimDisk) {
+    hosts.mesh.cut(&address(id));
+    hosts.start(id, disk).await;
 }
 
-async fn is_settled(servers: &[Server]) -> bool {
-    for replica in servers.iter().flat_map(|server| server.replicas.iter().rev()) {
+async fn is_settled(hosts: &Hosts) -> bool {
+    for replica in hosts.servers.values().flat_map(|server| server.replicas.values().rev()) {
         let status = replica.status().await.unwrap();
-        if !status.is_quiescent || status.leader > Some(servers.len() as u64) {
+        if !status.is_quiescent || status.leader > Some(hosts.servers.len() as u64) {
             return false;
         }
     }
     true
 }
 
-/// Waits until every group is quiescent under one of these servers, which are the first members.
-async fn settle(mesh: &Mesh, servers: &[Server], after: &str) {
-    mesh.heal();
+/// Waits until every group is quiescent under one of these hosts, which are the first members.
+async fn settle(hosts: &Hosts, after: &str) {
+    hosts.mesh.heal();
     let begun = Instant::now();
-    while !is_settled(servers).await {
+    while !is_settled(hosts).await {
         assert!(begun.elapsed() < MAX_SETTLING, "the groups do not settle after {after}");
         sleep(Duration::from_secs(1)).await;
     }
@@ -61,16 +52,16 @@ async fn more_groups_than_the_hosts_can_keep_awake_settle_after_each_storm() {
     let mesh = Mesh::default();
     mesh.throttle(BYTES_PER_SECOND);
     let disks = [SimDisk::new(), SimDisk::new(), SimDisk::new()];
-    let mut servers = Vec::new();
+    let mut hosts = Hosts { mesh, groups: GROUPS, options: HostOptions::new, servers: BTreeMap::new() };
     for (id, disk) in (1..).zip(&disks) {
-        servers.push(start(&mesh, id, disk).await);
+        start(&mut hosts, id, disk.clone()).await;
     }
-    settle(&mesh, &servers, "their creation").await;
+    settle(&hosts, "their creation").await;
 
     let image = disks[2].crash(CrashStyle::LoseAll);
-    servers.pop();
-    settle(&mesh, &servers, "a crash").await;
+    hosts.servers.remove(&3);
+    settle(&hosts, "a crash").await;
 
-    servers.push(start(&mesh, 3, &image).await);
-    settle(&mesh, &servers, "the host's return").await;
+    start(&mut hosts, 3, image).await;
+    settle(&hosts, "the host's return").await;
 }
