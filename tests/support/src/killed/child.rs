@@ -12,13 +12,14 @@ use seawall::raft::RaftLog;
 
 use super::ops::{MEMBERS, Op};
 use super::oracle::digest;
-use super::{View, options};
+use super::{options, read};
+use crate::raft::model::Model;
 use crate::raft::{conf, state_at};
 
 const THREADS: u64 = 3;
 const GROUPS: u64 = 4;
 
-/// A group with more entries than this is compacted.
+/// A group with this many entries is compacted.
 const LONG: usize = 150;
 
 /// Opens the log, reports its contents, and runs the workload until it is killed.
@@ -27,23 +28,22 @@ const LONG: usize = 150;
 /// control.
 pub fn run(dir: &Path, seed: u64, ack_early: bool) {
     let log = options().open(dir).unwrap();
-    let views: BTreeMap<u64, View> =
-        log.groups().into_iter().map(|id| (id, View::of(&log.group(id).unwrap()))).collect();
+    let models: BTreeMap<u64, Model> = log.groups().into_iter().map(|id| (id, read(&log, id))).collect();
     // The test harness has printed an unterminated line, so end it.
     println!();
-    for (id, view) in &views {
-        println!("at {id} {}", digest(Some(view)));
+    for (id, model) in &models {
+        println!("at {id} {}", digest(Some(model)));
     }
     println!("open");
     let batches = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for thread in 0..THREADS {
             let mine = thread * GROUPS + 1..=thread * GROUPS + GROUPS;
-            let views = mine.map(|id| (id, views.get(&id).cloned())).collect();
+            let models = mine.map(|id| (id, models.get(&id).cloned())).collect();
             let mut worker = Worker {
                 log: log.clone(),
                 rng: Rng::new(seed * THREADS + thread),
-                views,
+                models,
                 waiting: VecDeque::new(),
                 batches: &batches,
                 ack_early,
@@ -60,7 +60,7 @@ pub fn run(dir: &Path, seed: u64, ack_early: bool) {
 struct Worker<'a> {
     log: RaftLog,
     rng: Rng,
-    views: BTreeMap<u64, Option<View>>,
+    models: BTreeMap<u64, Option<Model>>,
     /// Batches in flight, and the groups in them.
     waiting: VecDeque<(Ticket, Vec<u64>)>,
     batches: &'a AtomicU64,
@@ -74,8 +74,8 @@ impl Worker<'_> {
             println!("purged {} {}", report.segments_freed, report.entries_relocated);
         }
         let one = self.pick();
-        let Some(view) = self.views[&one].clone() else { return self.alone(one, Op::Create) };
-        let op = self.choose(&view);
+        let Some(model) = self.models[&one].clone() else { return self.alone(one, Op::Create) };
+        let op = self.choose(&model);
         if matches!(op, Op::Remove | Op::Save { .. }) {
             return self.alone(one, op);
         }
@@ -83,9 +83,9 @@ impl Worker<'_> {
         let other = self.pick();
         if other != one
             && self.rng.below(2) == 0
-            && let Some(view) = self.views[&other].clone()
+            && let Some(model) = self.models[&other].clone()
         {
-            let op = self.choose(&view);
+            let op = self.choose(&model);
             if !matches!(op, Op::Remove | Op::Save { .. }) {
                 ops.push((other, op));
             }
@@ -97,44 +97,41 @@ impl Worker<'_> {
     }
 
     fn pick(&mut self) -> u64 {
-        let at = self.rng.below(self.views.len() as u64) as usize;
-        *self.views.keys().nth(at).unwrap()
+        let at = self.rng.below(self.models.len() as u64) as usize;
+        *self.models.keys().nth(at).unwrap()
     }
 
     /// Picks a valid next operation for this group.
-    fn choose(&mut self, view: &View) -> Op {
+    fn choose(&mut self, model: &Model) -> Op {
         let rng = &mut self.rng;
-        let last = view.last();
-        let saved = view.snapshot.map_or(0, |(index, _)| index);
-        let long = view.terms.len() > LONG;
+        let (first, last) = (model.compacted.0 + 1, model.last().0);
+        let (term, vote, commit) = model.hard;
+        let (applied, saved) = (model.applied.0, model.snapshot_index());
+        let long = model.entries.len() >= LONG;
         match rng.below(20) {
             0 if rng.below(4) == 0 => return Op::Remove,
             1 if rng.below(2) == 0 => {
                 let index = last + 1 + rng.below(20);
                 let more = rng.below(4);
-                return Op::Install { index, term: view.term + 1, more };
+                return Op::Install { index, term: term + 1, more };
             }
-            2..=4 if view.applied > saved => return Op::Save { index: view.applied },
-            n if (n > 16 || long) && saved >= view.first => {
-                let index = if long { saved } else { view.first + rng.below(saved + 1 - view.first) };
+            2..=4 if applied > saved => return Op::Save { index: applied },
+            n if (n > 16 || long) && saved >= first => {
+                let index = if long { saved } else { first + rng.below(saved + 1 - first) };
                 return Op::Compact { index };
             }
-            _ if long && view.applied > saved => return Op::Save { index: view.applied },
+            _ if long && applied > saved => return Op::Save { index: applied },
             _ => {}
         }
-        let new_term = view.term == 0 || rng.below(6) == 0;
-        let (term, vote) = if new_term { (view.term + 1, 1 + rng.below(2)) } else { (view.term, view.vote) };
+        let new_term = term == 0 || rng.below(6) == 0;
+        let (term, vote) = if new_term { (term + 1, 1 + rng.below(2)) } else { (term, vote) };
         // A new leader may replace what is not committed.
-        let from = if new_term && last > view.commit {
-            view.commit + 1 + rng.below(last - view.commit)
-        } else {
-            last + 1
-        };
+        let from = if new_term && last > commit { commit + 1 + rng.below(last - commit) } else { last + 1 };
         // Sometimes the new leader has appended nothing yet.
         let to = if new_term && rng.below(3) == 0 { from - 1 } else { from + rng.below(8) };
         let (from, end) = if to < from { (last + 1, last) } else { (from, to) };
-        let commit = view.commit + rng.below(end + 1 - view.commit);
-        let applied = view.applied + rng.below(commit + 1 - view.applied);
+        let commit = commit + rng.below(end + 1 - commit);
+        let applied = applied + rng.below(commit + 1 - applied);
         Op::Append { from, to: end, term, vote, commit, applied }
     }
 
@@ -144,8 +141,8 @@ impl Worker<'_> {
         for (group, op) in ops {
             // One write per line: a killed process leaves no partial lines.
             println!("do {batch} {group} {}", op.to_words());
-            let view = self.views.get_mut(group).unwrap();
-            *view = op.apply(view.as_ref());
+            let model = self.models.get_mut(group).unwrap();
+            *model = op.apply(model.as_ref());
         }
     }
 
@@ -153,7 +150,7 @@ impl Worker<'_> {
         self.announce(ops);
         let mut batch = self.log.batch();
         for (group, op) in ops {
-            op.stage(&mut batch, *group, self.views[group].as_ref().unwrap()).unwrap();
+            op.stage(&mut batch, *group, self.models[group].as_ref().unwrap()).unwrap();
         }
         let ticket = self.log.submit(batch).unwrap();
         self.waiting.push_back((ticket, ops.iter().map(|(group, _)| *group).collect()));

@@ -2,7 +2,7 @@
 
 use seawall::raft::{Result, WriteBatch};
 
-use super::View;
+use crate::raft::model::Model;
 use crate::raft::{entry, hard, snapshot};
 
 /// The members of every group.
@@ -66,13 +66,13 @@ impl Op {
     }
 
     /// Adds the operation to `batch`, if it can be batched. `after` is the group's resulting state.
-    pub fn stage(self, batch: &mut WriteBatch, group: u64, after: &View) -> Result<()> {
+    pub fn stage(self, batch: &mut WriteBatch, group: u64, after: &Model) -> Result<()> {
         match self {
             Op::Append { from, to, term, vote, commit, applied } => {
                 let list: Vec<_> = (from..=to).map(|index| entry(index, term)).collect();
                 batch.append(group, &list)?;
                 batch.set_hard_state(group, &hard(term, vote, commit))?;
-                batch.set_applied(group, applied, after.at(applied))
+                batch.set_applied(group, applied, after.applied.1)
             }
             Op::Install { index, term, more } => {
                 batch.install_snapshot(group, &snapshot(index, term, MEMBERS))?;
@@ -86,37 +86,29 @@ impl Op {
     }
 
     /// The resulting state of the group.
-    pub fn apply(self, before: Option<&View>) -> Option<View> {
-        let mut view = match self {
-            Op::Create => return Some(View { first: 1, terms: vec![0], ..View::default() }),
-            Op::Remove => return None,
-            _ => before.cloned().unwrap_or_default(),
-        };
+    pub fn apply(self, before: Option<&Model>) -> Option<Model> {
+        let mut model = before.cloned().unwrap_or_default();
         match self {
+            Op::Create => model = Model::new(MEMBERS),
+            Op::Remove => return None,
             Op::Append { from, to, term, vote, commit, applied } => {
-                if from <= to {
-                    view.terms.truncate((from + 1 - view.first) as usize);
-                    view.terms.extend((from..=to).map(|_| term));
-                }
-                view.term = term;
-                view.vote = vote;
-                view.commit = commit;
-                view.applied = applied;
+                model.entries.retain(|e| e.index < from);
+                model.entries.extend((from..=to).map(|index| entry(index, term)));
+                model.hard = (term, vote, commit);
+                model.applied = (applied, model.term(applied).unwrap());
             }
             Op::Install { index, term, more } => {
-                let terms = vec![term; more as usize + 1];
-                let commit = index;
-                let applied = index;
-                let snapshot = Some((index, term));
-                view = View { first: index + 1, terms, term, vote: 2, commit, applied, snapshot };
+                model = Model::behind((index, term), MEMBERS);
+                model.entries.extend((index + 1..=index + more).map(|index| entry(index, term)));
+                model.hard = (term, 2, index);
+                model.snapshot = Some(snapshot(index, term, MEMBERS));
             }
-            Op::Save { index } => view.snapshot = Some((index, view.at(index))),
+            Op::Save { index } => model.snapshot = Some(snapshot(index, model.term(index).unwrap(), MEMBERS)),
             Op::Compact { index } => {
-                view.terms.drain(..(index + 1 - view.first) as usize);
-                view.first = index + 1;
+                model.compacted = (index, model.term(index).unwrap());
+                model.entries.retain(|e| e.index > index);
             }
-            Op::Create | Op::Remove => {}
         }
-        Some(view)
+        Some(model)
     }
 }

@@ -11,19 +11,20 @@ use std::hash::{Hash as _, Hasher as _};
 
 use seawall::raft::RaftLog;
 
-use super::View;
 use super::ops::Op;
+use super::read;
+use crate::raft::model::Model;
 
-/// A hash of a group's state.
-pub fn digest(view: Option<&View>) -> u64 {
+/// A hash of a group's state, including the bytes of its entries and its snapshot.
+pub fn digest(model: Option<&Model>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    view.hash(&mut hasher);
+    format!("{model:?}").hash(&mut hasher);
     hasher.finish()
 }
 
 #[derive(Default)]
 struct Group {
-    acknowledged: Option<View>,
+    acknowledged: Option<Model>,
     /// The in-flight operations, each with its batch number.
     in_flight: VecDeque<(u64, Op)>,
 }
@@ -81,12 +82,12 @@ impl Known {
     /// # Panics
     /// If the log's state is not one that the oracle allows.
     pub fn check(&mut self, log: &RaftLog) {
-        let found = |id: u64| (id, digest(log.group(id).map(|g| View::of(&g)).as_ref()));
+        let found = |id: u64| (id, digest(Some(&read(log, id))));
         let found = log.groups().into_iter().map(found).collect();
         self.found(&found);
     }
 
-    /// Checks the recovered groups, given as digests of their views. A group that is absent from
+    /// Checks the recovered groups, given as digests of their states. A group that is absent from
     /// `found` did not exist.
     fn found(&mut self, found: &BTreeMap<u64, u64>) {
         let mut done = BTreeSet::new();
@@ -94,21 +95,21 @@ impl Known {
         assert!(found.keys().all(|id| self.groups.contains_key(id)), "a group that nobody made: {found:?}");
         for (id, group) in &mut self.groups {
             let is = found.get(id).copied().unwrap_or_else(|| digest(None));
-            let mut view = group.acknowledged.clone();
+            let mut model = group.acknowledged.clone();
             let mut way = std::mem::take(&mut group.in_flight);
-            let before = (view.clone(), way.clone());
-            while digest(view.as_ref()) != is {
+            let before = (model.as_ref().map(Model::brief), way.clone());
+            while digest(model.as_ref()) != is {
                 let Some((batch, op)) = way.pop_front() else {
                     panic!(
                         "group {id}: matches neither the acknowledged state nor an in-flight one: {before:?}"
                     );
                 };
-                view = op.apply(view.as_ref());
+                model = op.apply(model.as_ref());
                 done.insert(batch);
                 self.recovered_in_flight += 1;
             }
             undone.extend(way.into_iter().map(|(batch, _)| batch));
-            group.acknowledged = view;
+            group.acknowledged = model;
         }
         let torn: Vec<_> = done.intersection(&undone).collect();
         assert!(torn.is_empty(), "half a batch: {torn:?}");
