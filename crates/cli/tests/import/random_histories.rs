@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use crate::import_support::*;
 use proptest::prelude::*;
 use raft::Storage as _;
-use raft::eraftpb::{ConfState, Entry};
+use raft::eraftpb::{ConfState, Entry, HardState};
+use seawall_test_support::raft::model::Model;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -44,56 +45,43 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// One group as raft sees it.
-#[derive(Default)]
-struct Model {
-    compacted: (u64, u64),
-    entries: Vec<Entry>,
-    term: u64,
-    commit: u64,
+fn append(model: &mut Model, cut: u64, count: u64, rise: u64) -> Vec<Entry> {
+    let (last, _) = model.last();
+    let (term, _, commit) = model.hard;
+    let from = last.saturating_sub(cut).max(commit) + 1;
+    // An entry is only replaced by one of a later term.
+    let term = (term + rise).max(1 + if from <= last { term } else { 0 });
+    model.hard = (term, 2, commit);
+    model.entries.retain(|e| e.index < from);
+    let new = entries(from..=from + count - 1, term);
+    model.entries.extend_from_slice(&new);
+    new
 }
 
-impl Model {
-    fn last(&self) -> u64 {
-        self.entries.last().map_or(self.compacted.0, |e| e.index)
-    }
-
-    fn append(&mut self, cut: u64, count: u64, rise: u64) -> Vec<Entry> {
-        let from = self.last().saturating_sub(cut).max(self.commit) + 1;
-        // An entry is only replaced by one of a later term.
-        self.term = (self.term + rise).max(1 + if from <= self.last() { self.term } else { 0 });
-        self.entries.retain(|e| e.index < from);
-        let new = entries(from..=from + count - 1, self.term);
-        self.entries.extend_from_slice(&new);
-        new
-    }
-
-    fn compact(&mut self, count: u64) {
-        let to = (self.compacted.0 + count).min(self.commit);
-        if let Some(entry) = self.entries.iter().find(|e| e.index == to) {
-            self.compacted = (to, entry.term);
-        }
-        self.entries.retain(|e| e.index > to);
-    }
+fn hard_state(model: &Model) -> HardState {
+    let (term, vote, commit) = model.hard;
+    hard(term, vote, commit)
 }
 
 fn take(source: &mut Source, groups: &mut BTreeMap<u64, Model>, step: Step) {
     match step {
         Step::Append { group, cut, entries, rise } => {
             let model = groups.entry(group).or_default();
-            let new = model.append(cut, entries, rise);
+            let new = append(model, cut, entries, rise);
             source.append(group, &new);
-            source.put(group, "hs", &hard(model.term, 2, model.commit));
+            source.put(group, "hs", &hard_state(model));
         }
         Step::Commit { group, entries } => {
             let Some(model) = groups.get_mut(&group) else { return };
-            model.commit = (model.commit + entries).min(model.last());
-            source.put(group, "hs", &hard(model.term, 2, model.commit));
+            model.hard.2 = (model.hard.2 + entries).min(model.last().0);
+            source.put(group, "hs", &hard_state(model));
         }
         Step::Compact { group, entries } => {
             let Some(model) = groups.get_mut(&group) else { return };
-            model.compact(entries);
-            let (index, term) = model.compacted;
+            let index = (model.compacted.0 + entries).min(model.hard.2);
+            let term = model.term(index).unwrap();
+            model.compacted = (index, term);
+            model.entries.retain(|e| e.index > index);
             source.put(group, "meta", &metadata(index, term, &[]));
             source.compact(group, index + 1);
         }
@@ -126,8 +114,8 @@ proptest! {
             let differing = got.iter().zip(&model.entries).find(|(got, want)| got != want);
             prop_assert!(differing.is_none(), "group {}: {:?}", id, differing);
             prop_assert_eq!(got.len(), model.entries.len());
-            prop_assert_eq!(group.hard_state(), hard(model.term, 2, model.commit));
-            prop_assert_eq!((group.first_index().unwrap(), group.last_index().unwrap()), (model.compacted.0 + 1, model.last()));
+            prop_assert_eq!(group.hard_state(), hard_state(model));
+            prop_assert_eq!((group.first_index().unwrap(), group.last_index().unwrap()), (model.compacted.0 + 1, model.last().0));
             prop_assert_eq!(group.term(model.compacted.0).unwrap(), model.compacted.1);
             prop_assert_eq!(group.conf_state(), ConfState::from((vec![1, 2, 3], vec![])));
         }
