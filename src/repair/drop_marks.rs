@@ -64,23 +64,13 @@ impl DroppedGroup {
     pub(crate) fn is_new_member(&self, id: u64) -> bool {
         !self.members.is_empty() && !self.members.contains(&id)
     }
-
-    /// Adds another drop of the same group.
-    fn merge(&mut self, other: &DroppedGroup) {
-        self.term = self.term.max(other.term);
-        self.commit = self.commit.max(other.commit);
-        if self.members.is_empty() || other.members.is_empty() {
-            self.members.clear();
-        } else {
-            self.members.extend(&other.members);
-        }
-    }
 }
 
 #[derive(Debug)]
 struct Mark {
     file: PathBuf,
-    dropped: DroppedGroup,
+    /// One for each of the group's files.
+    drops: Vec<DroppedGroup>,
 }
 
 /// The group and the state that a file's name records. A form that a later release has written
@@ -107,10 +97,8 @@ impl DropMarks {
         let mut marks = BTreeMap::<u64, Mark>::new();
         for name in names(&**disk)? {
             let Some((group, dropped)) = parse_name(&name) else { continue };
-            match marks.get_mut(&group) {
-                Some(earlier) => earlier.dropped.merge(&dropped),
-                None => _ = marks.insert(group, Mark { file: disk.path_of(&name), dropped }),
-            }
+            let first = || Mark { file: disk.path_of(&name), drops: Vec::new() };
+            marks.entry(group).or_insert_with(first).drops.push(dropped);
         }
         Ok(DropMarks(marks))
     }
@@ -124,9 +112,9 @@ impl DropMarks {
 
 #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs these
 impl DropMarks {
-    /// The last state of a group that a repair has dropped.
-    pub(crate) fn dropped(&self, group: u64) -> Option<&DroppedGroup> {
-        self.0.get(&group).map(|mark| &mark.dropped)
+    /// The states in which repairs have dropped this group; empty if none has.
+    pub(crate) fn drops_of(&self, group: u64) -> &[DroppedGroup] {
+        self.0.get(&group).map_or(&[], |mark| &mark.drops)
     }
 
     /// Durably removes a group's marks.
@@ -162,10 +150,14 @@ pub(super) fn mark_discarded(disk: &Arc<dyn Disk>, remaining: Option<&LogView>) 
     mark_groups(disk, groups.into_iter().map(|group| (group, &unknown)))
 }
 
-/// Takes back [`mark_discarded`] for the groups that the log has. Does not sync the directory.
-pub(super) fn unmark_present(disk: &Arc<dyn Disk>) -> Result<()> {
+/// Takes back [`mark_discarded`] for the groups that the log has, unless the mark is among the
+/// `kept` files. Does not sync the directory.
+pub(super) fn unmark_present(disk: &Arc<dyn Disk>, kept: &BTreeSet<String>) -> Result<()> {
     for group in raft_groups_in(disk)? {
-        remove_if_present(disk, &DroppedGroup::default().file_name(group))?;
+        let name = DroppedGroup::default().file_name(group);
+        if !kept.contains(&name) {
+            remove_if_present(disk, &name)?;
+        }
     }
     Ok(())
 }

@@ -89,11 +89,11 @@ pub fn undo_with(disk: &Arc<dyn Disk>, undo_dir: &Arc<dyn Disk>, consent: Consen
         }
         None => SuperblockFile::prefer_primary(&dirs)?,
     }
+    let earlier: BTreeSet<String> = manifest.entries.iter().map(Entry::path).collect();
     if discards_writes {
-        drop_marks::unmark_present(disk)?;
+        drop_marks::unmark_present(disk, &earlier)?;
     } else {
         // The discarded records are back, and durable.
-        let earlier: BTreeSet<String> = manifest.entries.iter().map(Entry::path).collect();
         if !earlier.contains(LOST_DATA) {
             remove_if_present(disk, LOST_DATA)?;
         }

@@ -729,6 +729,76 @@ fn a_group_that_a_truncation_discards_has_lost_data_when_it_is_created_again() {
     assert!(!has_lost_data(9));
 }
 
+/// Whether group 2 has lost data from the start if it is created with these voters.
+fn is_created_as_lost(disk: &SimDisk, options: &RaftOptions, voters: &[u64]) -> bool {
+    let log = options.clone().open_on(on(&disk.kill())).unwrap();
+    log.create_group(2, conf(voters)).unwrap().recovered().forgotten.is_some()
+}
+
+/// Creates group 2 after a new entry of group 1, and truncates the log at that entry.
+fn create_and_truncate(disk: &SimDisk, options: &RaftOptions) -> SimDisk {
+    let log = options.clone().open_on(on(disk)).unwrap();
+    log.create_group(1, conf(&[1])).unwrap();
+    append(&log, 1, 1..=1, 1);
+    log.create_group(2, conf(&[1, 2, 3])).unwrap();
+    log.close().unwrap();
+    let mut files = own(disk);
+    let name = corrupt_entry(&mut files, 1, 1);
+    // A copy of the files would lack the empty directory by which a Raft log is recognized.
+    let disk = disk.kill();
+    disk.put(&name, &files[&name]);
+    Plan::of(&on(&disk), Choice::Cut).unwrap().apply(None).unwrap();
+    disk
+}
+
+/// Creates a group whose only base is a snapshot with a flipped byte.
+fn with_corrupt_snapshot(disk: &SimDisk, options: &RaftOptions, group: u64) -> SimDisk {
+    let log = options.clone().open_on(on(disk)).unwrap();
+    let storage = log.create_group(group, conf(&[1, 2, 3])).unwrap();
+    append(&log, group, 1..=1, 1);
+    storage.checkpoint(1, &conf(&[1, 2, 3]), b"state", 0).unwrap();
+    log.close().unwrap();
+    let mut files = own(disk);
+    let (_, snapshot) = files.iter_mut().find(|(name, _)| name.starts_with("snapshots/")).unwrap();
+    *snapshot.last_mut().unwrap() ^= 1;
+    disk_of(&files)
+}
+
+/// The truncation's mark does not record the members, so it alone would let these groups start.
+#[test]
+fn a_later_drop_does_not_weaken_the_mark_of_an_earlier_one() {
+    for (options, voters) in [(RaftOptions::new().wal(wal()), &[1, 2, 3][..]), (options(), &[1])] {
+        let disk = with_corrupt_snapshot(&SimDisk::new(), &options, 2);
+        DropPlan::of(&on(&disk), &options).unwrap().apply(None).unwrap();
+        assert!(is_created_as_lost(&disk, &options, voters));
+        let disk = create_and_truncate(&disk, &options);
+        assert!(is_created_as_lost(&disk, &options, voters));
+    }
+}
+
+#[test]
+fn an_undo_keeps_the_mark_of_an_earlier_truncation() {
+    let disk = create_and_truncate(&SimDisk::new(), &options());
+    let create = |disk: &SimDisk, group| {
+        let log = open(disk).unwrap();
+        log.create_group(group, conf(&[1, 2, 3])).unwrap();
+        log.close().unwrap();
+    };
+    create(&disk, 2);
+    let disk = with_corrupt_snapshot(&disk, &options(), 3);
+    let copies = on(&SimDisk::new());
+    plan(&disk).unwrap().apply(Some(&copies)).unwrap();
+    // The undo discards this write.
+    create(&disk, 4);
+    undo(&on(&disk), &copies).unwrap();
+
+    assert_eq!(drop_groups(&disk), [3]);
+    let log = open(&disk).unwrap();
+    log.remove_group(2).unwrap();
+    log.close().unwrap();
+    assert!(is_created_as_lost(&disk, &options(), &[1, 2, 3]));
+}
+
 /// The key's record has the size of a HardState's, so a repetition of that would fill its hole.
 #[test]
 fn a_lost_sector_is_not_rebuilt_with_other_effects_than_its_footer_has() {

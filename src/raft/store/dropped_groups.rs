@@ -13,23 +13,27 @@ use super::storage::GroupStorage;
 use crate::raft::error::Result;
 use crate::repair::DroppedGroup;
 
-fn mark_of(dropped: &DroppedGroup) -> Forgotten {
-    Forgotten::at_least(dropped.commit, dropped.term)
+fn mark_of(drops: &[DroppedGroup]) -> Forgotten {
+    let commit = drops.iter().map(|dropped| dropped.commit).max();
+    let term = drops.iter().map(|dropped| dropped.term).max();
+    Forgotten::at_least(commit.unwrap_or(0), term.unwrap_or(0))
 }
 
 /// The state with which a group is created, given that of a group that never existed.
 pub(super) fn initial_state(shared: &RaftShared, group: u64, members: &ConfState, new: Fixed) -> Fixed {
     let marks = shared.drop_marks();
-    let Some(dropped) = marks.dropped(group) else { return new };
+    let drops = marks.drops_of(group);
     let owner = shared.wal().owner();
-    let may_start = if dropped.members.is_empty() {
-        // Only a node id shows that the member is the old one.
-        owner.is_none() || may_be_only_voter(members, owner)
-    } else {
-        // The group had other voters, whatever its initial members are.
-        owner.is_some_and(|node| dropped.is_new_member(node))
+    let allows_start = |dropped: &DroppedGroup| {
+        if dropped.members.is_empty() {
+            // Only a node id shows that the member is the old one.
+            owner.is_none() || may_be_only_voter(members, owner)
+        } else {
+            // The group had other voters, whatever its initial members are.
+            owner.is_some_and(|node| dropped.is_new_member(node))
+        }
     };
-    if may_start { new } else { Fixed { forgotten: Some(mark_of(dropped)), ..new } }
+    if drops.iter().all(allows_start) { new } else { Fixed { forgotten: Some(mark_of(drops)), ..new } }
 }
 
 /// Removes the group's marks if `member` was not in the dropped group. Such a member has made no
@@ -37,10 +41,17 @@ pub(super) fn initial_state(shared: &RaftShared, group: u64, members: &ConfState
 pub(in crate::raft) fn unmark_new_member(storage: &GroupStorage, member: u64) -> Result<()> {
     let shared = storage.shared();
     let group = storage.id();
-    let dropped = shared.drop_marks().dropped(group).cloned();
-    let Some(dropped) = dropped.filter(|dropped| dropped.is_new_member(member)) else { return Ok(()) };
+    let mut drops = shared.drop_marks().drops_of(group).to_vec();
+    if shared.wal().owner().is_none() {
+        // Without a node id, a mark that records no members refuses none.
+        drops.retain(|dropped| !dropped.members.is_empty());
+    }
+    if drops.is_empty() || !drops.iter().all(|dropped| dropped.is_new_member(member)) {
+        return Ok(());
+    }
+    let mark = mark_of(shared.drop_marks().drops_of(group));
     // Any other mark is for a later loss.
-    if storage.recovered().forgotten == Some(mark_of(&dropped)) {
+    if storage.recovered().forgotten == Some(mark) {
         let log = storage.log();
         let mut batch = log.batch();
         batch.set_forgotten(group, None)?;
