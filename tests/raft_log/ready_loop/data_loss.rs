@@ -6,7 +6,9 @@ use std::sync::Arc;
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, StateRole};
 use seawall::groups::ScanOrder;
+use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall::raft::lost_quorum::{NewMembers, Survey};
 use seawall::raft::{Error, ReadyLoop, Refusal, StartProblem};
 use seawall_test_support::raft::conf;
 
@@ -247,6 +249,38 @@ fn a_restart_does_not_keep_a_stray_claim_open_or_bring_it_back() {
             assert_commits(&mut members, "after the restart");
         }
         assert_commits(&mut members[1..], "without the sender");
+    }
+}
+
+/// The member was restored from a copy, and is the only survivor.
+#[test]
+fn a_recovery_from_a_lost_quorum_settles_the_claims() {
+    for is_confirmed in [true, false] {
+        let disk = SimDisk::new();
+        let log = options(false).node_id(2).open_on(Arc::new(disk.clone())).unwrap();
+        let mut members = three_members();
+        members[1] = Member::on(2, &log, &conf(&[1, 2, 3]));
+        members[0].lead();
+        pass(&mut members, 1);
+        let copy = disk.kill();
+        members[0].commit(b"x");
+        pass(&mut members, 1);
+        members[1] = on(&copy, 2, &[1, 2, 3]);
+        pass(&mut members[..2], if is_confirmed { TIMEOUT + 5 } else { 4 });
+        assert_eq!(members[1].storage().recovered().forgotten.is_some(), is_confirmed);
+        members[1].campaign().unwrap_err();
+
+        let left = copy.kill();
+        let survey = Survey::of(&(Arc::new(left.clone()) as Arc<dyn Disk>), &options(false)).unwrap();
+        let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([2])).unwrap();
+        survey.apply(&[recovery], None).unwrap();
+        let mut survivor = on(&left, 2, &[2]);
+        // The first call does nothing, because the forced change is not applied yet.
+        for _ in 0..2 {
+            survivor.campaign().unwrap();
+            survivor.run();
+        }
+        assert_eq!(survivor.raw.raft.state, StateRole::Leader);
     }
 }
 

@@ -194,7 +194,7 @@ impl ReadyLoop {
             .map_err(|e| start::invalid_config(storage.id(), &e))?;
         storage.shared().log().start_purger()?;
         let ready_loop = ReadyLoop {
-            suspicion: Suspicion::load(&storage)?,
+            suspicion: Suspicion::load(&storage, &raw.raft)?,
             requests: CheckpointRequests::new(&storage, start.applied),
             writer: ReadyWriter::start(&mut raw, storage, config.applied, restore, &start.conf_changes)?,
             is_drained: false,

@@ -83,9 +83,12 @@ fn is_about_votes(message: &Message) -> bool {
 }
 
 impl Suspicion {
-    pub(super) fn load(storage: &GroupStorage) -> Result<Suspicion> {
+    pub(super) fn load<S: Storage>(storage: &GroupStorage, raft: &Raft<S>) -> Result<Suspicion> {
         let in_log = stored_claims::load(storage)?;
-        Ok(Suspicion { claims: in_log.iter().copied().map(Claim::new).collect(), in_log })
+        let mut suspicion = Suspicion { claims: in_log.iter().copied().map(Claim::new).collect(), in_log };
+        // A recovery from a lost quorum, or another driver, may have committed in a later term.
+        suspicion.advance(raft, 0);
+        Ok(suspicion)
     }
 
     /// Writes the claims if they have changed. With [`Flush::ByCaller`], it waits for the disk.
