@@ -245,6 +245,8 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         let has_had_leader = stored.is_some_and(is_committed::<C>) || self.committed()?.is_some();
         let is_for_itself = match stored {
             Some(stored) => is_for_same_node::<C>(vote, stored),
+            // A committed vote is no candidacy, but names a leader that has contacted this member.
+            None if is_committed::<C>(vote) => false,
             // A first candidacy is in term 1, and needs the members from an entry or a snapshot.
             None => term_of_vote::<C>(vote) <= 1 && self.reader.raw.has_had_entries()?,
         };

@@ -1,7 +1,9 @@
 //! A group that a repair has dropped with its vote casts no second one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use openraft::Config;
 use openraft::storage::RaftLogStorage as _;
 use seawall::Options;
 use seawall::groups::repair::DropPlan;
@@ -10,8 +12,9 @@ use seawall::io::sim::SimDisk;
 use seawall_openraft::{Log, LogOptions};
 
 use crate::copy::{open, other};
+use crate::isolated::{self, Member, grants, heartbeat};
 use crate::support::Nodes;
-use crate::support::version::{Vote, append, entry, id, read_vote};
+use crate::support::version::{Failure, StateMachine, Vote, append, entry, id, read_vote};
 
 /// A log in which a repair has dropped group 1.
 async fn with_dropped_group() -> SimDisk {
@@ -87,4 +90,75 @@ async fn an_only_voter_and_a_new_member_start_afresh() {
     let following = [Vote::new_committed(3, 5), Vote::new(4, 2)];
     assert!(saves(log(), false, &following).await);
     assert!(!saves(log_of_node_1(), false, &following[..1]).await);
+}
+
+/// Starts node 1 on a copy of the disk. It campaigns only when it is initialized.
+async fn started(disk: &SimDisk, options: LogOptions, machine: StateMachine) -> (Log, Member) {
+    let log = options.wal(Options::new().mmap(false)).open_on(Arc::new(disk.kill())).unwrap();
+    let config = Config { enable_elect: false, ..Config::default() };
+    let member = isolated::start(1, config, log.group(1).await.unwrap(), machine).await;
+    (log, member)
+}
+
+fn of_node_1() -> LogOptions {
+    LogOptions::new().node_id(1)
+}
+
+async fn initialize(member: &Member, voters: &[u64]) {
+    isolated::initialize(member, voters.iter().map(|id| (*id, Default::default())).collect()).await;
+}
+
+/// Waits until the leases of a new member and of its leader have expired.
+async fn outlast_leases() {
+    tokio::time::sleep(Duration::from_millis(2 * Config::default().election_timeout_max)).await;
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(outcome: Result<T, Failure>) {
+    let refused = outcome.unwrap_err();
+    assert!(refused.to_string().contains("a repair has dropped it"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_raft_of_an_only_voter_commits_again() {
+    let disk = with_dropped_group().await;
+    for options in [LogOptions::new(), of_node_1()] {
+        let (_log, member) = started(&disk, options, StateMachine::default()).await;
+        initialize(&member, &[1]).await;
+        member.wait(Some(Duration::from_secs(60))).current_leader(1, "its election").await.unwrap();
+        member.client_write("a command".to_owned()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_raft_of_a_new_member_follows_and_then_votes() {
+    let disk = with_dropped_group().await;
+    let (_log, member) = started(&disk, LogOptions::new(), StateMachine::default()).await;
+    heartbeat(&member, Vote::new_committed(3, 5)).await.unwrap();
+    outlast_leases().await;
+    assert!(grants(&member, Vote::new(4, 2), id(3, 5, 700)).await.unwrap());
+}
+
+/// The member may be empty, be initialized at every start, or have a state machine that is durable.
+#[tokio::test]
+async fn a_raft_of_the_old_member_neither_votes_nor_follows() {
+    let disk = with_dropped_group().await;
+    for case in ["empty", "initialized", "durable"] {
+        for vote in [Vote::new(3, 2), Vote::new_committed(3, 2), Vote::new_committed(1, 2)] {
+            let machine = StateMachine::default();
+            if case == "durable" {
+                machine.set_applied(id(1, 2, 40));
+            }
+            let (_log, member) = started(&disk, of_node_1(), machine).await;
+            if case == "initialized" {
+                initialize(&member, &[1, 2, 3]).await;
+            }
+            if vote.is_committed() {
+                assert_refused(heartbeat(&member, vote).await);
+            } else {
+                outlast_leases().await;
+                assert_refused(grants(&member, vote, id(2, 2, 700)).await);
+            }
+        }
+    }
 }

@@ -12,6 +12,7 @@ mod disk;
 mod dropped;
 mod encodings;
 mod golden_files;
+mod isolated;
 mod migrate;
 mod restored_leader;
 mod snapshots;
