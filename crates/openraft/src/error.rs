@@ -152,8 +152,8 @@ pub enum Error {
     /// A repair has dropped the group with its vote, so this vote could be the second in its term.
     #[error(
         "group {group} must not vote, because a repair has dropped it together with its earlier vote: remove this \
-         node from the group, and add it under a new id on an empty directory. Only if this node has never been in \
-         the group that now has this id, delete {} and open the log again",
+         node from the group, and add it under a new id on an empty directory. Only if this node is the only voter, \
+         or has never been in the group that now has this id, delete {} and open the log again",
         mark.display()
     )]
     Dropped {

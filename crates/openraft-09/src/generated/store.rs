@@ -240,21 +240,24 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
 
     /// Whether a group that a repair has dropped, and that was created again, may save this vote.
     ///
-    /// The store does not know its member's id. But the only voter of a group votes just for
-    /// itself, and a new member follows a leader before it votes. Any other member may be the old
-    /// one, which has forgotten its vote.
+    /// The store knows neither its member's id nor the other voters. But the only voter of a group
+    /// wins its first election, and a new member is empty until it follows a leader. Any other
+    /// member may be the old one, which has forgotten its vote and its entries.
     fn may_vote_after_drop(&self, vote: &VoteOf<C>, stored: Option<&VoteOf<C>>) -> Result<bool> {
         let has_had_leader = stored.is_some_and(is_committed::<C>) || self.committed()?.is_some();
+        if has_had_leader {
+            return Ok(true);
+        }
+        if !self.reader.raw.has_had_entries()? {
+            // A log with a node id belongs to the old member.
+            let may_be_new_member = self.writer.log.group_log().wal().owner().is_none();
+            return Ok(may_be_new_member && is_committed::<C>(vote));
+        }
         let is_for_itself = match stored {
-            Some(stored) => is_for_same_node::<C>(vote, stored),
-            // A committed vote is no candidacy, but names a leader that has contacted this member.
-            None if is_committed::<C>(vote) => false,
-            // A first candidacy is in term 1, and needs the members from an entry or a snapshot.
-            None => term_of_vote::<C>(vote) <= 1 && self.reader.raw.has_had_entries()?,
+            Some(candidacy) => is_for_same_node::<C>(vote, candidacy),
+            None => !is_committed::<C>(vote),
         };
-        // A log with a node id belongs to the old member.
-        let may_be_new_member = self.writer.log.group_log().wal().owner().is_none();
-        Ok(has_had_leader || is_for_itself || (may_be_new_member && is_committed::<C>(vote)))
+        Ok(is_for_itself && term_of_vote::<C>(vote) <= 1)
     }
 
     fn encode_vote(&self, vote: &VoteOf<C>) -> Result<Encoded> {

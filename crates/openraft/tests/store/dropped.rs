@@ -66,7 +66,10 @@ async fn a_dropped_group_grants_no_vote_before_it_has_had_a_leader() {
     assert!(!saves(log(), false, &[Vote::new(3, 2)]).await);
     // The application initializes its node at every start.
     assert!(!saves(log(), true, &[Vote::new(3, 2)]).await);
-    assert!(!saves(log(), true, &[Vote::new(1, 1), Vote::new(2, 1), Vote::new(3, 2)]).await);
+    // A follower that lags could elect the member in a later term.
+    for next in [Vote::new(1, 2), Vote::new(2, 1), Vote::new_committed(3, 1), Vote::new_committed(3, 2)] {
+        assert!(!saves(log(), true, &[Vote::new(1, 1), next]).await, "{next}");
+    }
     log().group::<Nodes>(3).await.unwrap().save_vote(&Vote::new(3, 2)).await.unwrap();
 
     // The way out that the error names.
