@@ -104,7 +104,9 @@ impl InitResponder {
                     _ => return,
                 }
             }
-            InitRequest::Reserve { .. } | InitRequest::Found { .. } if self.has_stalled() => stalled,
+            InitRequest::Reserve { .. } if self.has_stalled() => stalled,
+            // A disk this slow cannot win an election in time, unless its host is the only voter.
+            InitRequest::Found { voters, .. } if voters.len() > 1 && self.has_stalled() => stalled,
             InitRequest::Reserve { .. } if is_busy() => InitAnswer::Busy,
             InitRequest::Reserve { key } => match self.reserve(group, incoming.sender, *key).await {
                 Some(answer) => answer,

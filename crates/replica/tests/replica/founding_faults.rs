@@ -9,6 +9,7 @@ use seawall::io::sim::SimDisk;
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall_replica::{Host, Partitions, StreamState};
 use seawall_test_support::gated_disk::{Gate, HangingDisk};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, GROUP, address};
@@ -63,27 +64,58 @@ async fn a_stream_survives_its_coordinator_after_the_first_snapshot() {
     assert_eq!(caller.get(GROUP).unwrap().stream().append(&["first"]).await.unwrap(), 0..1);
 }
 
-/// Under load, such a voter always has a write that is old enough to count as stalled.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founding_that_needs_a_slow_voter_waits_for_it() {
-    let cluster = planned(3);
-    let hosts = gated_hosts(&cluster).await;
-    hosts[0].partitions.init_new(GROUP + 1, 1..=3).await.unwrap();
-    hosts[2].gate.slow_down(Duration::from_millis(2200));
-    let stream = hosts[0].partitions.get(GROUP + 1).unwrap().stream();
+/// Runs a founding while a host's disk is so slow under load that it always has a write that is old
+/// enough to count as stalled.
+async fn with_slow_disk<T>(slow: &GatedHost, founding: impl Future<Output = T>) -> T {
+    slow.partitions.init_new(GROUP + 1, [slow.host.id()]).await.unwrap();
+    let stream = slow.partitions.get(GROUP + 1).unwrap().stream();
+    slow.gate.slow_down(Duration::from_millis(2200));
     let load = async {
+        let mut appends = JoinSet::new();
         loop {
-            stream.append(&["load"]).await.unwrap();
-            sleep(Duration::from_millis(50)).await;
+            let stream = stream.clone();
+            appends.spawn(async move { stream.append(&["load"]).await });
+            sleep(Duration::from_millis(200)).await;
         }
     };
     let founding = async {
         sleep(Duration::from_secs(3)).await;
-        hosts[0].host.init(GROUP, 1..=3).await
+        founding.await
     };
-    tokio::select! {
-        result = founding => assert!(result.unwrap()),
-        () = load => {}
-    }
-    hosts[2].gate.slow_down(Duration::ZERO);
+    let result = tokio::select! {
+        result = founding => result,
+        () = load => unreachable!(),
+    };
+    slow.gate.slow_down(Duration::ZERO);
+    result
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founding_that_needs_a_slow_voter_waits_for_it() {
+    let cluster = planned(3);
+    let hosts = gated_hosts(&cluster).await;
+    assert!(with_slow_disk(&hosts[2], hosts[0].host.init(GROUP, 1..=3)).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_host_founds_a_group_of_which_it_is_the_only_voter() {
+    let cluster = planned(3);
+    let hosts = gated_hosts(&cluster).await;
+    let GatedHost { host, partitions, .. } = &hosts[0];
+    let founding = async { tokio::join!(host.init(GROUP, [1]), partitions.init_new(GROUP + 10, [1])) };
+    let (by_all_hosts, by_majority) = with_slow_disk(&hosts[0], founding).await;
+    assert!(by_all_hosts.unwrap() && by_majority.unwrap());
+}
+
+/// The registry lacks the replica that such a voter reserves after it has reported the stall.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_whose_reservation_came_too_late_joins_and_votes() {
+    let cluster = planned(3);
+    let mut hosts = gated_hosts(&cluster).await;
+    assert!(with_slow_disk(&hosts[2], hosts[0].partitions.init_new(GROUP, 1..=3)).await.unwrap());
+    let stream = hosts[1].partitions.get(GROUP).unwrap().stream();
+    assert_eq!(stream.append(&["first"]).await.unwrap(), 0..1);
+    sleep(Duration::from_secs(8)).await;
+    hosts.remove(0).host.shutdown().await;
+    assert_eq!(stream.append(&["second"]).await.unwrap(), 1..2);
 }
