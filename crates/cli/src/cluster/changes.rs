@@ -18,10 +18,10 @@ use crate::failure::Failure;
 use crate::output::{self, Format, say};
 
 /// The results by position in the plan. A change that was not tried has none.
-type Outcomes = BTreeMap<usize, Result<(), ChangeError>>;
+pub(super) type Outcomes = BTreeMap<usize, Result<(), ChangeError>>;
 
 #[derive(Debug)]
-enum ChangeError {
+pub(super) enum ChangeError {
     /// The state of the cluster shows that the change cannot succeed.
     Impossible {
         why: String,
@@ -60,10 +60,24 @@ pub(super) async fn run(
     options: &PaceOptions,
     format: Format,
 ) -> Result<Health, Failure> {
-    let Plan { purpose, changes, .. } = plan;
+    let outcomes = carry_out(cluster, plan, Outcomes::new(), address, options, format).await?;
+    report(plan, &outcomes, options, format)
+}
+
+/// Makes the changes that are not `done` yet, and prints each. A dry run only prints them.
+pub(super) async fn carry_out(
+    cluster: &Cluster,
+    plan: &Plan,
+    done: Outcomes,
+    address: Option<&str>,
+    options: &PaceOptions,
+    format: Format,
+) -> Result<Outcomes, Failure> {
+    let changes = &plan.changes;
     let targets = addresses_of_targets(cluster, plan, address)?;
     let is_dry_run = options.change.dry_run;
     let mut outcomes = refused(cluster, plan);
+    outcomes.extend(done);
     let possible = changes.len() - outcomes.len();
     let print = |change: Change, note: &str| {
         if format == Format::Text {
@@ -84,14 +98,28 @@ pub(super) async fn run(
         }
         outcomes = execute(cluster, plan, outcomes, options, print).await?;
     }
+    Ok(outcomes)
+}
+
+/// Prints the summary, and fails unless all changes were made.
+pub(super) fn report(
+    plan: &Plan,
+    outcomes: &Outcomes,
+    options: &PaceOptions,
+    format: Format,
+) -> Result<Health, Failure> {
+    let Plan { purpose, changes, .. } = plan;
+    let is_dry_run = options.change.dry_run;
     let done = outcomes.values().flatten().count();
+    // The outcomes of a dry run are its refusals.
+    let possible = changes.len() - outcomes.len();
     let (would, did, place) = match purpose {
         Purpose::MoveTo(to) => ("move", "moved", format!(" to host {to}")),
         Purpose::Retire(host) => ("move", "moved", format!(" from host {host}")),
         Purpose::Add => ("be added", "added", String::new()),
     };
     if format == Format::Json {
-        print_json(plan, &outcomes, is_dry_run);
+        print_json(plan, outcomes, is_dry_run);
     } else if is_dry_run {
         say!("dry run: {possible} replicas would {would}{place}");
     } else {
@@ -112,22 +140,13 @@ pub(super) async fn run(
     Ok(if plan.gaps.is_empty() { Health::Good } else { Health::Degraded })
 }
 
-/// Like [`run`], for a plan that takes all replicas from one host.
-pub(super) async fn run_and_retire(
-    cluster: &Cluster,
-    plan: &Plan,
-    leaving: u64,
-    address: Option<&str>,
-    options: &PaceOptions,
-    format: Format,
-) -> Result<Health, Failure> {
-    let health = run(cluster, plan, address, options, format).await?;
+/// Tells the hosts that `leaving` has left all its groups.
+pub(super) async fn announce_retirement(cluster: &Cluster, leaving: u64, options: &PaceOptions) {
     for host in cluster.hosts.values().filter(|_| !options.change.dry_run) {
         let call = AdminCall::Retired { member: leaving };
         // Earlier releases lack the call. Without it, `init` refuses, and names the host.
         host.client.call::<()>(call, options.change.timeout()).await.ok();
     }
-    Ok(health)
 }
 
 fn describe(cluster: &Cluster, Change { group, to, role }: Change) -> String {

@@ -12,6 +12,7 @@ mod maintenance;
 mod plan;
 mod refusals;
 mod remove;
+mod replace;
 mod spread;
 mod status;
 
@@ -262,22 +263,14 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 changes::run(&cluster, &plan, options.address.as_deref(), &options.pace, format).await
             }
             Command::Replace { old, new, options } => {
-                let cluster = cluster().await?;
-                let plan = plan::of_replace(&cluster, *old, *new)?;
-                changes::run_and_retire(
-                    &cluster,
-                    &plan,
-                    *old,
-                    options.address.as_deref(),
-                    &options.pace,
-                    format,
-                )
-                .await
+                replace::run(&clients, *old, *new, options, format).await
             }
             Command::Retire { host, options } => {
                 let cluster = cluster().await?;
                 let plan = spread::of_retire(&cluster, *host)?;
-                changes::run_and_retire(&cluster, &plan, *host, None, options, format).await
+                let health = changes::run(&cluster, &plan, None, options, format).await?;
+                changes::announce_retirement(&cluster, *host, options).await;
+                Ok(health)
             }
             Command::Replicate { groups, voters, options } => {
                 let cluster = cluster().await?;

@@ -74,15 +74,19 @@ pub(super) fn of_replace(cluster: &Cluster, old: u64, new: u64) -> Result<Plan, 
     let groups = cluster.groups.iter().filter(|(_, group)| group.has(old));
     let changes =
         groups.map(|(id, _)| Change { group: *id, to: new, role: Role::SuccessorOf(old) }).collect();
-    Ok(Plan { purpose: Purpose::MoveTo(new), changes, gaps: gaps_of_replace(cluster, old), hint: None })
+    let gaps = gaps_of_replace(cluster, old, &unknown_groups(cluster));
+    Ok(Plan { purpose: Purpose::MoveTo(new), changes, gaps, hint: None })
 }
 
-pub(super) fn gaps_of_replace(cluster: &Cluster, old: u64) -> Vec<String> {
+/// The groups whose members no replica knows.
+pub(super) fn unknown_groups(cluster: &Cluster) -> Vec<u64> {
+    cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty()).map(|(id, _)| *id).collect()
+}
+
+pub(super) fn gaps_of_replace(cluster: &Cluster, old: u64, unknown: &[u64]) -> Vec<String> {
     let mut gaps = Vec::new();
-    let unknown = cluster.groups.iter().filter(|(_, group)| group.view.voters.is_empty());
-    let unknown: Vec<_> = unknown.map(|(id, _)| *id).collect();
     if !unknown.is_empty() {
-        gaps.push(format!("not checked, because no replica runs: {}", list_groups(&unknown)));
+        gaps.push(format!("not checked, because no replica runs: {}", list_groups(unknown)));
     }
     if !cluster.hosts.contains_key(&old) {
         gaps.push(format!(

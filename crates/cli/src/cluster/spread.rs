@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use seawall_replica::admin::cluster::{Cluster, Group};
 
-use super::plan::{Change, Plan, Purpose, Role, check_known, gaps_of_replace};
+use super::plan::{Change, Plan, Purpose, Role, check_known, gaps_of_replace, unknown_groups};
 use super::status::list_groups;
 use crate::failure::Failure;
 
@@ -85,7 +85,7 @@ pub(super) fn of_retire(cluster: &Cluster, host: u64) -> Result<Plan, Failure> {
             _ => spreader.add_voter(id, group, role),
         }
     }
-    spreader.finish(Purpose::Retire(host), gaps_of_replace(cluster, host))
+    spreader.finish(Purpose::Retire(host), gaps_of_replace(cluster, host, &unknown_groups(cluster)))
 }
 
 pub(super) fn of_replicate(cluster: &Cluster, only: &[u64], voters: Option<usize>) -> Result<Plan, Failure> {

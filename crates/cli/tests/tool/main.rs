@@ -59,6 +59,8 @@ mod repair_hazards;
 mod repair_refusals;
 #[cfg(feature = "raft-protobuf")]
 mod repair_scale;
+#[cfg(feature = "cluster")]
+mod replace;
 #[cfg(feature = "raft-protobuf")]
 mod report;
 #[cfg(feature = "raft-protobuf")]

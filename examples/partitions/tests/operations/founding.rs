@@ -72,6 +72,30 @@ fn one_replacement_suffices_for_a_host_that_is_lost_while_it_founds() {
 }
 
 #[test]
+fn a_replacement_waits_for_the_partitions_that_are_being_founded() {
+    let mut cluster = Cluster::new();
+    start_three(&mut cluster, 1);
+    start_new(&mut cluster, 4);
+    let address = cluster.http()[1].clone();
+    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
+    let creating = spawn(move || http(&address, &request, ""));
+    let has_begun = || http(&cluster.http()[1], "GET /metrics", "").unwrap().1.contains("group=\"2\"");
+    while !has_begun() && !creating.is_finished() {
+        sleep(Duration::from_millis(10));
+    }
+    cluster.kill(1);
+
+    let text = cluster.run("replace 1 4 --json", 3);
+    assert!(!text.contains("not checked"), "{text}");
+    let (json, _warning) = text.split_once("seawall: ").unwrap();
+    let changes = &serde_json::from_str::<Value>(json).unwrap()["changes"];
+    assert_eq!(changes.as_array().unwrap().len() as u64, TOPIC_PARTITIONS + 2);
+    drop(creating.join().unwrap());
+    cluster.run("status --wait 120", 0);
+    assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, TOPIC_PARTITIONS + 2)).into());
+}
+
+#[test]
 fn a_recovery_does_not_count_a_host_that_has_missed_the_founding() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 1);
