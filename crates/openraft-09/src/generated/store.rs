@@ -244,7 +244,9 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
     /// wins its first election, and a new member is empty until it follows a leader. Any other
     /// member may be the old one, which has forgotten its vote and its entries.
     fn may_vote_after_drop(&self, vote: &VoteOf<C>, stored: Option<&VoteOf<C>>) -> Result<bool> {
-        let has_had_leader = stored.is_some_and(is_committed::<C>) || self.committed()?.is_some();
+        // Only a group that has had a leader gets to save a vote of a later term than 1.
+        let shows_leader = |stored: &VoteOf<C>| is_committed::<C>(stored) || term_of_vote::<C>(stored) > 1;
+        let has_had_leader = stored.is_some_and(shows_leader) || self.committed()?.is_some();
         if has_had_leader {
             return Ok(true);
         }
@@ -252,6 +254,11 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             // A log with a node id belongs to the old member.
             let may_be_new_member = self.writer.log.group_log().wal().owner().is_none();
             return Ok(may_be_new_member && is_committed::<C>(vote));
+        }
+        // openraft purges the log up to a durable state machine. If that has left term 1, a leader
+        // of term 1 can commit nothing, but two dropped members could elect one, and then vote again.
+        if self.reader.raw.saved(PURGED)?.is_some_and(|purged| purged.at.term > 1) {
+            return Ok(false);
         }
         let is_for_itself = match stored {
             Some(candidacy) => is_for_same_node::<C>(vote, candidacy),

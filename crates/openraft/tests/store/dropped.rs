@@ -93,6 +93,10 @@ async fn an_only_voter_and_a_new_member_start_afresh() {
     let following = [Vote::new_committed(3, 5), Vote::new(4, 2)];
     assert!(saves(log(), false, &following).await);
     assert!(!saves(log_of_node_1(), false, &following[..1]).await);
+
+    // No commit was saved, so only the vote shows that the group has had a leader.
+    let grown = [Vote::new(1, 1), Vote::new_committed(1, 1), Vote::new(2, 2), Vote::new_committed(2, 2)];
+    assert!(saves(log_of_node_1(), true, &grown).await);
 }
 
 /// Starts node 1 on a copy of the disk. It campaigns only when it is initialized.
@@ -140,6 +144,29 @@ async fn a_raft_of_a_new_member_follows_and_then_votes() {
     heartbeat(&member, Vote::new_committed(3, 5)).await.unwrap();
     outlast_leases().await;
     assert!(grants(&member, Vote::new(4, 2), id(3, 5, 700)).await.unwrap());
+}
+
+/// The leader fails before the member has learned of a commit, and so does the first candidate.
+#[tokio::test]
+async fn a_raft_of_a_new_member_votes_in_a_second_election() {
+    let disk = with_dropped_group().await;
+    let (_log, member) = started(&disk, LogOptions::new(), StateMachine::default()).await;
+    heartbeat(&member, Vote::new_committed(3, 5)).await.unwrap();
+    for vote in [Vote::new(4, 2), Vote::new(5, 3)] {
+        outlast_leases().await;
+        assert!(grants(&member, vote, id(3, 5, 700)).await.unwrap());
+    }
+}
+
+/// The candidate has been dropped too, so it campaigns in term 1 with all that it had applied.
+#[tokio::test]
+async fn a_raft_of_the_old_member_does_not_elect_another_dropped_member() {
+    let disk = with_dropped_group().await;
+    let machine = StateMachine::default();
+    machine.set_applied(id(3, 2, 40));
+    let (_log, member) = started(&disk, of_node_1(), machine).await;
+    outlast_leases().await;
+    assert_refused(grants(&member, Vote::new(1, 3), id(3, 2, 40)).await);
 }
 
 /// The member may be empty, be initialized at every start, or have a state machine that is durable.
