@@ -53,6 +53,8 @@ pub(in crate::groups) struct Staged {
     log_keys: Option<ChangeList>,
     /// The size of the keys that the batch puts, as they count against their limit.
     put_bytes: u64,
+    /// Whether the batch is admitted even if its keys exceed their total limit.
+    pub(in crate::groups) may_exceed_key_limit: bool,
     /// The tagged groups (streams and their auxiliary groups) that the batch creates.
     pub(in crate::groups) names: Vec<NewName>,
     pub(in crate::groups) rewinds: Vec<StreamRewind>,
@@ -501,6 +503,7 @@ impl Staged {
         self.next.clear();
         self.log_keys = None;
         self.put_bytes = 0;
+        self.may_exceed_key_limit = false;
         self.names.clear();
         self.rewinds.clear();
     }

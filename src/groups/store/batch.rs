@@ -522,6 +522,13 @@ impl WriteBatch {
         self.reserve = ReserveUse::Bookkeeping(Purpose::Final);
     }
 
+    /// Exempts the batch from the limit on all keys of the log. For a small key of the library's
+    /// own, which the application's keys must not crowd out.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(crate) fn allow_exceeding_key_limit(&mut self) {
+        self.staged.may_exceed_key_limit = true;
+    }
+
     /// On a full disk, lets a small batch use the reserve, because it raises a Raft group's
     /// compaction, or a position that must precede it, to `index`. `commit` and `last` are the
     /// group's commit index and last index without the batch.

@@ -73,7 +73,7 @@ impl<'b> Submission<'b> {
         if !self.staged.names.is_empty() {
             self.admit_names()?;
         }
-        if self.staged.put_bytes() > 0 {
+        if self.staged.put_bytes() > 0 && !self.staged.may_exceed_key_limit {
             key_limit::admit(self.staged, &self.store.groups)?;
         }
         Ok(())

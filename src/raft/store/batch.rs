@@ -254,6 +254,11 @@ impl WriteBatch {
         self.groups.allow_reserve();
     }
 
+    /// Exempts the batch from the limit on all keys of the log.
+    pub(in crate::raft) fn allow_exceeding_key_limit(&mut self) {
+        self.groups.allow_exceeding_key_limit();
+    }
+
     pub(super) fn allow_reserve_for(&mut self, purpose: Purpose) {
         self.groups.set_reserve_use(ReserveUse::Bookkeeping(purpose));
     }

@@ -36,6 +36,8 @@ pub(super) fn store(storage: &GroupStorage, claims: &[StoredClaim], flush: Flush
         if claims.is_empty() {
             batch.delete(storage.id(), LOSS_CLAIMS)
         } else {
+            // A refusal would stop the loop at each claim, so that it could never confirm the loss.
+            batch.allow_exceeding_key_limit();
             batch.put(storage.id(), LOSS_CLAIMS, &encode(claims))
         }
     })?;
@@ -76,7 +78,44 @@ fn decode(bytes: &[u8]) -> Result<Vec<StoredClaim>, ContentProblem> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use ::raft::Config;
+    use ::raft::eraftpb::{ConfState, Message, MessageType};
+
     use super::*;
+    use crate::io::sim::{CrashStyle, SimDisk};
+    use crate::raft::{RaftLog, RaftOptions, ReadyLoop, Refusal};
+
+    /// Unit tests have a limit that they can reach quickly.
+    #[test]
+    fn a_claim_is_stored_even_at_the_limit_of_the_keys() {
+        let start = |log: &RaftLog| {
+            let logger = slog::Logger::root(slog::Discard, slog::o!());
+            ReadyLoop::start(&Config::new(2), log.group(7).unwrap(), &logger).unwrap()
+        };
+        let disk = SimDisk::new();
+        let log = RaftOptions::new().open_on(Arc::new(disk.clone())).unwrap();
+        log.create_group(7, ConfState::from((vec![1, 2, 3], vec![]))).unwrap();
+        let put = |key: u64| {
+            let mut batch = log.batch();
+            batch.put(7, &key.to_be_bytes(), b"").unwrap();
+            log.commit(batch)
+        };
+        let refused = (0..).find(|key| put(*key).is_err()).unwrap();
+
+        let (mut raw, mut ready_loop) = start(&log);
+        let mut heartbeat = Message { from: 1, to: 2, term: 7, commit: 50, ..Message::default() };
+        heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+        let refusal = ready_loop.step(&mut raw, heartbeat).unwrap_err();
+        assert!(matches!(refusal, Refusal::MayHaveLostData { from: 1, .. }), "{refusal}");
+        // The next batch does not inherit the exemption.
+        assert!(matches!(put(refused), Err(Error::KeyLimit { .. })));
+
+        let log = RaftOptions::new().open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
+        let (mut raw, mut ready_loop) = start(&log);
+        assert!(matches!(ready_loop.campaign(&mut raw), Err(Refusal::MayHaveLostData { from: 1, .. })));
+    }
 
     #[test]
     fn a_newer_version_is_refused() {
