@@ -130,7 +130,7 @@ impl RepairPlan {
             affected_groups::check(&self.diagnosis)?;
         }
         // A log with other users gets its copies by ordinary writes, which need as little space.
-        if !steps.has_other_users() {
+        if !steps.has_other_users() && only != Some(Only::DropGroups) {
             steps.try_patches(&mut self.diagnosis)?;
         }
         let needs_cleanup = steps.needs_rewrite();
