@@ -171,7 +171,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("OtherGroupKeepsShare", "a large last snapshot must leave the whole share to one other group",
         &[at(UNIT_TESTS, &["a_large_last_snapshot"])], &[
-        edit("src/groups/reserve/rule.rs", "least_checkpoints(others)", "least_checkpoints(others).max(others.min(1) * 36 * PAGE)"),
+        edit("src/groups/reserve/rule.rs", "least_checkpoints(others)", "plain_checkpoints(others)"),
     ]),
     mutant("CopyOnPrimary", "recovery cannot use the standby's reserve",
         &[at("raft_log", &["way_out::two_reserves::recovery"])], &[
