@@ -68,8 +68,8 @@
 //! 3. With the commit applied, a purge can bring rest up to floor + leave. The purge frees segments
 //!    oldest first, and stops at one whose relocation it cannot pay for. Each gains its file's
 //!    size, less what the purge spends. But the purge cannot use what final writes may spend before
-//!    it. That is the share for `Drops`, and the leave for any other write, as far as rest has it
-//!    above the floor. The best outcome is the *reach*.
+//!    it. For `Repeats`, that is the whole leave. For `Drops`, it is the share, and for final
+//!    writes their leave, as far as rest has that above the floor. The best outcome is the *reach*.
 //! 4. There was a gap before the commit, and the commit drops enough not to widen it.
 //!
 //! Steps 2 to 4 also need 8 + block to remain in the reserve, for recovery's copy of that block. If
@@ -444,14 +444,16 @@ impl ReserveState {
         let level = self.level.saturating_sub(restart);
         let floor = log.contents.floor(self.segment);
         // Final writes spend their share before any purge, so a purge cannot count on it.
-        let kept = match purpose {
-            Purpose::Drops => log.contents.share(self.segment, self.packing).whole(),
+        let spent = match purpose {
+            Purpose::Repeats => level.min(self.share(log.contents, purpose)),
+            Purpose::Drops => {
+                level.saturating_sub(floor).min(log.contents.share(self.segment, self.packing).whole())
+            }
             // Nor can it count on a relocation for which the write leaves too little.
-            Purpose::Repeats | Purpose::Final | Purpose::FinalSnapshot { .. } | Purpose::Shrinks => {
-                self.share(log.contents, purpose)
+            Purpose::Final | Purpose::FinalSnapshot { .. } | Purpose::Shrinks => {
+                level.saturating_sub(floor).min(self.share(log.contents, purpose))
             }
         };
-        let spent = kept.min(level.saturating_sub(floor));
         let reach = ReserveState { level: level - spent, ..self }.reach(log.segments);
         self.floor(log.contents, purpose).saturating_sub(reach + spent)
     }
