@@ -254,7 +254,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             return Ok(may_be_new_member && is_committed::<C>(vote));
         }
         // openraft purges the log up to a durable state machine. If that has left term 1, a leader
-        // of term 1 can commit nothing, but two dropped members could elect one, and then vote again.
+        // of term 1 can commit nothing, but two dropped members could elect one, and vote again.
         if self.reader.raw.saved(PURGED)?.is_some_and(|purged| purged.at.term > 1) {
             return Ok(false);
         }

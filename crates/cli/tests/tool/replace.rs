@@ -1,5 +1,5 @@
-//! `seawall cluster replace` beside a partition that nobody founds. The example `partitions` has the
-//! test with foundings that finish.
+//! `seawall cluster replace` beside a partition that nobody founds. The example `partitions` has
+//! the test with foundings that finish.
 
 use std::time::{Duration, Instant};
 

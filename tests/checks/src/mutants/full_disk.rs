@@ -215,7 +215,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("KeyHeadroom", "the reserve is too small to relocate the keys",
         &[at("raft_log", &["way_out::recipes::the_reserve_can_relocate"])], &[
-        edit("src/groups/reserve/admission.rs", "groups.key_bytes()", "0"),
+        edit("src/groups/reserve/admission.rs", "key_bytes: «groups.key_bytes()»", "0"),
     ]),
     mutant("FillingDiskCutsReserve", "the reserve gets smaller with the segments as the disk fills",
         &[at("raft_log", &["way_out::recipes::a_filling_disk"])], &[

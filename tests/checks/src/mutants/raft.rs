@@ -69,7 +69,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     mutant("SuspectVotes", "a member that may have lost data votes once its leader is silent",
         &[at("raft_log", &["ready_loop::data_loss::a_member_that_was_emptied_does_not_vote"])], &[
         edit("src/raft/drivers/ready_loop/suspicion.rs",
-            "may_be_voter && !claim.has_other_leader", "false"),
+            "may_be_voter && !claim.stored.has_other_leader", "false"),
     ]),
     mutant("ClaimForgotten", "a member that may have lost data votes after a restart",
         &[at("raft_log", &["ready_loop::data_loss::a_restart_does_not_let"])], &[
