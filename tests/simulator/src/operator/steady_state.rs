@@ -163,6 +163,12 @@ fn needs_operator(world: &World, server: &Server, group: &Incarnation) -> bool {
     if server.process().is_some_and(|process| is_left_behind(process, group)) {
         return true;
     }
+    // A recovered group cannot prove that it has what a rebuilt replica's database has. That
+    // replica's status tells the operator to delete it once its member is removed.
+    let is_rebuilt = || server.volume().disk.files().iter().any(|name| name.starts_with("corrupt-"));
+    if group.history().is_stranded(server.id) && is_rebuilt() {
+        return true;
+    }
     if world.do_all_require_init() {
         return false;
     }
