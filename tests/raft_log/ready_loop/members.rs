@@ -70,6 +70,16 @@ fn a_released_member_history_gives_the_outcomes() {
 /// it forgot that the removal is committed.
 #[test]
 fn a_leader_that_has_revealed_the_removal_of_its_only_peer_is_elected_after_a_power_failure() {
+    reveal_removal(|_| {});
+}
+
+/// With `check_quorum`, a tick makes the leader step down without a new term.
+#[test]
+fn a_leader_that_has_revealed_a_removal_while_it_stepped_down_is_elected_too() {
+    reveal_removal(|leader| leader.raw.raft.become_follower(leader.raw.raft.term, raft::INVALID_ID));
+}
+
+fn reveal_removal(after_commit: fn(&mut Member)) {
     const REMOVAL: u64 = 2;
     let start = |disk: &SimDisk| {
         Member::on(1, &options(false).open_on(Arc::new(disk.clone())).unwrap(), &conf(&[1, 2]))
@@ -84,6 +94,7 @@ fn a_leader_that_has_revealed_the_removal_of_its_only_peer_is_elected_after_a_po
     leader.send_to(&mut follower);
     follower.run();
     follower.send_to(&mut leader);
+    after_commit(&mut leader);
     let mut revelations = 0;
     while let Some(work) = leader.ready_loop.next(&mut leader.raw).unwrap() {
         let reveals = match &work {

@@ -159,9 +159,13 @@ impl Readys {
     #[inline]
     pub(in crate::raft) fn commits_change<S: Storage>(&self, raft: &Raft<S>) -> bool {
         let newly_committed = self.last.commit + 1..=raft.raft_log.committed;
-        newly_committed.contains(&raft.pending_conf_index)
-            && raft.state == StateRole::Leader
-            && !is_only_voter(raft)
+        let may_cover_change = if raft.state == StateRole::Leader {
+            newly_committed.contains(&raft.pending_conf_index)
+        } else {
+            // A leader that has just stepped down has forgotten its change, but not its messages.
+            self.last.role == StateRole::Leader && !newly_committed.is_empty()
+        };
+        may_cover_change && !is_only_voter(raft)
     }
 
     /// The term of the last Ready that was advanced.
