@@ -171,7 +171,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("OtherGroupKeepsShare", "a large last snapshot must leave the whole share to one other group",
         &[at(UNIT_TESTS, &["a_large_last_snapshot"])], &[
-        edit("src/groups/reserve/rule.rs", "least_checkpoints(others)", "plain_checkpoints(others)"),
+        // The share of a log's only group has one round of checkpoints and five restarts.
+        edit("src/groups/reserve/rule.rs", "least_checkpoints(others)",
+            "least_checkpoints(others).max(others.min(1) * (least_checkpoints(5) - 4 * super::sizes::CHECKPOINTS))"),
     ]),
     mutant("CopyOnPrimary", "recovery cannot use the standby's reserve",
         &[at("raft_log", &["way_out::two_reserves::recovery"])], &[
