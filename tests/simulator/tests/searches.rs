@@ -18,6 +18,10 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("an old member returns after a forced recovery", "drill-lost-quorum"),
     ("a restored host lacks the option", "drill-restore"),
     ("a majority is restored after an earlier fork", "drill-restore"),
+    (
+        "a mistaken recovery follows an earlier fork",
+        "restore-majority,drill-mistaken-recovery --founding init --first-seed 40677",
+    ),
     ("unequal backups are restored", "drill-restore"),
     ("two foundings meet only at their common voters", "drill-rival-inits"),
     ("a call on a disk fails: Read", "disk-error"),

@@ -348,6 +348,13 @@ impl History {
         }
     }
 
+    /// Strands a member that alone was recovered by force. Its log now has entries that the group
+    /// lacks, so no leader registers it, even if its log once ended before an earlier fork.
+    pub fn set_recovered_alone(&mut self, member: u64) {
+        self.stranded.insert(member);
+        self.may_precede_fork.remove(&member);
+    }
+
     pub fn set_may_precede_fork(&mut self, member: u64) {
         self.may_precede_fork.insert(member);
     }

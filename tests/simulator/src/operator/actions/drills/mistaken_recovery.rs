@@ -8,6 +8,7 @@ use crate::environment::network::Death;
 use crate::operator::runbooks::recover_restored;
 use crate::operator::server::share;
 use crate::operator::world::with_replica;
+use crate::report;
 
 impl Step {
     pub(in super::super) async fn drill_mistaken_recovery(&mut self) -> Option<()> {
@@ -37,7 +38,10 @@ impl Step {
         }
         let voters = group.membership().newest().voters.clone();
         recover_restored(world, mistaken, group, &voters);
-        group.history().set_stranded(mistaken.id, true);
+        group.history().set_recovered_alone(mistaken.id);
+        if group.history().forks() > 0 {
+            report::reached("a mistaken recovery follows an earlier fork");
+        }
         self.start_in_any_order().await;
         Some(())
     }
