@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::admin::{AdminCall, HostOverview, call_directly};
 use seawall_replica::{Durable, Error, FailureReason, HostOptions, StateMachine, TroubleReason};
 use tokio::time::{sleep, timeout};
 
@@ -31,6 +32,38 @@ async fn protocol_2_is_used_only_once_every_member_speaks_it() {
     }
     cluster.settle().await;
     assert_eq!(cluster.journal().await, [1, 2, 3]);
+}
+
+/// The peers to which a host reports a congested connection.
+async fn congested_peers(cluster: &Cluster, id: u64) -> Vec<u64> {
+    let call = AdminCall::Overview { first_group: 0 };
+    let overview = call_directly(&cluster.servers[&id].host, call, MINUTE).await.unwrap();
+    let overview: HostOverview = serde_json::from_value(overview).unwrap();
+    overview.peers.iter().filter(|peer| peer.is_congested).map(|peer| peer.id).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_congested_connection_is_reported_in_every_protocol() {
+    for protocols in [[1, 1, 1], [2, 2, 2], [3, 3, 3], [4, 4, 4], [4, 4, 1]] {
+        let options = move |id| HostOptions::new().max_protocol(protocols[id as usize - 1]).timeout(MINUTE);
+        let cluster = Cluster::new(1, options);
+        cluster.mesh.throttle(20_000);
+        let cluster = cluster.with_three().await;
+        sleep(Duration::from_secs(10)).await;
+        let leader = cluster.leader().await;
+
+        // The connection buffers the whole command, which then needs three seconds to arrive.
+        let mut proposal = cluster.replica(leader).submit(Note(1, 60_000)).unwrap();
+        sleep(Duration::from_millis(500)).await;
+        let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+        assert_eq!(congested_peers(&cluster, leader).await, followers, "{protocols:?}");
+
+        proposal.answer().await.unwrap();
+        sleep(Duration::from_secs(10)).await;
+        for id in 1..=3 {
+            assert!(congested_peers(&cluster, id).await.is_empty(), "host {id} of {protocols:?}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
