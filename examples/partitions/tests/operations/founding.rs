@@ -1,7 +1,7 @@
 //! Hosts fail while a topic is created, or just after.
 
 use std::cell::OnceCell;
-use std::thread::{sleep, spawn};
+use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -34,6 +34,24 @@ fn create_events(cluster: &Cluster, host: u64) -> u64 {
     serde_json::from_str::<Value>(answer.get().unwrap()).unwrap()["partitions"]["start"].as_u64().unwrap()
 }
 
+/// Asks host 2 to create the topic, and kills host 1, which coordinates the foundings, as soon as
+/// `is_due` or the request has ended. Returns the thread that waits for the answer.
+fn kill_coordinator_when(cluster: &mut Cluster, is_due: impl Fn(&Cluster) -> bool) -> JoinHandle<()> {
+    let address = cluster.http()[1].clone();
+    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
+    let creating = spawn(move || drop(http(&address, &request, "")));
+    while !is_due(cluster) && !creating.is_finished() {
+        sleep(Duration::from_millis(5));
+    }
+    cluster.kill(1);
+    creating
+}
+
+/// Whether host 2 has a replica of a new partition.
+fn has_begun_founding(cluster: &Cluster) -> bool {
+    http(&cluster.http()[1], "GET /metrics", "").unwrap().1.contains("group=\"2\"")
+}
+
 fn survives_a_kill_after_the_answer(victim: u64) {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 1);
@@ -52,16 +70,7 @@ fn any_host_may_be_killed_as_soon_as_a_topic_is_created() {
 fn one_replacement_suffices_for_a_host_that_is_lost_while_it_founds() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 1);
-    let address = cluster.http()[1].clone();
-    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
-    let creating = spawn(move || http(&address, &request, ""));
-    // Host 1 coordinates, and has begun once host 2 has a replica of a new partition.
-    let has_begun = || http(&cluster.http()[1], "GET /metrics", "").unwrap().1.contains("group=\"2\"");
-    while !has_begun() && !creating.is_finished() {
-        sleep(Duration::from_millis(10));
-    }
-    cluster.kill(1);
-    drop(creating.join().unwrap());
+    kill_coordinator_when(&mut cluster, has_begun_founding).join().unwrap();
 
     let first = create_events(&cluster, 2);
     append_to_all(&cluster, 3, first);
@@ -76,21 +85,14 @@ fn a_replacement_waits_for_the_partitions_that_are_being_founded() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 1);
     start_new(&mut cluster, 4);
-    let address = cluster.http()[1].clone();
-    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
-    let creating = spawn(move || http(&address, &request, ""));
-    let has_begun = || http(&cluster.http()[1], "GET /metrics", "").unwrap().1.contains("group=\"2\"");
-    while !has_begun() && !creating.is_finished() {
-        sleep(Duration::from_millis(10));
-    }
-    cluster.kill(1);
+    let creating = kill_coordinator_when(&mut cluster, has_begun_founding);
 
     let text = cluster.run("replace 1 4 --json", 3);
     assert!(!text.contains("not checked"), "{text}");
     let (json, _warning) = text.split_once("seawall: ").unwrap();
     let changes = &serde_json::from_str::<Value>(json).unwrap()["changes"];
     assert_eq!(changes.as_array().unwrap().len() as u64, TOPIC_PARTITIONS + 2);
-    drop(creating.join().unwrap());
+    creating.join().unwrap();
     cluster.run("status --wait 120", 0);
     assert_eq!(cluster.by_host("replicas"), [2, 3, 4].map(|id| (id, TOPIC_PARTITIONS + 2)).into());
 }
@@ -123,17 +125,10 @@ fn a_recovery_does_not_count_a_host_that_has_missed_the_founding() {
 fn a_recovery_does_not_count_a_host_whose_founding_was_taken_over() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 1);
-    let elections = || metric(&cluster, 1, "seawall_replica_elections_total");
-    let elections_before = elections();
-    let address = cluster.http()[1].clone();
-    let request = format!("PUT /topics/events?partitions={TOPIC_PARTITIONS}");
-    let creating = spawn(move || http(&address, &request, ""));
+    let elections = |cluster: &Cluster| metric(cluster, 1, "seawall_replica_elections_total");
+    let elections_before = elections(&cluster);
     // A coordinator campaigns as soon as it has written the first entries.
-    while elections() == elections_before && !creating.is_finished() {
-        sleep(Duration::from_millis(5));
-    }
-    cluster.kill(1);
-    drop(creating.join().unwrap());
+    kill_coordinator_when(&mut cluster, |cluster| elections(cluster) != elections_before).join().unwrap();
     let first = create_events(&cluster, 2);
     append_to_all(&cluster, 3, first);
     (2..=3).for_each(|id| cluster.kill(id));
