@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use seawall::raft::RaftOptions;
 use seawall::raft::raft::eraftpb::ConfState;
-use seawall_replica::{Host, InMemory};
+use seawall_replica::{Host, HostOptions, InMemory, Tcp};
 use seawall_test_support::counting_allocator::{Counting, allocated};
 
 #[global_allocator]
@@ -16,11 +16,13 @@ static ALLOCATOR: Counting = Counting;
 
 const BYTES_IN_LOG: usize = 450;
 const BYTES_IN_REPLICA: usize = 12_943;
+const BYTES_IN_ONE_OF_THREE_REPLICAS: usize = 20_000;
 
 /// The answers that a session keeps until its next command.
 const BYTES_PER_COMMAND_OF_A_BURST: usize = 79;
 
 const GROUPS: u64 = 1024;
+const GROUPS_OF_THREE: u64 = 128;
 const BURST: usize = 1000;
 
 fn in_reopened_log(groups: u64) -> usize {
@@ -73,6 +75,49 @@ async fn in_replicas(groups: u64, concurrent_commands: usize) -> usize {
     freed
 }
 
+/// The same for groups of three members, in which each member has proposed a command.
+#[tokio::main(flavor = "current_thread")]
+async fn in_three_replicas(groups: u64) -> usize {
+    let dir = tempfile::tempdir().unwrap();
+    let mut listeners = Vec::new();
+    for _ in 0..3 {
+        listeners.push(Tcp::listen("127.0.0.1:0").await.unwrap());
+    }
+    let addresses: Vec<_> = listeners.iter().map(|tcp| tcp.local_addr().unwrap().to_string()).collect();
+    let mut hosts = Vec::new();
+    for (id, tcp) in (1..).zip(listeners) {
+        let log = RaftOptions::new().node_id(id).open(dir.path().join(id.to_string())).unwrap();
+        hosts.push(HostOptions::new().transport(tcp).start(log, (1..).zip(addresses.clone())).await.unwrap());
+    }
+    let mut replicas = Vec::new();
+    for group in 1..=groups {
+        for host in &hosts {
+            let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
+            let replica = host.create(group, [1, 2, 3], counter).await.unwrap();
+            replicas.push(replica.within(Duration::from_secs(60)));
+        }
+    }
+    for replica in &replicas {
+        replica.propose(Vec::new()).await.unwrap();
+    }
+    for replica in replicas {
+        while !replica.status().await.unwrap().is_quiescent {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+    let running = allocated_at_rest().await;
+    let mut stopping = tokio::task::JoinSet::new();
+    for (host, group) in hosts.iter().flat_map(|host| (1..=groups).map(move |group| (host.clone(), group))) {
+        stopping.spawn(async move { host.stop_group(group).await });
+    }
+    stopping.join_all().await;
+    let freed = running - allocated_at_rest().await;
+    for host in hosts {
+        host.shutdown().await;
+    }
+    freed
+}
+
 #[test]
 fn an_idle_group_has_not_grown() {
     // The difference cancels the fixed costs.
@@ -82,6 +127,10 @@ fn an_idle_group_has_not_grown() {
     assert!(in_log <= BYTES_IN_LOG * 11 / 10, "{in_log} bytes in the log");
     assert!(in_replica <= BYTES_IN_REPLICA * 11 / 10, "{in_replica} bytes in a replica");
     assert!(in_replica >= BYTES_IN_REPLICA / 2, "stopping frees only {in_replica} bytes: check for a leak");
+
+    let in_one_of_three = in_three_replicas(GROUPS_OF_THREE) / (3 * GROUPS_OF_THREE) as usize;
+    println!("a replica in a group of three takes {in_one_of_three} bytes");
+    assert!(in_one_of_three <= BYTES_IN_ONE_OF_THREE_REPLICAS * 11 / 10, "{in_one_of_three} bytes");
 
     let per_command = (in_replicas(16, BURST) / 16).saturating_sub(in_replica) / BURST;
     println!("after a burst, it keeps {per_command} bytes for each command");
