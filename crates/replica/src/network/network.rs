@@ -69,7 +69,7 @@ pub(crate) struct Network {
     rollbacks: watch::Sender<()>,
     started: Instant,
     own_address: Mutex<(String, Source)>,
-    peers: RwLock<HashMap<u64, Arc<Peer>>>,
+    peers: RwLock<BTreeMap<u64, Arc<Peer>>>,
     generation: Arc<AtomicU64>,
     /// The route to the driver of each local group, by group id.
     routes: RwLock<HashMap<u64, Route>>,
@@ -232,9 +232,7 @@ impl Network {
 
     /// The members that have an address, in ascending order.
     pub(crate) fn peer_ids(&self) -> Vec<u64> {
-        let mut ids: Vec<_> = self.peers.read().keys().copied().collect();
-        ids.sort_unstable();
-        ids
+        self.peers.read().keys().copied().collect()
     }
 
     /// A counter that changes whenever a member's address or versions do.

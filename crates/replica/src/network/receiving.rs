@@ -19,7 +19,7 @@ use crate::mailbox::route::EventKind;
 use crate::network::transport::Connection;
 use crate::reason::TroubleReason;
 use crate::util::random::random_id;
-use crate::wire::frame::{Body, Frame, KEEPALIVE, MAX_FRAME, read_frame, write_frame};
+use crate::wire::frame::{Body, Frame, KEEPALIVE, read_buffered_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::{Introduction, Purpose};
 use crate::wire::protocol::Protocol;
@@ -129,7 +129,7 @@ async fn read(
     network: &Arc<Network>,
     mut caller: Caller,
     address: Option<&str>,
-    mut from: impl AsyncRead + Unpin,
+    mut from: BufReader<impl AsyncRead + Unpin>,
     mut bytes: Vec<u8>,
 ) -> io::Result<()> {
     let connection = random_id();
@@ -162,7 +162,7 @@ async fn read(
                 next_lookup = Instant::now() + KEEPALIVE;
             }
         }
-        read_frame(&mut from, MAX_FRAME, &mut bytes, CALLER_DEAD_AFTER).await?;
+        read_buffered_frame(&mut from, &mut bytes, CALLER_DEAD_AFTER).await?;
     }
 }
 

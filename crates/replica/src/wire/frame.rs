@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use seawall::raft::RepairMessage;
 use seawall::raft::raft::eraftpb::Message;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::time::sleep;
 
 use crate::wire::address_lookup::AddressLookup;
@@ -173,6 +175,22 @@ pub(crate) async fn read_frame(
             return Err(closed());
         }
     }
+    Ok(())
+}
+
+/// Like [`read_frame`], but needs no timer for a frame that is in the buffer already.
+pub(crate) async fn read_buffered_frame(
+    from: &mut BufReader<impl AsyncRead + Unpin>,
+    body: &mut Vec<u8>,
+    stall: Duration,
+) -> io::Result<()> {
+    let buffered = &mut Cursor::new(from.buffer());
+    let Some(frame) = buffered.u32().and_then(|length| buffered.bytes(length.into())) else {
+        return read_frame(from, MAX_FRAME, body, stall).await;
+    };
+    body.clear();
+    body.extend_from_slice(frame);
+    from.consume(4 + body.len());
     Ok(())
 }
 

@@ -79,17 +79,37 @@ fn put_bytes(to: &mut Vec<u8>, field: u64, bytes: &[u8]) {
     }
 }
 
+/// The bytes that `put_numbers` appends for this value, in a field below 16.
+fn number_length(value: u64) -> u64 {
+    match value.checked_ilog2() {
+        Some(highest_bit) => 2 + u64::from(highest_bit / 7),
+        None => 0,
+    }
+}
+
+/// Appends an entry of a message. Its length is computed first, so that its data is copied once.
+fn put_entry(to: &mut Vec<u8>, entry: &Entry) {
+    let kind = entry.get_entry_type() as u64;
+    let sync_log = u64::from(entry.sync_log);
+    let data = entry.data.len() as u64;
+    let context = entry.context.len() as u64;
+    let numbers = [kind, entry.term, entry.index, data, context, sync_log];
+    let length = numbers.into_iter().map(number_length).sum::<u64>() + data + context;
+    put_varint(to, 7 << 3 | 2);
+    put_varint(to, length);
+    let start = to.len();
+    put_numbers(to, [(1, kind), (2, entry.term), (3, entry.index)]);
+    put_bytes(to, 4, &entry.data);
+    put_bytes(to, 6, &entry.context);
+    put_numbers(to, [(5, sync_log)]);
+    debug_assert_eq!((to.len() - start) as u64, length);
+}
+
 pub(crate) fn encode(m: &Message, to: &mut Vec<u8>) {
     let kind = m.get_msg_type() as u64;
     put_numbers(to, [(1, kind), (2, m.to), (3, m.from), (4, m.term), (5, m.log_term), (6, m.index)]);
-    let mut nested = Vec::new();
     for entry in m.entries.iter() {
-        nested.clear();
-        put_numbers(&mut nested, [(1, entry.get_entry_type() as u64), (2, entry.term), (3, entry.index)]);
-        put_bytes(&mut nested, 4, &entry.data);
-        put_bytes(&mut nested, 6, &entry.context);
-        put_numbers(&mut nested, [(5, entry.sync_log.into())]);
-        put_delimited(to, 7, &nested);
+        put_entry(to, entry);
     }
     put_numbers(to, [(8, m.commit), (15, m.commit_term)]);
     if m.has_snapshot() {
