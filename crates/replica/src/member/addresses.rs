@@ -16,11 +16,12 @@ impl Member {
     /// Whether the stored addresses may be those of another cluster: this replica is from a backup,
     /// and the group has another address for its member than this host has.
     pub(super) fn has_foreign_addresses(&self) -> bool {
+        if !self.identity.is_inherited() || self.metadata.addresses.is_empty() {
+            return false;
+        }
         let own = self.node.id();
         let stored = self.metadata.addresses.get(&own).map(|stored| &stored.address);
-        self.identity.is_inherited()
-            && !self.metadata.addresses.is_empty()
-            && stored != self.network.address(own).as_ref()
+        stored != self.network.address(own).as_ref()
     }
 
     /// Must follow each change of the metadata.
@@ -28,7 +29,7 @@ impl Member {
         if self.used_addresses == self.metadata.addresses || self.has_foreign_addresses() {
             return;
         }
-        for (id, stored) in &self.metadata.addresses {
+        for (id, stored) in self.metadata.addresses.iter() {
             if self.used_addresses.get(id) != Some(stored) {
                 let source = if stored.is_update { Source::Replicated } else { Source::Fallback };
                 self.network.set_address(*id, stored.address.clone(), source);

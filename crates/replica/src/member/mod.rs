@@ -25,7 +25,6 @@ mod retention;
 mod turn;
 mod unfit;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use seawall::groups::Position;
@@ -74,7 +73,7 @@ use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::Heartbeat;
-use crate::wire::metadata::{Metadata, StoredAddress};
+use crate::wire::metadata::{Addresses, Metadata};
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::FrameSender;
 
@@ -106,7 +105,7 @@ pub(crate) struct Member {
     outbox: Outbox,
     metadata: Metadata,
     /// The stored addresses that the network has been given.
-    used_addresses: BTreeMap<u64, StoredAddress>,
+    used_addresses: Addresses,
     /// The driver's tick count when it last called this member.
     now: u64,
 
@@ -176,7 +175,7 @@ impl Member {
             mailbox,
             route,
             metadata: Metadata::default(),
-            used_addresses: BTreeMap::new(),
+            used_addresses: Addresses::default(),
             now: 0,
             leadership: Leadership::new(),
             candidacy: Candidacy::None,

@@ -23,7 +23,7 @@
 //! its commands, so an evicted one was opened below the floor. The commands of such a session are
 //! ignored, whether or not they were applied. A session opened at or above the floor is new.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use crate::wire::cursor::{Cursor, put_u64};
 
@@ -70,57 +70,80 @@ pub(crate) enum Classification {
 /// The applied commands that a session may still resend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SessionRecord {
+    id: u128,
     /// The log index of the session's last command.
     used: u64,
     /// The session will not resend numbers below this one.
     below: u64,
-    /// The answers of applied commands, by number.
-    applied: BTreeMap<u64, Option<Vec<u8>>>,
+    /// Ascending by number. Commands mostly arrive in that order.
+    applied: VecDeque<AppliedCommand>,
     /// The total size of the answers in `applied`.
     bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct AppliedCommand {
+    number: u64,
+    /// `None` if the answer is not cached.
+    answer: Option<Vec<u8>>,
 }
 
 /// The applied commands of all sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dedup {
     floor: u64,
-    sessions: BTreeMap<u128, SessionRecord>,
+    /// Ascending by id. Most groups have one session, for which a B-tree would allocate eleven.
+    sessions: Vec<SessionRecord>,
 }
 
 impl Dedup {
+    fn session(&self, id: u128) -> Option<&SessionRecord> {
+        self.sessions.get(self.sessions.binary_search_by_key(&id, |session| session.id).ok()?)
+    }
+
+    fn session_mut(&mut self, id: u128) -> Option<&mut SessionRecord> {
+        let position = self.sessions.binary_search_by_key(&id, |session| session.id).ok()?;
+        self.sessions.get_mut(position)
+    }
+
     /// Classifies a copy of a command that was committed at this index.
     pub(crate) fn classify(&mut self, index: u64, header: &CommandHeader) -> Classification {
-        if !self.sessions.contains_key(&header.session) {
-            if header.opened < self.floor {
-                return Classification::Evicted;
-            }
-            self.evict_if_full();
-            self.drop_idle_answers(index);
+        if header.opened >= self.floor && self.session(header.session).is_none() {
+            self.open_session(index, header.session);
         }
-        let session = self.sessions.entry(header.session).or_default();
+        let Some(session) = self.session_mut(header.session) else { return Classification::Evicted };
         session.used = index;
         if header.number < session.below {
             return Classification::Stale;
         }
         let oldest = header.number.saturating_add(1).saturating_sub(WINDOW);
         session.drop_below(header.below.min(header.number).max(oldest));
-        match session.applied.get(&header.number) {
-            Some(answer) => Classification::Duplicate(answer.clone()),
+        match session.find(header.number) {
+            Some(command) => Classification::Duplicate(command.answer.clone()),
             None => Classification::New,
         }
     }
 
+    fn open_session(&mut self, index: u64, id: u128) {
+        self.evict_if_full();
+        self.drop_idle_answers(index);
+        let position = self.sessions.partition_point(|session| session.id < id);
+        self.sessions.reserve_exact(1);
+        let applied = VecDeque::with_capacity(1);
+        self.sessions.insert(position, SessionRecord { id, applied, ..SessionRecord::default() });
+    }
+
     /// Whether [`Dedup::classify`] would return [`Classification::New`].
     pub(crate) fn is_new(&self, header: &CommandHeader) -> bool {
-        match self.sessions.get(&header.session) {
-            Some(session) => header.number >= session.below && !session.applied.contains_key(&header.number),
+        match self.session(header.session) {
+            Some(session) => header.number >= session.below && session.find(header.number).is_none(),
             None => header.opened >= self.floor,
         }
     }
 
     /// Records that a command was applied. `answer` is `None` if it could not be encoded.
     pub(crate) fn record(&mut self, header: &CommandHeader, answer: Option<Vec<u8>>) {
-        if let Some(session) = self.sessions.get_mut(&header.session) {
+        if let Some(session) = self.session_mut(header.session) {
             session.record(header.number, answer);
         }
     }
@@ -128,12 +151,12 @@ impl Dedup {
     /// Whether the session, which was opened at log index `opened`, may have been evicted from the
     /// deduplication table.
     pub(crate) fn may_have_evicted(&self, session: u128, opened: u64) -> bool {
-        !self.sessions.contains_key(&session) && opened < self.floor
+        self.session(session).is_none() && opened < self.floor
     }
 
     /// The answer of an applied command; `None` if it was not applied.
     pub(crate) fn answer(&self, session: u128, number: u64) -> Option<Option<Vec<u8>>> {
-        self.sessions.get(&session)?.applied.get(&number).cloned()
+        Some(self.session(session)?.find(number)?.answer.clone())
     }
 
     /// Evicts the least recently used session if the table is full.
@@ -141,19 +164,19 @@ impl Dedup {
         if self.sessions.len() < MAX_SESSIONS {
             return;
         }
-        let oldest = self.sessions.iter().min_by_key(|(_, session)| session.used).map(|(id, _)| *id);
-        if let Some(session) = oldest.and_then(|id| self.sessions.remove(&id)) {
-            self.floor = self.floor.max(session.used);
+        let oldest = self.sessions.iter().enumerate().min_by_key(|(_, session)| session.used);
+        if let Some((position, _)) = oldest {
+            self.floor = self.floor.max(self.sessions.remove(position).used);
         }
     }
 
     /// Drops the answers of the sessions that are idle at this index.
     fn drop_idle_answers(&mut self, index: u64) {
-        for session in
-            self.sessions.values_mut().filter(|session| session.used.saturating_add(IDLE_ENTRIES) < index)
-        {
-            session.applied.values_mut().for_each(|answer| *answer = None);
-            session.bytes = 0;
+        for session in &mut self.sessions {
+            if session.used.saturating_add(IDLE_ENTRIES) < index {
+                session.applied.iter_mut().for_each(|command| command.answer = None);
+                session.bytes = 0;
+            }
         }
     }
 
@@ -163,12 +186,12 @@ impl Dedup {
         let mut to = Vec::new();
         put_u64(&mut to, self.floor);
         put_u64(&mut to, self.sessions.len() as u64);
-        for (id, session) in &self.sessions {
-            to.extend_from_slice(&id.to_le_bytes());
+        for session in &self.sessions {
+            to.extend_from_slice(&session.id.to_le_bytes());
             put_u64(&mut to, session.used);
             put_u64(&mut to, session.below);
             put_u64(&mut to, session.applied.len() as u64);
-            for (number, answer) in &session.applied {
+            for AppliedCommand { number, answer } in &session.applied {
                 put_u64(&mut to, *number);
                 put_u64(&mut to, answer.as_ref().map_or(u64::MAX, |answer| answer.len() as u64));
                 to.extend_from_slice(answer.as_deref().unwrap_or_default());
@@ -180,39 +203,59 @@ impl Dedup {
     /// Returns `None` if the bytes are malformed.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Dedup> {
         let from = &mut Cursor::new(bytes);
-        let session = |from: &mut Cursor<'_>| {
-            let id = from.u128()?;
-            let mut session =
-                SessionRecord { used: from.u64()?, below: from.u64()?, ..SessionRecord::default() };
-            for _ in 0..from.u64()? {
-                let number = from.u64()?;
-                let length = from.u64()?;
-                let answer = if length == u64::MAX { None } else { Some(from.bytes(length)?.to_vec()) };
-                session.record(number, answer);
-            }
-            Some((id, session))
-        };
-        let dedup = Dedup { floor: from.u64()?, sessions: from.list(session)? };
-        from.is_empty().then_some(dedup)
+        let dedup = Dedup { floor: from.u64()?, sessions: from.list(SessionRecord::decode)? };
+        let is_ascending = dedup.sessions.is_sorted_by(|a, b| a.id < b.id);
+        (is_ascending && from.is_empty()).then_some(dedup)
     }
 }
 
 impl SessionRecord {
+    fn decode(from: &mut Cursor<'_>) -> Option<SessionRecord> {
+        let mut session = SessionRecord {
+            id: from.u128()?,
+            used: from.u64()?,
+            below: from.u64()?,
+            ..SessionRecord::default()
+        };
+        for _ in 0..from.u64()? {
+            let number = from.u64()?;
+            if session.applied.back().is_some_and(|last| last.number >= number) {
+                return None;
+            }
+            let length = from.u64()?;
+            let answer = if length == u64::MAX { None } else { Some(from.bytes(length)?.to_vec()) };
+            session.record(number, answer);
+        }
+        Some(session)
+    }
+
+    fn find(&self, number: u64) -> Option<&AppliedCommand> {
+        self.applied.get(self.applied.binary_search_by_key(&number, |command| command.number).ok()?)
+    }
+
     fn drop_below(&mut self, below: u64) {
         self.below = self.below.max(below);
-        while let Some(first) = self.applied.first_entry().filter(|first| *first.key() < self.below) {
-            self.bytes -= first.remove().map_or(0, |answer| answer.len());
+        while let Some(first) = self.applied.front().filter(|first| first.number < self.below) {
+            self.bytes -= first.answer.as_ref().map_or(0, Vec::len);
+            self.applied.pop_front();
+        }
+        // The capacity of a burst would otherwise stay for good.
+        if self.applied.capacity() > 4 * self.applied.len().max(4) {
+            self.applied.shrink_to(2 * self.applied.len());
         }
     }
 
+    /// Adds a command that is not in the record.
     fn record(&mut self, number: u64, answer: Option<Vec<u8>>) {
+        debug_assert!(self.find(number).is_none(), "command {number} is applied twice");
         self.bytes += answer.as_ref().map_or(0, Vec::len);
-        self.bytes -= self.applied.insert(number, answer).flatten().map_or(0, |replaced| replaced.len());
-        for answer in self.applied.values_mut() {
+        let position = self.applied.partition_point(|command| command.number < number);
+        self.applied.insert(position, AppliedCommand { number, answer });
+        for command in &mut self.applied {
             if self.bytes <= MAX_ANSWER_BYTES {
                 break;
             }
-            self.bytes -= answer.take().map_or(0, |answer| answer.len());
+            self.bytes -= command.answer.take().map_or(0, |answer| answer.len());
         }
     }
 }

@@ -274,7 +274,7 @@ mod tests {
         state.dedup.classify(5, &HEADER);
         state.dedup.record(&HEADER, Some(b"answer".to_vec()));
         if version >= 2 {
-            let addresses = [(4, address())].into();
+            let addresses = std::sync::Arc::new([(4, address())].into());
             state.metadata = Metadata {
                 cluster_id: ClusterId::new(9),
                 lowest_version: 3,

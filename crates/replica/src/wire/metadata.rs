@@ -4,12 +4,16 @@
 //! members at the same index. It stays empty until every member speaks protocol 2.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
 use crate::wire::protobuf::ConfChange;
 use crate::wire::protocol::Protocol;
 use crate::wire::registry::{Registry, RegistryChange};
+
+/// By member id. The applier and the driver share one copy.
+pub(crate) type Addresses = Arc<BTreeMap<u64, StoredAddress>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
@@ -19,7 +23,7 @@ pub(crate) struct Metadata {
     pub(crate) lowest_version: u32,
     /// The highest application version that an applied command required.
     pub(crate) required_version: u32,
-    pub(crate) addresses: BTreeMap<u64, StoredAddress>,
+    pub(crate) addresses: Addresses,
     /// `None` until every member speaks protocol 3.
     pub(crate) registry: Option<Registry>,
     /// Only a group with a registry has one.
@@ -62,8 +66,10 @@ impl Metadata {
     pub(crate) fn apply(&mut self, control: Control) {
         match control {
             Control::SetClusterId(id) => _ = self.cluster_id.get_or_insert(id),
-            Control::SetAddress(member, address) => drop(self.addresses.insert(member, address)),
-            Control::RemoveAddress(member) => drop(self.addresses.remove(&member)),
+            Control::SetAddress(member, address) => {
+                drop(Arc::make_mut(&mut self.addresses).insert(member, address))
+            }
+            Control::RemoveAddress(member) => drop(Arc::make_mut(&mut self.addresses).remove(&member)),
             Control::SetLowestVersion(version) => self.lowest_version = version,
             Control::CompareDigests => {}
             Control::SetPreferredLeader(member) => self.preferred_leader = member,
@@ -105,7 +111,7 @@ impl Metadata {
         put_u32(to, self.lowest_version);
         put_u32(to, self.required_version);
         put_u64(to, self.addresses.len() as u64);
-        for (member, address) in &self.addresses {
+        for (member, address) in self.addresses.iter() {
             put_u64(to, *member);
             address.encode(to);
         }
@@ -120,7 +126,7 @@ impl Metadata {
             cluster_id: ClusterId::decode(from)?,
             lowest_version: from.u32()?,
             required_version: from.u32()?,
-            addresses: from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?,
+            addresses: Arc::new(from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?),
             ..Metadata::default()
         };
         if version.includes(Protocol::V3) {

@@ -2,6 +2,7 @@
 //! [`identity`](crate::identity).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::cursor::{Cursor, put_u64};
 use super::stamp::ReplicaId;
@@ -24,7 +25,8 @@ pub(crate) struct Registry {
     parent: HistoryId,
     /// The index of the entry that began the history.
     began_at: u64,
-    replicas: BTreeMap<u64, ReplicaId>,
+    /// A member's four copies of its registry share this map.
+    replicas: Arc<BTreeMap<u64, ReplicaId>>,
 }
 
 /// The context of a configuration change that leaves the members as they are.
@@ -77,13 +79,15 @@ impl Registry {
         match (change, registry.as_mut()) {
             (RegistryChange::Begin { history, replicas }, before) => {
                 let parent = before.map_or(history, |before| before.history);
+                let replicas = Arc::new(replicas);
                 *registry = Some(Registry { index, history, parent, began_at: index, replicas });
             }
             (RegistryChange::Toggle(replicas), Some(registry)) => {
                 registry.index = index;
+                let registered = Arc::make_mut(&mut registry.replicas);
                 for (member, replica) in replicas {
-                    if registry.replicas.remove(&member).is_none() {
-                        registry.replicas.insert(member, replica);
+                    if registered.remove(&member).is_none() {
+                        registered.insert(member, replica);
                     }
                 }
             }
@@ -93,7 +97,7 @@ impl Registry {
 
     /// Unregisters the replica of a member that leaves the group.
     pub(crate) fn remove(&mut self, member: u64) {
-        self.replicas.remove(&member);
+        Arc::make_mut(&mut self.replicas).remove(&member);
     }
 
     pub(crate) fn encode(&self, to: &mut Vec<u8>) {
@@ -109,7 +113,7 @@ impl Registry {
             history: HistoryId(from.u64()?),
             parent: HistoryId(from.u64()?),
             began_at: from.u64()?,
-            replicas: decode_replicas(from)?,
+            replicas: Arc::new(decode_replicas(from)?),
         })
     }
 }
