@@ -41,6 +41,8 @@ pub(in crate::groups) struct SharedGroup {
     first_index: AtomicU64,
     end_index: AtomicU64,
     is_gone: AtomicBool,
+    /// A copy of [`Versions::total`], which changes with the bounds.
+    total_version: AtomicU64,
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
@@ -73,7 +75,7 @@ impl SharedGroup {
         Arc::new(group)
     }
 
-    /// Must follow each change of the group's indexes, under the same lock.
+    /// Must follow each change of the group's indexes or versions, under the same lock.
     #[inline]
     pub(in crate::groups) fn publish_bounds(&self, contents: &GroupContents) {
         let Bounds { first_index, end_index, is_gone } = Bounds::of(contents);
@@ -81,6 +83,16 @@ impl SharedGroup {
         // The end comes first, so that a batch which raises both never shows it below the start.
         self.end_index.store(end_index, Ordering::Release);
         self.first_index.store(first_index, Ordering::Release);
+        self.total_version.store(contents.versions.total(), Ordering::Release);
+    }
+
+    /// Whether the group still has these versions. Takes no lock.
+    #[inline]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
+    pub(in crate::groups) fn is_unchanged_since(&self, versions: Versions) -> bool {
+        let load = || self.total_version.load(Ordering::Acquire);
+        debug_assert!(self.contents.try_read().is_none_or(|contents| load() == contents.versions.total()));
+        load() == versions.total()
     }
 
     #[inline]
@@ -168,6 +180,11 @@ impl Versions {
         for (version, touched) in self.0.iter_mut().zip(touched.0) {
             *version += u64::from(touched);
         }
+    }
+
+    /// A number that rises with each change, because no version falls.
+    fn total(self) -> u64 {
+        self.0.iter().sum()
     }
 
     /// These versions, with those of the sets `touched` taken from `other`.

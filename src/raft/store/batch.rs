@@ -273,6 +273,12 @@ impl WriteBatch {
         Ok(())
     }
 
+    /// The group's applied index, including this batch's changes.
+    pub(crate) fn applied_index(&mut self, group: u64) -> Result<u64> {
+        let (_, view) = self.view(group)?;
+        Ok(view.fixed().applied.index)
+    }
+
     /// Stages the record of a forced recovery from a lost quorum.
     pub(crate) fn set_forced(&mut self, group: u64, forced: &ForcedConf) -> Result<()> {
         let at = Position { index: forced.index, term: forced.term };

@@ -16,7 +16,7 @@ use super::raft_shared::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
-use crate::groups::raft_interface::{Bounds, GroupContents};
+use crate::groups::raft_interface::{Bounds, GroupContents, Versions};
 use crate::groups::{Group, Position};
 use crate::raft::error::{Error, Missing, Result};
 
@@ -324,6 +324,12 @@ impl GroupStorage {
     #[inline]
     pub(in crate::raft) fn bounds(&self) -> Option<Bounds> {
         self.group.bounds()
+    }
+
+    /// Whether the group still has these versions. Takes no lock.
+    #[inline]
+    pub(in crate::raft) fn is_unchanged_since(&self, versions: Versions) -> bool {
+        self.group.is_unchanged_since(versions)
     }
 
     /// Answers raft if there are no [`GroupStorage::bounds`].

@@ -74,6 +74,10 @@ impl Configurations {
         self.stored = self.stored.max(index);
     }
 
+    pub(in crate::raft) fn shrink_to_fit(&mut self) {
+        self.history.shrink_to_fit();
+    }
+
     /// Drops the configurations that are only needed for indexes below `index`.
     pub(in crate::raft) fn forget_below(&mut self, index: u64) {
         while self.history.get(1).is_some_and(|(from, _)| *from <= index) {

@@ -17,7 +17,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ::raft::Ready;
 use ::raft::eraftpb::{Entry, Message, MessageType};
@@ -50,6 +50,7 @@ pub(in crate::raft) struct SharedTicket {
     /// Whether the log will wake this ticket. Until it does, another poll would only compete with
     /// the log's thread for the commit lock.
     is_polled: AtomicBool,
+    submitted_at: Instant,
 }
 
 impl Wake for SharedTicket {
@@ -66,7 +67,13 @@ impl SharedTicket {
             outcome: OnceLock::new(),
             wakers: Mutex::default(),
             is_polled: AtomicBool::new(false),
+            submitted_at: Instant::now(),
         })
+    }
+
+    /// The time since the batch was submitted.
+    pub(in crate::raft) fn age(&self) -> Duration {
+        self.submitted_at.elapsed()
     }
 
     /// A ticket whose polls start no flush until [`SharedTicket::ask_for_poll`].
@@ -187,8 +194,6 @@ pub(in crate::raft) struct InFlight<T> {
     pub(in crate::raft) changes_vote: bool,
     /// Bytes of entries and snapshot.
     pub(in crate::raft) bytes: u64,
-    /// When the write was submitted, if the driver traces that.
-    pub(in crate::raft) since: Option<Instant>,
     /// `None` if nothing had to be written. This queue item then completes with its predecessor in
     /// the queue.
     pub(in crate::raft) ticket: Option<Arc<SharedTicket>>,
@@ -205,7 +210,6 @@ impl<T> InFlight<T> {
             changes_log: false,
             changes_vote: false,
             bytes,
-            since: None,
             ticket: ticket.map(Arc::clone),
         }
     }
@@ -347,6 +351,10 @@ impl<T> Persists<T> {
 
     pub(in crate::raft) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.commit_index.is_none()
+    }
+
+    pub(in crate::raft) fn shrink_to_fit(&mut self) {
+        self.queue.shrink_to_fit();
     }
 
     pub(in crate::raft) fn set_waker(&mut self, waker: &Waker) {

@@ -116,6 +116,11 @@ impl Applying {
         self.report(index);
     }
 
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.outstanding.shrink_to_fit();
+        self.changes.shrink_to_fit();
+    }
+
     pub(super) fn unapplied_bytes(&self) -> u64 {
         self.unapplied_bytes
     }

@@ -38,7 +38,7 @@ pub struct NodeConfig {
     pub(super) id: u64,
     pub(super) applied: Option<Position>,
     /// The configuration stored in the state machine, if it stores one.
-    pub(super) conf_state: Option<ConfState>,
+    pub(super) conf_state: Option<Box<ConfState>>,
     pub(super) snapshots: SnapshotLimits,
     pub(super) is_restored: bool,
     pub(super) repairs: bool,
@@ -152,7 +152,7 @@ impl NodeConfig {
     /// installation.
     pub fn state_machine(mut self, index: u64, term: u64, conf_state: ConfState) -> Self {
         self.applied = Some(Position { index, term });
-        self.conf_state = Some(conf_state);
+        self.conf_state = Some(Box::new(conf_state));
         self
     }
 

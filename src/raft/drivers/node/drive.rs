@@ -6,7 +6,6 @@
 //! forgotten the commit would wait for that member's vote forever.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use ::raft::eraftpb::{HardState, Message, MessageType};
 use ::raft::{Ready, SnapshotStatus, Storage as _};
@@ -75,14 +74,13 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
                 false
             }
         });
-        let mut ahead = 0;
-        let writes: Vec<PendingWrite<'_>> =
-            running.iter_mut().filter_map(|node| PendingWrite::take(node, &mut ahead)).collect();
+        let writes = take_writes(&mut running);
         if writes.is_empty() {
             break;
         }
         submit_all(writes, Flush::Now);
     }
+    driven.outputs.reserve_exact(running.iter().filter(|node| !node.out.is_empty()).count());
     for node in running {
         match node.failure() {
             Some(e) => driven.failed.push((node.group, e)),
@@ -91,6 +89,20 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
         }
     }
     driven
+}
+
+fn take_writes<'a>(nodes: &'a mut [&mut Node]) -> Vec<PendingWrite<'a>> {
+    let mut writes = Vec::new();
+    let mut ahead = 0;
+    let count = nodes.len();
+    for (position, node) in nodes.iter_mut().enumerate() {
+        if let Some(write) = PendingWrite::take(node, &mut ahead) {
+            // A write is large, so the list is allocated only once.
+            writes.reserve_exact(count - position);
+            writes.push(write);
+        }
+    }
+    writes
 }
 
 /// A node and the data it is about to write.
@@ -218,11 +230,8 @@ impl GroupWrite for PendingWrite<'_> {
         let done = match taken {
             Taken::Announcement(metadata) => {
                 node.install.begin(metadata);
-                node.persists.push(InFlight {
-                    follow_up: Some(FollowUp::Announced),
-                    since: Some(Instant::now()),
-                    ..InFlight::of(0, ticket)
-                });
+                node.persists
+                    .push(InFlight { follow_up: Some(FollowUp::Announced), ..InFlight::of(0, ticket) });
                 Ok(())
             }
             Taken::Ready(ready) if must_sync => node.submitted(Some(ready), bytes, ticket),
@@ -355,7 +364,7 @@ impl Node {
         // index must not be stored. (Raft considers those entries gone, and reports term 0 for
         // them.)
         if self.pending_snapshot_index().is_none()
-            && applied > self.storage.applied().0
+            && applied > batch.applied_index(self.group)?
             && let Ok(term) = self.storage.term(applied)
         {
             batch.set_applied(self.group, applied, term)?;
@@ -408,7 +417,6 @@ impl Node {
             None => InFlight::of(0, ticket),
         };
         item.bytes = bytes;
-        item.since = Some(Instant::now());
         self.persists.push(item);
         Ok(())
     }
@@ -500,9 +508,10 @@ impl Node {
 
     /// Notifies raft of entries that were fetched in the background for lagging members.
     fn take_fetched(&mut self) -> NodeResult<()> {
-        let shared = self.storage.shared();
-        let answers = shared.fetcher().map(|fetcher| fetcher.answers(self.group)).unwrap_or_default();
-        for (context, read) in answers {
+        let Some(fetcher) = self.storage.shared().fetcher().filter(|fetcher| fetcher.has_answers()) else {
+            return Ok(());
+        };
+        for (context, read) in fetcher.answers(self.group) {
             match read {
                 Ok(()) => self.with_raft(|raft| raft.on_entries_fetched(context))?,
                 Err(_) if self.config.repairs => self.with_raft(|raft| raft.on_fetch_failed(context))?,
@@ -530,7 +539,7 @@ impl Node {
             debug,
             group = self.group,
             bytes = item.bytes,
-            micros = item.since.map_or(0, |since| since.elapsed().as_micros()),
+            micros = item.ticket.as_ref().map_or(0, |ticket| ticket.age().as_micros()),
             "durable"
         );
         if let Some(number) = item.number {
@@ -565,6 +574,9 @@ impl Node {
     }
 
     fn send(&mut self, mut messages: Vec<Message>) -> NodeResult<()> {
+        if messages.is_empty() {
+            return Ok(());
+        }
         for message in &messages {
             trace::event!(
                 trace,

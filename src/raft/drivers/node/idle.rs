@@ -41,4 +41,15 @@ impl Node {
             && self.out.is_empty()
             && !self.is_healing()
     }
+
+    /// Frees the unused capacity of the node's queues, which adds up over many quiescent groups.
+    #[doc(hidden)]
+    pub fn shrink_to_fit(&mut self) {
+        self.raft.shrink_to_fit();
+        self.persists.shrink_to_fit();
+        self.applying.shrink_to_fit();
+        self.configurations.shrink_to_fit();
+        self.proposals.shrink_to_fit();
+        self.reads.shrink_to_fit();
+    }
 }

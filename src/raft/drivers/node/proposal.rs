@@ -302,6 +302,13 @@ impl Proposals {
         Proposals { group, open: BTreeMap::new(), context: [id, random_u64(), 0] }
     }
 
+    /// An empty map keeps its last node.
+    pub(super) fn shrink_to_fit(&mut self) {
+        if self.open.is_empty() {
+            self.open = BTreeMap::new();
+        }
+    }
+
     /// Returns a new, unique context for an entry or a read.
     pub(super) fn next_context(&mut self) -> EntryContext {
         let [id, run, count] = &mut self.context;

@@ -142,7 +142,7 @@ impl Raw {
         let log = NodeLog { guarded, ..NodeLog::new(group, config.applied)? };
         let mut node =
             RawNode::new(config, log, &trace::logger(id)).map_err(|e| NodeError::of_raft(id, &e))?;
-        node.mut_store().start = RaftState::default();
+        node.mut_store().start = None;
         let readys = Readys::new(id, &node.raft);
         Ok(Raw { traced: Leadership::of(&node.raft), node, readys })
     }
@@ -202,6 +202,7 @@ impl Raw {
     }
 
     /// Refreshes raft's view of the group's log, for example after compaction.
+    #[inline]
     pub(super) fn refresh(&mut self) -> NodeResult<()> {
         let applied = self.raft_log.applied;
         self.node.mut_store().refresh(applied)
@@ -269,6 +270,15 @@ impl Raw {
         if entries.is_empty() {
             *entries = Vec::new();
         }
+    }
+
+    /// Frees the buffers that raft keeps for its next messages, reads and appends.
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.free_unstable_buffer();
+        let raft = &mut self.node.raft;
+        raft.maybe_free_inflight_buffers();
+        raft.read_only.read_index_queue.shrink_to_fit();
+        raft.read_only.pending_read_index.shrink_to_fit();
     }
 
     /// Becomes a follower in `term`, with no known leader.
@@ -409,7 +419,7 @@ impl Raw {
 pub(super) struct NodeLog {
     group: SafeStorage,
     /// The initial state; cleared once raft has started.
-    start: RaftState,
+    start: Option<Box<RaftState>>,
     /// The group's change counters at the last refresh. While they are unchanged, this view is
     /// current.
     versions: Versions,
@@ -439,7 +449,7 @@ impl NodeLog {
         check_members(storage.id(), highest, &start.conf_state)?;
         Ok(NodeLog {
             group: SafeStorage::new(storage.fetching()),
-            start,
+            start: Some(Box::new(start)),
             versions: group.versions(),
             before,
             last,
@@ -457,14 +467,19 @@ impl NodeLog {
     }
 
     /// Refreshes the view from the group. `applied` is raft's applied index.
+    #[inline]
     fn refresh(&mut self, applied: u64) -> NodeResult<()> {
+        if self.group.error().is_none() && self.group.group().is_unchanged_since(self.versions) {
+            return Ok(());
+        }
+        self.reload(applied)
+    }
+
+    fn reload(&mut self, applied: u64) -> NodeResult<()> {
         if let Some(e) = self.group.error() {
             return Err(e.clone().into());
         }
         let group = self.group.group().read()?;
-        if group.versions() == self.versions {
-            return Ok(());
-        }
         let id = self.group.group().id();
         let before = compacted(&group);
         let last = last(&group);
@@ -486,7 +501,7 @@ impl NodeLog {
 
 impl Storage for NodeLog {
     fn initial_state(&self) -> ::raft::Result<RaftState> {
-        Ok(self.start.clone())
+        Ok(self.start.as_deref().cloned().unwrap_or_default())
     }
 
     fn entries(

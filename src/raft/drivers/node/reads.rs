@@ -52,6 +52,10 @@ pub(super) struct Reads {
 }
 
 impl Reads {
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.open.shrink_to_fit();
+    }
+
     pub(super) fn asked(&mut self, context: EntryContext, timeout: Duration) {
         let now = Instant::now();
         let deadline = now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365));

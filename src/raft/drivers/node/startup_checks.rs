@@ -38,7 +38,7 @@ pub(super) fn finish_snapshot(config: &NodeConfig, storage: &GroupStorage) -> No
         // bounds.
         return Ok(());
     }
-    let Some(conf_state) = &config.conf_state else {
+    let Some(conf_state) = config.conf_state.as_deref() else {
         let what = format!(
             "the state machine has installed the snapshot at {index}, and the log has not: pass the snapshot's \
              members with `NodeConfig::state_machine`"

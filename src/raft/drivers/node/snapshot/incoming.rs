@@ -13,7 +13,7 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
 use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
@@ -131,6 +131,8 @@ struct Inbox {
 #[derive(Default)]
 pub(in crate::raft::drivers::node) struct Incoming {
     inbox: Arc<Mutex<Inbox>>,
+    /// Whether a transfer has ever begun. Until then, `Node::drive` need not lock the inbox.
+    has_begun: AtomicBool,
     /// Counts the transfers begun and their writes. Each open transfer holds a reference.
     progress: Arc<AtomicU64>,
     /// The data of the snapshot that raft is restoring; `None` if it is inline in the message.
@@ -151,6 +153,7 @@ struct Restoring {
 
 impl Incoming {
     fn receiving(&self, message: Message, to: Destination) -> SnapshotReceiving {
+        self.has_begun.store(true, Ordering::Relaxed);
         self.progress.fetch_add(1, Ordering::Relaxed);
         let inbox = Arc::clone(&self.inbox);
         let progress = Arc::clone(&self.progress);
@@ -370,6 +373,10 @@ impl Node {
     /// Passes completely received snapshots to raft. One that has become stale is dropped, like any
     /// rejected message.
     pub(in crate::raft::drivers::node) fn step_received(&mut self) -> NodeResult<()> {
+        if !*self.incoming.has_begun.get_mut() {
+            debug_assert!(self.incoming.inbox.lock().complete.is_empty());
+            return Ok(());
+        }
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
         for Complete { mut message, received, content } in complete {
             let from = message.from;
