@@ -87,6 +87,10 @@ struct Driver {
     /// By slot, whether the member was neither quiescent nor parked after its last turn. A sweep
     /// thus does not touch the memory of the others.
     awake: Vec<bool>,
+    /// Buffers for the slots and the members of a turn. They are empty between turns.
+    woken: Vec<usize>,
+    #[allow(clippy::vec_box)] // A member is too large to be moved.
+    in_turn: Vec<Box<Member>>,
     clock: DriverClock,
     /// The first slot that the next tick checks even if it is quiescent.
     next_check: usize,
@@ -115,6 +119,8 @@ impl DriverHandle {
             control,
             slots: Vec::new(),
             awake: Vec::new(),
+            woken: Vec::new(),
+            in_turn: Vec::new(),
             clock: DriverClock::new(Arc::clone(network), number),
             next_check: 0,
             sweep: None,
@@ -322,9 +328,9 @@ impl Driver {
 
     /// Drives the groups that were woken.
     fn turn(&mut self) {
-        let woken = self.wakeups.take().into_iter();
-        let mut members: Vec<_> =
-            woken.filter_map(|slot| self.slots.get_mut(slot).and_then(Option::take)).collect();
+        self.wakeups.take(&mut self.woken);
+        let mut members = std::mem::take(&mut self.in_turn);
+        members.extend(self.woken.drain(..).filter_map(|slot| self.slots.get_mut(slot)?.take()));
         for member in &mut members {
             member.mailbox().wakeup().clear();
             member.set_clock(&self.clock);
@@ -333,10 +339,10 @@ impl Driver {
         self.has_concurrent_work =
             members.len() > 1 || members.iter().any(|member| member.unapplied_entries() > 1);
         let running = members.iter_mut().filter(|member| !member.is_paused());
-        let Driven { outputs, failed, .. } = drive_all(running.map(|member| member.node_mut()));
-        let mut outputs = outputs.into_iter().peekable();
+        let Driven { mut outputs, failed, .. } = drive_all(running.map(|member| member.node_mut()));
+        let mut outputs = outputs.iter_mut().peekable();
         let failed = BTreeMap::from_iter(failed);
-        for mut member in members {
+        for mut member in members.drain(..) {
             let group = member.mailbox().group();
             // The outputs are in the order in which the nodes were driven, which is that of this
             // loop.
@@ -358,6 +364,7 @@ impl Driver {
                 self.put(member);
             }
         }
+        self.in_turn = members;
         self.network.flush_heartbeats();
     }
 }

@@ -295,7 +295,8 @@ impl<M: StateMachine> ReplicatedState<M> {
         let is_suspect = |index| failed_batch.as_ref().is_some_and(|batch| batch.contains(&index));
         self.begin()?;
         self.installed_members = None;
-        let started = Instant::now();
+        // One entry is applied however long it takes, so it needs no clock.
+        let started = (entries.len() > 1).then(Instant::now);
         while let Some(entry) = entries.pop_front() {
             self.applied = Position { index: entry.index, term: entry.term };
             effects.entries += 1;
@@ -310,7 +311,8 @@ impl<M: StateMachine> ReplicatedState<M> {
                 self.system.metadata.apply_conf_change(entry.index, &change);
                 effects.metadata = Some(Box::new(self.system.metadata.clone()));
             }
-            if is_suspect(entry.index) || is_suspect(entry.index + 1) || started.elapsed() >= time {
+            let is_time_up = started.is_some_and(|started| started.elapsed() >= time);
+            if is_suspect(entry.index) || is_suspect(entry.index + 1) || is_time_up {
                 break;
             }
         }

@@ -41,6 +41,7 @@ impl Liveness {
         self.0.retain(|peer| ids.contains(&peer.id));
         for &id in ids {
             if self.0.iter().all(|peer| peer.id != id) {
+                self.0.reserve_exact(1);
                 self.0.push(PeerActivity { id, heard_at: None, announced_at: None, load: None });
             }
         }

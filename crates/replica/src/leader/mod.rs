@@ -153,6 +153,10 @@ impl Leader {
         }
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.unapplied.shrink_to_fit();
+    }
+
     pub(crate) fn has_unapplied_commands(&self) -> bool {
         !self.unapplied.is_empty()
     }

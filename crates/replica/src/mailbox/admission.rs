@@ -91,7 +91,7 @@ impl Admission {
     }
 
     pub(crate) fn set_idle(&mut self) {
-        self.samples.clear();
+        self.samples = VecDeque::new();
         self.cost = None;
     }
 

@@ -13,6 +13,7 @@
 pub(crate) mod admission;
 pub(crate) mod corruption;
 pub(crate) mod effects;
+mod flags;
 pub(crate) mod reads;
 pub(crate) mod route;
 pub(crate) mod session;
@@ -21,11 +22,12 @@ pub(crate) mod wakeup;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use seawall::groups::Position;
 use seawall::raft::SnapshotWriter;
 use seawall::raft::raft::eraftpb::Entry;
@@ -38,6 +40,7 @@ use crate::error::Error;
 use crate::mailbox::admission::{Admission, AppliedBatch, ApplyWaits, Backlog, Overload};
 use crate::mailbox::corruption::Corruption;
 use crate::mailbox::effects::{Digest, Effects};
+use crate::mailbox::flags::{Flags, WaitingWork};
 use crate::mailbox::session::{AdmittedCommand, Outcome, Pause, Session};
 use crate::mailbox::view::View;
 use crate::mailbox::wakeup::Wakeup;
@@ -63,6 +66,9 @@ pub(crate) struct Mailbox {
     context: Arc<Context>,
     wakeup: Arc<Wakeup>,
     inner: Mutex<Inner>,
+    flags: Flags,
+    /// The last index in the local log, as of the driver's last turn.
+    last_index: AtomicU64,
     /// Whether `Inner::ended` is set. Every write of a snapshot checks it, and must not contend.
     has_ended: AtomicBool,
     view: watch::Sender<View>,
@@ -74,8 +80,6 @@ pub(crate) struct Mailbox {
 struct Inner {
     session: Session,
     admission: Admission,
-    /// The last index in the local log, as of the driver's last turn.
-    last_index: u64,
     /// This member's apply lag, as of the last tick.
     lag: Duration,
     /// As of the last sample of the gauges.
@@ -97,6 +101,32 @@ struct Inner {
     /// Whether the [`Activity`] has been dropped, so that neither the driver nor the applier works
     /// on the group any more.
     is_finished: bool,
+}
+
+/// The mailbox's lock. Its release updates the flags, so no change can forget them.
+struct Locked<'a> {
+    inner: MutexGuard<'a, Inner>,
+    flags: &'a Flags,
+}
+
+impl Deref for Locked<'_> {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.inner
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut Inner {
+        &mut self.inner
+    }
+}
+
+impl Drop for Locked<'_> {
+    fn drop(&mut self) {
+        self.flags.store(self.inner.work());
+    }
 }
 
 /// The applier's progress since the driver's last turn.
@@ -130,7 +160,7 @@ impl Drop for Activity {
         mailbox.view.send_modify(|view| {
             // Another member may still lead, and is where clients should go.
             view.leader = view.leader.filter(|leader| *leader != mailbox.context.id);
-            mailbox.inner.lock().is_finished = true;
+            mailbox.lock().is_finished = true;
         });
     }
 }
@@ -152,7 +182,6 @@ impl Mailbox {
         let inner = Inner {
             session: Session::new(&context.settings.limits),
             admission: Admission::default(),
-            last_index: applied,
             lag: Duration::ZERO,
             corruption: None,
             readers: Vec::new(),
@@ -165,6 +194,8 @@ impl Mailbox {
             is_finished: false,
         };
         let context = Arc::clone(context);
+        let flags = Flags::default();
+        flags.store(inner.work());
         let inner = Mutex::new(inner);
         let view = watch::Sender::default();
         let has_ended = AtomicBool::new(false);
@@ -173,11 +204,23 @@ impl Mailbox {
             context,
             wakeup,
             inner,
+            flags,
+            last_index: AtomicU64::new(applied),
             has_ended,
             view,
             state_changed: Notify::new(),
             troubles: Troubles::default(),
         })
+    }
+
+    fn lock(&self) -> Locked<'_> {
+        let inner = self.inner.lock();
+        debug_assert_eq!(self.flags.load(), inner.work(), "the driver may have skipped work");
+        Locked { inner, flags: &self.flags }
+    }
+
+    fn unapplied(&self, inner: &Inner) -> u64 {
+        self.last_index.load(Ordering::Relaxed).saturating_sub(inner.progress.applied)
     }
 
     pub(crate) fn group(&self) -> u64 {
@@ -210,23 +253,23 @@ impl Mailbox {
 
     /// The error for a call that found the replica ended.
     pub(crate) fn end_reason(&self) -> Error {
-        self.inner.lock().ended.clone().unwrap_or(Error::Stopped { group: self.group })
+        self.lock().ended.clone().unwrap_or(Error::Stopped { group: self.group })
     }
 
     /// Waits until neither the driver nor the applier works on the replica any more.
     pub(crate) async fn finished(&self) {
         // Cannot fail, because `self` owns the sender.
-        drop(self.view.subscribe().wait_for(|_| self.inner.lock().is_finished).await);
+        drop(self.view.subscribe().wait_for(|_| self.lock().is_finished).await);
     }
 
     /// Whether no command or read is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        let inner = self.inner.lock();
+        let inner = self.lock();
         inner.session.is_idle() && inner.readers.is_empty() && inner.waiting.is_empty()
     }
 
     pub(crate) fn failure(&self) -> Option<FailureReason> {
-        self.inner.lock().failure
+        self.lock().failure
     }
 
     pub(crate) fn fail(&self, reason: FailureReason, why: impl Display) {
@@ -244,7 +287,7 @@ impl Mailbox {
     }
 
     fn end_with(&self, why: &Error, failure: Option<FailureReason>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if inner.ended.is_none() {
             inner.ended = Some(why.clone());
             inner.failure = failure;
@@ -262,7 +305,7 @@ impl Mailbox {
 
     /// Refuses new commands and reads from now on.
     pub(crate) fn close(&self) {
-        self.inner.lock().is_closing = true;
+        self.lock().is_closing = true;
     }
 }
 
@@ -288,11 +331,11 @@ impl Mailbox {
         };
         let max_bytes = settings.max_pending_bytes;
         let max_backlog = settings.backlog_limit(timeout);
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         inner.check_open(self.group)?;
         let backlog = Backlog {
             own: inner.session.pending(),
-            total: inner.unapplied() + inner.session.queued(),
+            total: self.unapplied(&inner) + inner.session.queued(),
             members,
         };
         inner.admission.check(backlog, max_backlog).map_err(overloaded)?;
@@ -312,13 +355,13 @@ impl Mailbox {
 
     /// Abandons a command. Returns true if it certainly has no effect.
     pub(crate) fn withdraw(&self, number: u64) -> bool {
-        self.inner.lock().session.withdraw(number)
+        self.lock().session.withdraw(number)
     }
 
     /// The receiver completes when the state machine has everything that is committed now.
     pub(crate) fn read_barrier(&self) -> Result<oneshot::Receiver<Result<(), Error>>, Error> {
         let (reader, barrier) = oneshot::channel();
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         inner.check_open(self.group)?;
         inner.readers.push(reader);
         drop(inner);
@@ -328,30 +371,47 @@ impl Mailbox {
 
     /// The latest time at which the state machine is known to have had every committed command.
     pub(crate) fn fresh_at(&self) -> Result<Option<Timestamp>, Error> {
-        let inner = self.inner.lock();
+        let inner = self.lock();
         inner.ended.clone().map_or(Ok(inner.fresh_at), Err)
     }
 
     pub(crate) fn corruption(&self) -> Option<Corruption> {
-        self.inner.lock().corruption
+        self.lock().corruption
     }
 
     pub(crate) fn set_corruption(&self, corruption: Option<Corruption>) {
-        self.inner.lock().corruption = corruption;
+        self.lock().corruption = corruption;
     }
 
     pub(crate) fn lag(&self) -> Duration {
-        self.inner.lock().lag
+        self.lock().lag
     }
 }
 
 /// Methods that the driver calls.
 impl Mailbox {
+    pub(crate) fn waiting_work(&self) -> WaitingWork {
+        self.flags.load()
+    }
+
+    pub(crate) fn set_last_index(&self, index: u64) {
+        self.last_index.store(index, Ordering::Relaxed);
+    }
+
+    /// Frees the unused capacity of the queues.
+    pub(crate) fn shrink_to_fit(&self) {
+        let mut inner = self.lock();
+        inner.session.shrink_to_fit();
+        if inner.waiting.is_empty() {
+            // An empty map keeps its last node.
+            inner.waiting = BTreeMap::new();
+        }
+    }
+
     /// Takes the applier's progress since the last call. Also takes the new reads, unless there is
     /// no leader to ask.
-    pub(crate) fn take_progress(&self, last_index: u64, has_leader: bool) -> (Progress, Vec<Reader>) {
-        let mut inner = self.inner.lock();
-        inner.last_index = last_index;
+    pub(crate) fn take_progress(&self, has_leader: bool) -> (Progress, Vec<Reader>) {
+        let mut inner = self.lock();
         let mut readers = if has_leader { std::mem::take(&mut inner.readers) } else { Vec::new() };
         readers.retain(|reader| !reader.is_closed());
         let applied = inner.progress.applied;
@@ -360,13 +420,13 @@ impl Mailbox {
 
     /// The id of this replica's proposer session, and the next commands to send to the leader.
     pub(crate) fn take_commands(&self, now: u64, is_leader: bool) -> (u128, Vec<(u64, Vec<u8>)>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         (inner.session.id(), inner.session.take_queued(now, is_leader))
     }
 
     /// Takes back reads that did not get a read index.
     pub(crate) fn requeue_readers(&self, readers: Vec<Reader>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         match inner.ended.clone() {
             Some(why) => readers.into_iter().for_each(|reader| drop(reader.send(Err(why.clone())))),
             None => inner.readers.extend(readers),
@@ -375,7 +435,7 @@ impl Mailbox {
 
     /// Lets these reads proceed once `index`, which was requested at `requested`, is applied.
     pub(crate) fn release_readers_at(&self, index: u64, requested: Timestamp, readers: Vec<Reader>) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if inner.ended.is_some() {
             drop(inner);
             return self.requeue_readers(readers);
@@ -388,7 +448,7 @@ impl Mailbox {
 
     /// Queues a command for resending, because the copy that was sent did not reach the log.
     pub(crate) fn reject(&self, session: u128, number: u64, pause: Pause) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if inner.session.id() == session {
             inner.session.reject(number, pause);
         }
@@ -396,7 +456,7 @@ impl Mailbox {
 
     /// Fails a command that no leader will ever append.
     pub(crate) fn refuse(&self, session: u128, number: u64, why: String) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if inner.session.id() == session {
             inner.session.complete(number, Err(Error::Refused { group: self.group, why }));
         }
@@ -405,7 +465,8 @@ impl Mailbox {
     /// Stops resending this replica's commands that are among `entries`, which come from the
     /// current leader and so are in its log.
     pub(crate) fn confirm(&self, entries: &[Entry]) {
-        let session = &mut self.inner.lock().session;
+        let mut inner = self.lock();
+        let session = &mut inner.session;
         if session.is_idle() {
             return;
         }
@@ -419,7 +480,7 @@ impl Mailbox {
 
     /// Resends all pending commands, because there is a new leader, or the same one in a new term.
     pub(crate) fn leader_changed(&self) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if !inner.session.is_idle() {
             inner.session.resend_all();
             drop(inner);
@@ -429,11 +490,11 @@ impl Mailbox {
 
     /// Advances the resend timers and updates admission control. Returns this member's load.
     pub(crate) fn tick(&self, now: u64, waits: ApplyWaits, peers: impl Iterator<Item = (u64, Load)>) -> Load {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         inner.readers.retain(|reader| !reader.is_closed());
         inner.session.tick(now);
         inner.admission.set_peers(peers);
-        let load = inner.admission.load(inner.unapplied(), waits);
+        let load = inner.admission.load(self.unapplied(&inner), waits);
         inner.lag = load.lag;
         load
     }
@@ -447,7 +508,7 @@ impl Mailbox {
 
     /// Publishes the results of applying a batch of entries up to `index`.
     pub(crate) fn applied(&self, index: u64, effects: Effects) {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         let is_news = effects.metadata.is_some() || effects.digest.is_some() || effects.is_session_evicted;
         inner.progress.applied = index;
         inner.progress.metadata = effects.metadata.or(inner.progress.metadata.take());
@@ -469,7 +530,7 @@ impl Mailbox {
     }
 
     pub(crate) fn snapshot_installed(&self, index: u64, system: &SystemState) {
-        self.inner.lock().session.snapshot_installed(index, &system.dedup, self.group);
+        self.lock().session.snapshot_installed(index, &system.dedup, self.group);
         self.applied(
             index,
             Effects { metadata: Some(Box::new(system.metadata.clone())), ..Effects::default() },
@@ -477,21 +538,21 @@ impl Mailbox {
     }
 
     pub(crate) fn snapshot_unreadable(&self, snapshot: UnreadableSnapshot) {
-        self.inner.lock().progress.unreadable = Some(Box::new(snapshot));
+        self.lock().progress.unreadable = Some(Box::new(snapshot));
     }
 
     pub(crate) fn record_batch(&self, batch: AppliedBatch) {
-        self.inner.lock().admission.record_batch(batch);
+        self.lock().admission.record_batch(batch);
     }
 
     pub(crate) fn applier_idle(&self) {
-        self.inner.lock().admission.set_idle();
+        self.lock().admission.set_idle();
     }
 
     /// Asks the driver for a writer of a snapshot at `index`, which is applied.
     pub(crate) fn request_writer(&self, index: u64) -> oneshot::Receiver<SnapshotWriter> {
         let (reply, writer) = oneshot::channel();
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         if inner.ended.is_none() {
             inner.progress.save = Some((index, reply));
         }
@@ -501,7 +562,7 @@ impl Mailbox {
     }
 
     pub(crate) fn snapshot_saved(&self, index: u64) {
-        self.inner.lock().progress.saved = Some(index);
+        self.lock().progress.saved = Some(index);
         self.wakeup.wake_driver();
     }
 }
@@ -515,8 +576,18 @@ impl Inner {
         }
     }
 
-    fn unapplied(&self) -> u64 {
-        self.last_index.saturating_sub(self.progress.applied)
+    fn work(&self) -> WaitingWork {
+        let Progress { applied, metadata, digest, save, saved, unreadable } = &self.progress;
+        let has_results = metadata.is_some()
+            || digest.is_some()
+            || save.is_some()
+            || saved.is_some()
+            || unreadable.is_some();
+        WaitingWork {
+            applied: *applied,
+            has_requests: has_results || !self.readers.is_empty(),
+            has_commands: self.session.can_send(),
+        }
     }
 
     fn release_readers(&mut self) {

@@ -109,6 +109,15 @@ impl Session {
         self.pending.is_empty()
     }
 
+    /// An empty B-tree keeps its last node.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        if self.is_idle() {
+            self.pending = BTreeMap::new();
+            self.queued = BTreeSet::new();
+        }
+        self.withdrawn.shrink_to_fit();
+    }
+
     pub(crate) fn pending(&self) -> u64 {
         self.pending.len() as u64
     }

@@ -20,8 +20,9 @@ impl Wakeups {
         self.notify.notified().await;
     }
 
-    pub(crate) fn take(&self) -> Vec<usize> {
-        std::mem::take(&mut *self.woken.lock())
+    /// Moves the slots of the woken groups to `slots`.
+    pub(crate) fn take(&self, slots: &mut Vec<usize>) {
+        slots.append(&mut self.woken.lock());
     }
 }
 
@@ -66,7 +67,8 @@ impl Wakeup {
 
     /// Called by the driver before it serves the group. Any later wakeup causes another turn.
     pub(crate) fn clear(&self) {
-        self.is_pending.store(false, Ordering::Release);
+        // A swap also shows the driver the work of a waker that has found the group woken already.
+        self.is_pending.swap(false, Ordering::AcqRel);
     }
 
     pub(crate) fn waker(self: &Arc<Self>) -> Waker {

@@ -85,6 +85,10 @@ impl ApplyQueue {
         self.batches.is_empty()
     }
 
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.batches.shrink_to_fit();
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.bytes > self.limits().apply_queue_bytes || hooks::takes(RareBranch::FullApplyQueue)
     }

@@ -103,14 +103,23 @@ impl Member {
 impl Member {
     /// Returns whether the actions include `Deliver`.
     pub(super) fn carry_out_actions(&mut self) -> bool {
+        if self.identity_actions.is_empty() {
+            return false;
+        }
         // The buffer is reused, because most frames lead to an action.
         let mut actions = std::mem::take(&mut self.identity_actions);
-        let is_delivered = actions.contains(&Action::Deliver);
-        actions.drain(..).for_each(|action| self.carry_out(action));
+        let mut is_delivered = false;
+        for action in actions.drain(..) {
+            match action {
+                Action::Deliver => is_delivered = true,
+                action => self.carry_out(action),
+            }
+        }
         self.identity_actions = actions;
         is_delivered
     }
 
+    #[cold]
     fn carry_out(&mut self, action: Action) {
         let group = self.node.group();
         match action {

@@ -169,6 +169,15 @@ impl Outbox {
         self.send(to, Body::Raft(Box::new(append)))
     }
 
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.notices.shrink_to_fit();
+        self.unanswered.shrink_to_fit();
+        if self.awaited.is_empty() {
+            // An empty map keeps its last node.
+            self.awaited = BTreeMap::new();
+        }
+    }
+
     pub(crate) fn has_notices(&self) -> bool {
         !self.notices.is_empty()
     }

@@ -26,8 +26,6 @@
 //!   resume, so that the round trip does not count towards its election timeout.
 //! * A leader whose disk stalls is not idle, so it ticks and hands over leadership.
 
-use std::collections::BTreeSet;
-
 use seawall::raft::raft::eraftpb::Message;
 
 use crate::health::failure_detector::FailureDetector;
@@ -42,7 +40,7 @@ pub(crate) struct Quiescence {
     idle_ticks: u64,
     is_quiescent: bool,
     /// The peers that have this member's promise, and the term in which it was given.
-    promised_to: BTreeSet<u64>,
+    promised_to: Vec<u64>,
     term: u64,
     /// The promises of the followers on a leader, and that of the leader on a follower.
     promises: Vec<Promise>,
@@ -105,7 +103,7 @@ impl Quiescence {
         if self.idle_ticks < IDLE_TICKS {
             return HeartbeatKind::Request;
         }
-        self.promised_to.insert(to);
+        self.add_promised(to);
         self.term = term;
         HeartbeatKind::Quiesce
     }
@@ -139,12 +137,16 @@ impl Quiescence {
 
     fn replace_promise(&mut self, from: u64, new: Option<(u64, Heartbeat)>) {
         self.promises.retain(|promise| promise.from != from);
-        self.promises.extend(new.map(|(epoch, heartbeat)| Promise {
-            from,
-            epoch,
-            heartbeat,
-            is_answered: false,
-        }));
+        if let Some((epoch, heartbeat)) = new {
+            self.promises.reserve_exact(1);
+            self.promises.push(Promise { from, epoch, heartbeat, is_answered: false });
+        }
+    }
+
+    fn add_promised(&mut self, peer: u64) {
+        if !self.promised_to.contains(&peer) {
+            self.promised_to.push(peer);
+        }
     }
 
     /// Revokes this member's promises and forgets those of its peers, because the leader or the
@@ -157,7 +159,7 @@ impl Quiescence {
     fn revoke(&mut self, outbox: &Outbox) {
         self.is_quiescent = false;
         self.promises.iter_mut().for_each(|promise| promise.is_answered = false);
-        for peer in std::mem::take(&mut self.promised_to) {
+        while let Some(peer) = self.promised_to.pop() {
             outbox.send_heartbeat(peer, HeartbeatKind::Wake, 0, 0);
         }
     }
@@ -201,7 +203,8 @@ impl Quiescence {
                         index,
                     );
                 }
-                self.promised_to.insert(promise.from);
+                let leader = promise.from;
+                self.add_promised(leader);
                 self.is_quiescent = true;
             }
             _ => self.revoke(outbox),

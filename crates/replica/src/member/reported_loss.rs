@@ -34,6 +34,11 @@ impl ReportedLoss {
         ReportedLoss { undecided_until: must_replay.then_some(commit), ..ReportedLoss::default() }
     }
 
+    /// Whether the member must replay more before it knows of its registry.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.undecided_until.is_some()
+    }
+
     /// Records that the member has taken in the metadata of all entries up to `index`.
     pub(super) fn record_replay(&mut self, index: u64) {
         self.undecided_until.take_if(|until| *until <= index);

@@ -30,8 +30,35 @@ impl Member {
     pub(crate) fn prepare(&mut self) {
         self.check_data_loss();
         self.check_leader();
-        let (progress, readers) =
-            self.mailbox.take_progress(self.node.last_index(), self.node.leader().is_some());
+        self.mailbox.set_last_index(self.node.last_index());
+        let waiting = self.mailbox.waiting_work();
+        if waiting.has_requests || waiting.applied > self.queue.applied() || self.loss.is_undecided() {
+            self.serve_mailbox();
+        }
+        if let Some(request) = self.leadership.handover(self.now) {
+            // The first attempt has reported any error.
+            self.node.step(request).ok();
+            self.check_leader();
+        }
+        if !self.questions.is_empty() {
+            self.answer_questions();
+        }
+        if self.leadership.is_own() {
+            let has_digest = self.digests.is_some();
+            self.as_leader(|leader, group| leader.maintain(group, has_digest));
+        }
+        if self.mailbox.waiting_work().has_commands
+            && let Some(leader) = self.node.leader()
+            && !self.is_tentative()
+        {
+            self.send_commands(leader);
+        }
+    }
+
+    /// Takes the applier's progress and the new reads.
+    #[inline(never)]
+    fn serve_mailbox(&mut self) {
+        let (progress, readers) = self.mailbox.take_progress(self.node.leader().is_some());
         let has_new_metadata = progress.metadata.is_some();
         if let Some(metadata) = progress.metadata {
             self.set_metadata(*metadata);
@@ -49,18 +76,11 @@ impl Member {
                 self.campaign_if_first();
             }
         }
-        if let Some(request) = self.leadership.handover(self.now) {
-            // The first attempt has reported any error.
-            self.node.step(request).ok();
-            self.check_leader();
-        }
-        self.answer_questions();
         if let Some(Digest { index, value: digest }) = progress.digest {
             self.record_digest(self.node.id(), Digest { index, value: digest });
-            self.peers
-                .ids()
-                .iter()
-                .for_each(|peer| _ = self.outbox.send(*peer, Body::Digest { index, digest }));
+            for peer in self.peers.ids() {
+                self.outbox.send(*peer, Body::Digest { index, digest });
+            }
         }
         // A dropped reply tells the applier that no snapshot is needed now.
         if let Some((index, reply)) = progress.save
@@ -75,23 +95,13 @@ impl Member {
             self.compact();
         }
         self.reads.request(&mut self.node, &self.mailbox, readers, self.now);
-        let has_digest = self.digests.is_some();
-        self.as_leader(|leader, group| leader.maintain(group, has_digest));
-        if let Some(leader) = self.node.leader()
-            && !self.is_tentative()
-        {
-            self.send_commands(leader);
-        }
     }
 
     /// Appends or forwards queued commands until the limit on sent but unapplied bytes is reached
     /// or one is rejected.
     fn send_commands(&mut self, to: u64) {
-        loop {
+        while self.mailbox.waiting_work().has_commands {
             let (session, commands) = self.mailbox.take_commands(self.now, self.leadership.is_own());
-            if commands.is_empty() {
-                return;
-            }
             let pause = if self.leadership.is_own() { Pause::Local } else { Pause::Remote };
             for (number, entry) in commands {
                 let sent = match self.leadership.own_mut() {
@@ -220,7 +230,7 @@ impl Member {
             || (self.context().balancer.is_drained() && waited < settings.ticks(DRAINED_CAMPAIGN_TICKS))
     }
 
-    pub(crate) fn finish(&mut self, output: Option<Output>, clock: &mut DriverClock) {
+    pub(crate) fn finish(&mut self, output: Option<&mut Output>, clock: &mut DriverClock) {
         self.check_leader();
         if let Some(output) = output {
             self.act_on(output, clock);
@@ -232,11 +242,14 @@ impl Member {
         self.confirm_pause();
         self.queue.capture_view_if_wanted();
         self.review_quiescence(clock.hosts());
+        if self.is_quiescent() {
+            self.shrink_to_fit();
+        }
         self.assert_may_rest();
         self.review_candidacy(clock);
     }
 
-    fn send_messages(&mut self, mut messages: Vec<Message>, clock: &mut DriverClock) {
+    fn send_messages(&mut self, messages: &mut Vec<Message>, clock: &mut DriverClock) {
         let has = |kind| messages.iter().any(|message| message.get_msg_type() == kind);
         if has(MessageType::MsgRequestVote) {
             self.context().metrics.elections.increment(1);
@@ -251,7 +264,7 @@ impl Member {
                 .own()
                 .is_some_and(|leader| leader.has_unapplied_commands() && !leader.has_requests())
             && !self.identity.has_announcements();
-        for mut message in messages {
+        for mut message in messages.drain(..) {
             self.leave_out_recovery(&mut message);
             let to = message.to;
             let term = message.term;
@@ -279,11 +292,47 @@ impl Member {
         }
     }
 
-    fn act_on(&mut self, out: Output, clock: &mut DriverClock) {
-        self.send_messages(out.messages, clock);
+    fn act_on(&mut self, out: &mut Output, clock: &mut DriverClock) {
+        if !out.messages.is_empty() {
+            self.send_messages(&mut out.messages, clock);
+        }
+        if !out.repairs.is_empty() || !out.snapshots.is_empty() {
+            self.send_repairs_and_snapshots(out);
+        }
+        let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
+        for work in out.apply.drain(..) {
+            self.apply(work);
+        }
+        for (id, index) in &out.reads {
+            self.reads.complete(&self.mailbox, *id, Some(*index));
+        }
+        for (id, _) in &out.failed_reads {
+            self.reads.complete(&self.mailbox, *id, None);
+        }
+        if has_progress
+            && let Some(leader) = self.leadership.own()
+            && (leader.has_requests() || self.identity.has_announcements())
+        {
+            self.mailbox.wakeup().wake_driver();
+        }
+        if let Some(at_least) = out.wanted_snapshot {
+            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
+            self.queue.request_snapshot(at_least, is_corrupt);
+            self.record_members_awaiting_view();
+        }
+        if out.removed {
+            self.tell_identity(IdentityEvent::RemovalApplied);
+            self.tick_identity();
+        }
+    }
+
+    #[cold]
+    fn send_repairs_and_snapshots(&mut self, out: &mut Output) {
         // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
-        out.repairs.into_iter().for_each(|message| _ = self.outbox.send(message.to(), Body::Repair(message)));
-        for snapshot in out.snapshots {
+        for message in out.repairs.drain(..) {
+            self.outbox.send(message.to(), Body::Repair(message));
+        }
+        for snapshot in out.snapshots.drain(..) {
             // The node counts a dropped snapshot as failed.
             if self.withholds_snapshot(snapshot.to()) {
                 continue;
@@ -297,24 +346,18 @@ impl Member {
             };
             send_snapshot(&self.network, origin, snapshot);
         }
-        let has_progress = !out.apply.is_empty() || !out.reads.is_empty();
-        out.apply.into_iter().for_each(|work| self.apply(work));
-        out.reads.into_iter().for_each(|(id, index)| self.reads.complete(&self.mailbox, id, Some(index)));
-        out.failed_reads.into_iter().for_each(|(id, _)| self.reads.complete(&self.mailbox, id, None));
-        let has_announcements = self.identity.has_announcements();
-        if has_progress
-            && self.leadership.own().is_some_and(|leader| leader.has_requests() || has_announcements)
-        {
-            self.mailbox.wakeup().wake_driver();
-        }
-        if let Some(at_least) = out.wanted_snapshot {
-            let is_corrupt = self.node.storage().corrupt_snapshot().is_some();
-            self.queue.request_snapshot(at_least, is_corrupt);
-            self.record_members_awaiting_view();
-        }
-        if out.removed {
-            self.tell_identity(IdentityEvent::RemovalApplied);
-            self.tick_identity();
+    }
+
+    /// Frees the unused capacity of the member's queues.
+    #[cold]
+    fn shrink_to_fit(&mut self) {
+        self.node.shrink_to_fit();
+        self.mailbox.shrink_to_fit();
+        self.outbox.shrink_to_fit();
+        self.queue.shrink_to_fit();
+        self.identity_actions.shrink_to_fit();
+        if let Some(leader) = self.leadership.own_mut() {
+            leader.shrink_to_fit();
         }
     }
 }
