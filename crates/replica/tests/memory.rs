@@ -9,17 +9,17 @@ use std::time::Duration;
 use seawall::raft::RaftOptions;
 use seawall::raft::raft::eraftpb::ConfState;
 use seawall_replica::{Host, HostOptions, InMemory, Tcp};
-use seawall_test_support::counting_allocator::{Counting, allocated};
+use seawall_test_support::counting_allocator::{Counting, allocated, allocated_without_buffers};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-const BYTES_IN_LOG: usize = 450;
-const BYTES_IN_REPLICA: usize = 12_943;
-const BYTES_IN_ONE_OF_THREE_REPLICAS: usize = 20_000;
+const BYTES_IN_LOG: usize = 458;
+const BYTES_IN_REPLICA: usize = 7_836;
+const BYTES_IN_ONE_OF_THREE_REPLICAS: usize = 8_469;
 
 /// The answers that a session keeps until its next command.
-const BYTES_PER_COMMAND_OF_A_BURST: usize = 79;
+const BYTES_PER_COMMAND_OF_A_BURST: usize = 32;
 
 const GROUPS: u64 = 1024;
 const GROUPS_OF_THREE: u64 = 128;
@@ -42,7 +42,7 @@ fn in_reopened_log(groups: u64) -> usize {
 }
 
 /// The least of several samples, which leaves out the buffers of work in the background.
-async fn allocated_at_rest() -> usize {
+async fn at_rest(allocated: fn() -> usize) -> usize {
     let mut least = usize::MAX;
     for _ in 0..10 {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -53,7 +53,7 @@ async fn allocated_at_rest() -> usize {
 
 /// The memory that stopping the groups frees. Starting them also makes the log's buffers grow.
 #[tokio::main(flavor = "current_thread")]
-async fn in_replicas(groups: u64, concurrent_commands: usize) -> usize {
+async fn in_replicas(groups: u64, concurrent_commands: usize, allocated: fn() -> usize) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
     let host = Host::start(log, [(1, "127.0.0.1:0")]).await.unwrap();
@@ -66,11 +66,11 @@ async fn in_replicas(groups: u64, concurrent_commands: usize) -> usize {
             proposal.answer().await.unwrap();
         }
     }
-    let running = allocated_at_rest().await;
+    let running = at_rest(allocated).await;
     for group in 1..=groups {
         host.stop_group(group).await;
     }
-    let freed = running - allocated_at_rest().await;
+    let freed = running - at_rest(allocated).await;
     host.shutdown().await;
     freed
 }
@@ -105,13 +105,13 @@ async fn in_three_replicas(groups: u64) -> usize {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
-    let running = allocated_at_rest().await;
+    let running = at_rest(allocated_without_buffers).await;
     let mut stopping = tokio::task::JoinSet::new();
     for (host, group) in hosts.iter().flat_map(|host| (1..=groups).map(move |group| (host.clone(), group))) {
         stopping.spawn(async move { host.stop_group(group).await });
     }
     stopping.join_all().await;
-    let freed = running - allocated_at_rest().await;
+    let freed = running - at_rest(allocated_without_buffers).await;
     for host in hosts {
         host.shutdown().await;
     }
@@ -122,7 +122,7 @@ async fn in_three_replicas(groups: u64) -> usize {
 fn an_idle_group_has_not_grown() {
     // The difference cancels the fixed costs.
     let in_log = (in_reopened_log(2 * GROUPS) - in_reopened_log(GROUPS)) / GROUPS as usize;
-    let in_replica = in_replicas(GROUPS, 1) / GROUPS as usize;
+    let in_replica = in_replicas(GROUPS, 1, allocated_without_buffers) / GROUPS as usize;
     println!("an idle group takes {in_log} bytes in the log, and {in_replica} in a replica");
     assert!(in_log <= BYTES_IN_LOG * 11 / 10, "{in_log} bytes in the log");
     assert!(in_replica <= BYTES_IN_REPLICA * 11 / 10, "{in_replica} bytes in a replica");
@@ -132,7 +132,7 @@ fn an_idle_group_has_not_grown() {
     println!("a replica in a group of three takes {in_one_of_three} bytes");
     assert!(in_one_of_three <= BYTES_IN_ONE_OF_THREE_REPLICAS * 11 / 10, "{in_one_of_three} bytes");
 
-    let per_command = (in_replicas(16, BURST) / 16).saturating_sub(in_replica) / BURST;
+    let per_command = (in_replicas(16, BURST, allocated) / 16).saturating_sub(in_replica) / BURST;
     println!("after a burst, it keeps {per_command} bytes for each command");
     assert!(per_command <= BYTES_PER_COMMAND_OF_A_BURST * 11 / 10, "{per_command} bytes for each command");
 }

@@ -13,6 +13,10 @@ pub struct Counting;
 static NOW: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 static TOTAL: AtomicU64 = AtomicU64::new(0);
+static IN_BUFFERS: AtomicUsize = AtomicUsize::new(0);
+
+/// A block of at least this size counts as a buffer.
+const BUFFER_BYTES: usize = 16 << 10;
 
 // SAFETY: every call is forwarded to the system allocator. The counters do not allocate.
 unsafe impl GlobalAlloc for Counting {
@@ -20,12 +24,18 @@ unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         TOTAL.fetch_add(layout.size() as u64, Ordering::Relaxed);
         PEAK.fetch_max(NOW.fetch_add(layout.size(), Ordering::Relaxed) + layout.size(), Ordering::Relaxed);
+        if layout.size() >= BUFFER_BYTES {
+            IN_BUFFERS.fetch_add(layout.size(), Ordering::Relaxed);
+        }
         // SAFETY: guaranteed by the caller.
         unsafe { System.alloc(layout) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
+        if layout.size() >= BUFFER_BYTES {
+            IN_BUFFERS.fetch_sub(layout.size(), Ordering::Relaxed);
+        }
         NOW.fetch_sub(layout.size(), Ordering::Relaxed);
         // SAFETY: guaranteed by the caller.
         unsafe { System.dealloc(ptr, layout) }
@@ -36,6 +46,11 @@ unsafe impl GlobalAlloc for Counting {
 pub fn allocated() -> usize {
     assert!(PEAK.load(Ordering::Relaxed) > 0, "`Counting` is not this binary's global allocator");
     NOW.load(Ordering::Relaxed)
+}
+
+/// Like [`allocated`], without the large buffers, whose sizes depend on the recent load.
+pub fn allocated_without_buffers() -> usize {
+    allocated().saturating_sub(IN_BUFFERS.load(Ordering::Relaxed))
 }
 
 /// Number of bytes ever allocated, freed ones included.

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::server_process::{Server, peer_addresses};
-use crate::usage::Usage;
+use crate::usage::{Usage, resident_bytes};
 use crate::{Failure, arguments};
 
 const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
@@ -65,11 +65,13 @@ fn observe(what: &str, event: Instant, servers: &mut [Server], groups: u64) -> R
         .filter_map(|(server, used)| Some(Usage::since(used, &[server.process_id()])?.cpu))
         .max();
     let sent = loopback_bytes().zip(sent).map_or(f64::NAN, |(now, before)| (now - before) as f64);
+    let memory = servers.iter().filter_map(|server| resident_bytes(server.process_id())).max();
     println!(
-        "{what:<12} {:>10.1} s {:>13.1} % {:>15.1} kB/s   {led:?}",
+        "{what:<12} {:>10.1} s {:>13.1} % {:>15.1} kB/s {:>7.0} MB   {led:?}",
         elected.as_secs_f64(),
         cpu.map_or(f64::NAN, |cpu| 100.0 * cpu.as_secs_f64() / idle),
         sent / servers.len() as f64 / idle / 1000.0,
+        memory.map_or(f64::NAN, |bytes| bytes as f64 / 1e6),
     );
     Ok(())
 }
@@ -81,7 +83,7 @@ pub(crate) fn measure() -> Result<(), Failure> {
     let workload = format!("1x{groups}");
     let arguments = ["member", "--workload", &workload];
     let start = || Server::start_three(&program, &arguments, dir.path());
-    println!("after        all have leaders   idle: CPU   sent by each member   groups led");
+    println!("after        all have leaders   idle: CPU   sent by each member   resident   groups led");
     let begun = Instant::now();
     let mut servers = start()?;
     observe("first start", begun, &mut servers, groups)?;

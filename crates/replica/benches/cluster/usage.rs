@@ -29,6 +29,13 @@ impl Usage {
     }
 }
 
+/// The resident memory of a process, in bytes.
+pub(crate) fn resident_bytes(process_id: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{process_id}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(1024 * line.split_whitespace().next()?.parse::<u64>().ok()?)
+}
+
 /// User and system time, including that of threads that have exited.
 fn cpu_time(process: &Path) -> Option<Duration> {
     let stat = std::fs::read_to_string(process.join("stat")).ok()?;
