@@ -292,6 +292,7 @@ impl<M: StateMachine> Applier<M> {
         }
         queue.has_task = next.is_some();
         if next.is_none() {
+            queue.work.shrink_to_fit();
             self.mailbox.applier_idle();
         }
         next
