@@ -53,11 +53,11 @@ struct Args {
     /// In workload i, write at most this many entries per second, so that all logs have one load
     #[arg(long)]
     pace: Option<NonZeroU64>,
-    /// In workloads a, c, g, i, n, o and p, only the subjects whose names end with one of these
+    /// In workloads a, c, g, i, l, n, o and p, only the subjects whose names end with one of these
     /// words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
-    /// In workloads c, g and i, only the settings whose descriptions contain this phrase; repeat
+    /// In workloads c, g, i and l, only the settings whose descriptions contain this phrase; repeat
     /// the flag to require several
     #[arg(long = "setting")]
     settings: Vec<String>,

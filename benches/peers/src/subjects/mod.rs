@@ -41,6 +41,7 @@ const SYNC_EVERY: Duration = Duration::from_millis(100);
 pub const EARLY: &[Subject] = &[
     Subject { name: "seawall", open: seawall::open_early, shared: true },
     Subject { name: "raft-engine", open: raft_engine::open_early, shared: true },
+    Subject { name: "raft-engine, no timer", open: raft_engine::open_early_without_timer, shared: true },
     Subject { name: "fjall", open: fjall::open_early, shared: true },
 ];
 

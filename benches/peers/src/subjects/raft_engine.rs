@@ -76,21 +76,39 @@ impl Log for RaftEngine {
     }
 }
 
-/// Writes without a sync; another thread syncs.
+/// Writes without a sync; another thread may sync.
 struct Early {
     engine: Arc<Engine>,
     next: Vec<AtomicU64>,
-    _syncing: Syncing,
+    syncing: Option<Syncing>,
+}
+
+impl Early {
+    fn open(dir: &Path) -> Early {
+        let engine = Arc::new(Engine::open(config(dir)).expect("open"));
+        let next = (0..WRITERS).map(|_| AtomicU64::new(1)).collect();
+        Early { engine, next, syncing: None }
+    }
 }
 
 pub fn open_early(dir: &Path) -> Box<dyn Log> {
-    let engine = Arc::new(Engine::open(config(dir)).expect("open"));
-    let syncing = Syncing::begin({
-        let engine = Arc::clone(&engine);
-        move || engine.sync().expect("sync")
-    });
-    let next = (0..WRITERS).map(|_| AtomicU64::new(1)).collect();
-    Box::new(Early { engine, next, _syncing: syncing })
+    let mut log = Early::open(dir);
+    let engine = Arc::clone(&log.engine);
+    log.syncing = Some(Syncing::begin(move || sync(&engine)));
+    Box::new(log)
+}
+
+/// Without the timer, raft-engine syncs only when it closes a file of 128 MiB.
+pub fn open_early_without_timer(dir: &Path) -> Box<dyn Log> {
+    Box::new(Early::open(dir))
+}
+
+/// `Engine::sync` of raft-engine 0.4.2 does nothing: it writes an empty batch, and `Engine::write`
+/// returns at once for those. So this writes a key of a group that no writer uses.
+fn sync(engine: &Engine) {
+    let mut batch = LogBatch::with_capacity(1);
+    batch.put(0, b"sync".to_vec(), Vec::new()).expect("put");
+    engine.write(&mut batch, true).expect("sync");
 }
 
 impl Log for Early {
