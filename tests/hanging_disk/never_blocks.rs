@@ -421,6 +421,33 @@ fn async_write_during_stalled_write() {
     second.wait().unwrap();
 }
 
+/// A write that would exceed the limit on unsynced bytes waits for the sync in progress, but not
+/// for the sync of its own block.
+#[test]
+fn write_under_backpressure_waits_for_one_sync() {
+    let (_dir, disk, first_sync) = hanging();
+    let (disk, second_sync) = HangingDisk::new(disk);
+    let wal = options().open_on(disk).unwrap();
+    let (first_sync, second_sync) = (first_sync, OpenOnDrop(second_sync)); // dropped before the log
+    at_rest(&wal);
+    first_sync.0.close("fdatasync", ".seg");
+    let first = wal.submit(one(0)).unwrap();
+    first_sync.0.await_hanging(1);
+    second_sync.0.close("fdatasync", ".seg");
+
+    let mut large = Batch::new();
+    large.push(vec![7; 13 << 10]);
+    let log = wal.clone();
+    let writing = in_background(move || log.write(large).unwrap());
+    until(|| wal.stats().staged_bytes > 0);
+    assert!(writing.recv_timeout(Duration::from_millis(50)).is_err(), "the limit was exceeded");
+    first_sync.0.open();
+    let second = writing.recv_timeout(DEADLINE).expect("the write waits for its own sync");
+    assert!(first.is_durable() && second.is_written() && !second.is_durable());
+    second_sync.0.open();
+    second.wait().unwrap();
+}
+
 #[test]
 fn reserve_submit_bypasses_backpressure() {
     let (_dir, disk, gate_guard) = hanging();

@@ -79,21 +79,36 @@ impl WriteLock {
     }
 }
 
+/// The outcome of an attempt to write a batch without sync.
+enum Attempt {
+    /// The batch is in the page cache.
+    Written,
+    /// The write may be possible once the block in flight, which ends at `end`, is durable.
+    AfterSyncOf { seq: BlockSeq, end: Lsn },
+    /// The batch needs a regular flush.
+    NeedsFlush,
+}
+
 impl Pipeline {
     /// Writes a batch to the page cache before its submit returns. If that is not possible, a
-    /// blocking caller (`blocks` is set) waits until the batch is durable instead.
+    /// blocking caller (`blocks` is set) tries again after the sync in progress. If there is none,
+    /// it waits until the batch is durable.
     pub(super) fn write_unsynced(&self, batch: &Assigned, blocks: bool) -> Result<()> {
-        match self.try_write_unsynced(batch, blocks) {
-            Ok(true) => Ok(()),
-            Err(e) if blocks => Err(e),
-            Ok(false) if blocks && self.opener.may_wait_for(ThreadRole::FlushLeader).is_ok() => {
-                self.wait_for(batch.seq, batch.at.end())
-            }
-            // The caller must not block, or is the flush leader itself, so only request a flush.
-            // Any failure is reported through the ticket.
-            _ => {
-                self.request_flush(&mut self.state.lock());
-                Ok(())
+        let may_wait = || blocks && self.opener.may_wait_for(ThreadRole::FlushLeader).is_ok();
+        loop {
+            match self.try_write_unsynced(batch, blocks) {
+                Ok(Attempt::Written) => return Ok(()),
+                Err(e) if blocks => return Err(e),
+                // Waiting for the batch's own sync too would leave the disk idle afterwards, until
+                // this caller has filled the next block.
+                Ok(Attempt::AfterSyncOf { seq, end }) if may_wait() => self.wait_for(seq, end)?,
+                Ok(Attempt::NeedsFlush) if may_wait() => return self.wait_for(batch.seq, batch.at.end()),
+                // The caller must not block, or is the flush leader itself, so only request a
+                // flush. Any failure is reported through the ticket.
+                _ => {
+                    self.request_flush(&mut self.state.lock());
+                    return Ok(());
+                }
             }
         }
     }
@@ -132,17 +147,16 @@ impl Pipeline {
         }
     }
 
-    /// Writes a batch, and all batches before it, to the page cache. Returns `false` if that is not
-    /// possible now, in which case the batch needs a regular flush.
-    fn try_write_unsynced(&self, batch: &Assigned, blocks: bool) -> Result<bool> {
+    /// Writes a batch, and all batches before it, to the page cache, if that is possible now.
+    fn try_write_unsynced(&self, batch: &Assigned, blocks: bool) -> Result<Attempt> {
         if self.progress.written() >= batch.at.end() {
-            return Ok(true);
+            return Ok(Attempt::Written);
         }
         let Some((mut scratch, mut state)) = self.lock_for_unsynced_write(batch, blocks) else {
-            return Ok(false);
+            return Ok(Attempt::NeedsFlush);
         };
         if self.progress.written() >= batch.at.end() {
-            return Ok(true);
+            return Ok(Attempt::Written);
         }
         if let Some(poison) = state.status().poison() {
             return Err(poison.clone());
@@ -151,20 +165,25 @@ impl Pipeline {
         let limit = self.options.max_staged;
         let plan =
             PartialWrite::plan(state.staging_mut(), batch.seq, &mut scratch, &self.progress, limit, now);
-        let Some(plan) = plan else { return Ok(false) };
+        let Some(plan) = plan else {
+            return Ok(match state.staging().in_flight() {
+                Some(block) => Attempt::AfterSyncOf { seq: block.seq(), end: block.padded_end() },
+                None => Attempt::NeedsFlush,
+            });
+        };
         drop(state);
         let call = self.monitor.unsynced.begin("write", &plan.segment.path, Instant::now());
         let urgent = Urgent::begin();
         let written = plan.write(&scratch);
         drop(urgent);
         drop(call);
-        if written.is_ok() {
-            self.progress.publish_written(plan.end);
-        } else {
+        if written.is_err() {
             // The flush will repeat the write and handle the error. The block may be closed by now.
             self.state.lock().staging_mut().unmark_written(batch.seq, plan.written_before);
+            return Ok(Attempt::NeedsFlush);
         }
-        Ok(written.is_ok())
+        self.progress.publish_written(plan.end);
+        Ok(Attempt::Written)
     }
 }
 

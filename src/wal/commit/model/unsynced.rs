@@ -36,6 +36,16 @@ fn unsynced_writes_run_alongside_commits_and_are_synced_eventually() {
     }
 }
 
+/// Two blocks of these batches exceed the limit, so a write often has to wait for the block in
+/// flight.
+#[test]
+fn unsynced_writes_continue_after_backpressure() {
+    explore(|| {
+        let writes = || part(|log| (0..4).for_each(|_| drop(log.write(700).unwrap())));
+        run_concurrently(&options().max_staged_size(1536), None, vec![writes(), writes()]).unwrap();
+    });
+}
+
 #[test]
 fn a_failed_sync_is_reported_to_unsynced_writers() {
     for failing in 0..3 {
