@@ -19,9 +19,11 @@ pub fn batches(plan: &Plan) -> Vec<Row> {
     let mut rows = Vec::new();
     for (groups, entries) in [(100u64, 8u64), (1000, 1)] {
         for content in [Content::Random, Content::Typical] {
-            rows.extend(young(plan, groups, entries, content));
+            rows.extend(young(plan, groups, entries, DATA, content));
         }
     }
+    // Here the work for each group counts most, because these groups do not fit the CPU's cache.
+    rows.extend(young(plan, 8000, 1, 16, Content::Random));
     rows.push(batches_at_work(plan));
     rows
 }
@@ -29,14 +31,14 @@ pub fn batches(plan: &Plan) -> Vec<Row> {
 /// Adds two baselines: the rate at which the device writes these batches into a zero-filled file,
 /// and the rate of an ideal log with no overhead and no compression, where the application still
 /// has to build the entries.
-pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, content: Content) {
+pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, size: usize, content: Content) {
     if !plan.has_subject("device") {
         return;
     }
     let place = plan.place();
     let mut device = Device::open(place.path());
-    let bytes = payload(padded((groups * entries) as usize * DATA), 1);
-    let data = Pool::of(content, DATA);
+    let bytes = payload(padded((groups * entries) as usize * size), 1);
+    let data = Pool::of(content, size);
     let mut next = 1;
     for (name, makers) in [("device", 0), ("device, entries made", groups)] {
         let batch = || {
@@ -50,8 +52,8 @@ pub fn add_device(plan: &Plan, rate: &mut Row, groups: u64, entries: u64, conten
 }
 
 #[allow(clippy::cast_precision_loss)]
-fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
-    let setting = format!("{groups} groups x {entries} entries of {DATA} B a batch, {content}");
+fn young(plan: &Plan, groups: u64, entries: u64, size: usize, content: Content) -> [Row; 2] {
+    let setting = format!("{groups} groups x {entries} entries of {size} B a batch, {content}");
     let mut rate = Row::new("c", setting.clone(), "k entries/s", true);
     let mut bytes = Row::new("c", setting, "bytes written for a byte of data", false);
     if !plan.has_setting(&rate.setting) {
@@ -59,13 +61,13 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
     }
     let each = groups * entries;
     for _ in 0..plan.rounds {
-        add_device(plan, &mut rate, groups, entries, content);
+        add_device(plan, &mut rate, groups, entries, size, content);
         let compressing = matches!(content, Content::Typical).then_some(&ALWAYS);
         for subject in GROUP_STORES.iter().chain(compressing).filter(|s| plan.has_subject(s.name)) {
             let place = plan.place();
             let store = (subject.open)(place.path(), groups);
             let ids: Vec<u64> = (1..=groups).collect();
-            let data = Pool::of(content, DATA);
+            let data = Pool::of(content, size);
             let mut next = 1;
             let before = written(&plan.dir);
             rate.add(
@@ -76,7 +78,7 @@ fn young(plan: &Plan, groups: u64, entries: u64, content: Content) -> [Row; 2] {
                     each
                 }),
             );
-            let appended = (next - 1) * groups * DATA as u64;
+            let appended = (next - 1) * groups * size as u64;
             bytes.add(subject.name, (written(&plan.dir) - before) / appended as f64);
         }
     }

@@ -89,7 +89,7 @@ pub fn at_work(plan: &Plan) -> Vec<Row> {
             }
             let mut of = Rows::new(&setting, content);
             for _ in 0..plan.rounds {
-                add_device(plan, &mut of.rate, writing, entries, content);
+                add_device(plan, &mut of.rate, writing, entries, DATA, content);
                 for subject in AT_WORK.iter().filter(|s| plan.has_subject(s.name)) {
                     let place = plan.place();
                     let store = (subject.open)(place.path(), groups);
