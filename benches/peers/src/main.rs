@@ -57,8 +57,8 @@ struct Args {
     /// words
     #[arg(long, value_delimiter = ',')]
     subjects: Vec<String>,
-    /// In workloads c, g, i and l, only the settings whose descriptions contain this phrase; repeat
-    /// the flag to require several
+    /// In workloads c, f, g, i and l, only the settings whose descriptions contain this phrase;
+    /// repeat the flag to require several
     #[arg(long = "setting")]
     settings: Vec<String>,
     /// Directory for the logs

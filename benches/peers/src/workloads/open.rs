@@ -1,14 +1,16 @@
 //! (f) Opening a log of many entries, after a clean close and after its process died; and the heap
-//! used afterwards.
+//! used afterwards. Also opening a plain log, for Seawall alone.
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use seawall::Options;
 
 use super::Plan;
 use super::groups::fill;
 use crate::heap;
-use crate::measure::{Content, Row};
+use crate::measure::{Content, Pool, Row};
 use crate::subject::GroupSubject;
 use crate::subjects::GROUP_STORES;
 
@@ -31,7 +33,40 @@ pub fn fill_and_end(args: &[String]) {
 /// A full run has both sizes, so that they are compared under the same conditions.
 pub fn open(plan: &Plan) -> Vec<Row> {
     let sizes: &[u64] = if plan.quick { &[400_000] } else { &[400_000, 4_000_000] };
-    sizes.iter().flat_map(|entries| open_with(plan, *entries)).collect()
+    let mut rows: Vec<Row> = sizes.iter().flat_map(|entries| open_with(plan, *entries)).collect();
+    rows.push(open_plain(plan));
+    rows
+}
+
+/// Opens a plain log whose only segment is nearly full, so that most of the time goes into
+/// verifying its records.
+fn open_plain(plan: &Plan) -> Row {
+    let mut time = Row::new("f", "a plain log of 60 MB in one segment, closed", "ms", false);
+    if !plan.has_setting(&time.setting) {
+        return time;
+    }
+    let place = plan.place();
+    let options = Options::new().first_segment_size(64 << 20);
+    let wal = options.open(place.path()).expect("open");
+    let pool = Pool::new(256);
+    for first in (0..220_000).step_by(400) {
+        let mut batch = wal.batch();
+        for n in first..first + 400 {
+            batch.push(pool.record(n));
+        }
+        wal.commit(batch).expect("commit");
+    }
+    wal.close().expect("close");
+    drop(wal);
+    for _ in 0..plan.rounds {
+        // Right after a close, Linux often leaves all threads of the next open on one core.
+        std::thread::sleep(Duration::from_millis(100));
+        let start = Instant::now();
+        let wal = options.open(place.path()).expect("open");
+        time.add("seawall", start.elapsed().as_secs_f64() * 1000.0);
+        wal.close().expect("close");
+    }
+    time
 }
 
 #[allow(clippy::cast_precision_loss)]
@@ -44,6 +79,9 @@ fn open_with(plan: &Plan, entries: u64) -> Vec<Row> {
                 entries as f64 / 1e6,
                 if end == "dies" { "killed" } else { "closed" }
             );
+            if !plan.has_setting(&what) {
+                continue;
+            }
             let mut time = Row::new("f", what.clone(), "ms", false);
             let mut heap = Row::new("f", format!("{what}: heap an entry"), "B", false);
             let filled: Vec<_> =
