@@ -13,6 +13,12 @@
 //!
 //! **Addresses are only hints.** They are never dereferenced, so a stale one costs only a useless
 //! prefetch.
+//!
+//! **Gain.** Batches with one small entry for each of 8,000 groups have 1.28 times (1.15-1.38) the
+//! rate that they have without this module and `Staged::previous`:
+//! `peers --only c --quick --millis 300 --setting "8000 groups" --subjects seawall`
+//! (`peers` is the program in `benches/peers`). With 1,000 groups, which stay in the CPU's cache,
+//! the gain is at most 5 %.
 
 use crate::groups::table::shared_group::SharedGroup;
 use crate::util::prefetch::{prefetch, prefetch_spare};

@@ -3,6 +3,12 @@
 //! A block header shows whether a block begins at its position, so each core can find the blocks of
 //! its own stretch. The scan takes such a block only if its chain leads to it, and verifies every
 //! other block itself. Its result therefore does not depend on this module.
+//!
+//! **Gain.** On two cores, a plain log whose newest segment has 60 MB in the page cache opens 1.28
+//! times (1.12-1.34) as fast as without this module:
+//! `peers --only f --quick --rounds 7 --setting plain` (`peers` is the program in `benches/peers`).
+//! If the segment must be read from the disk, it opens 0.88 times (0.80-0.91) as fast. The logs of
+//! groups in the same workload show no gain.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -8,6 +8,11 @@
 //!
 //! The leader never waits for the worker to start. If, on a busy machine, the worker has not
 //! started when the first half is done, the leader compresses the second half too.
+//!
+//! **Gain.** On two cores, a writer that waits for each compressed batch of 200 kB has 1.26 times
+//! (1.15-1.36) the rate that it has without the worker:
+//! `peers --only c --quick --millis 300 --setting "100 groups" --setting typical --subjects always`
+//! (`peers` is the program in `benches/peers`).
 
 use std::sync::{Arc, OnceLock};
 
