@@ -523,8 +523,11 @@ impl Mailbox {
         }
         inner.session.entries_applied();
         inner.release_readers();
+        let needs_turn = is_news || inner.session.can_send();
+        // The driver sees the work only once the lock is released.
+        drop(inner);
         self.state_changed.notify_waiters();
-        if is_news || inner.session.can_send() {
+        if needs_turn {
             self.wakeup.wake_driver();
         }
     }
@@ -603,7 +606,36 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Wake, Waker};
+
     use super::*;
+    use crate::mailbox::wakeup::Wakeups;
+
+    /// Stands for a driver on another thread that takes its turn as soon as it is woken.
+    struct PromptDriver {
+        mailbox: Arc<Mailbox>,
+        found: Mutex<Option<WaitingWork>>,
+    }
+
+    impl Wake for PromptDriver {
+        fn wake(self: Arc<Self>) {
+            *self.found.lock() = Some(self.mailbox.waiting_work());
+        }
+    }
+
+    #[test]
+    fn a_woken_driver_finds_the_results_of_the_applier() {
+        let wakeups = Arc::new(Wakeups::default());
+        let mailbox = Mailbox::new(7, &Context::for_test(), Wakeup::new(0, &wakeups), 0);
+        let driver = Arc::new(PromptDriver { mailbox: Arc::clone(&mailbox), found: Mutex::default() });
+        let waker = Waker::from(Arc::clone(&driver));
+        let mut waiting = std::pin::pin!(wakeups.wait());
+        assert!(waiting.as_mut().poll(&mut std::task::Context::from_waker(&waker)).is_pending());
+
+        mailbox.applied(5, Effects { metadata: Some(Box::default()), ..Effects::default() });
+        let expected = WaitingWork { applied: 5, has_requests: true, has_commands: false };
+        assert_eq!(*driver.found.lock(), Some(expected));
+    }
 
     #[test]
     fn a_driver_that_panics_fails_the_pending_commands() {
