@@ -67,6 +67,42 @@ async fn a_congested_connection_is_reported_in_every_protocol() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_waiting_membership_change_is_not_reported_as_congestion() {
+    for protocol in 1..=4 {
+        let options = move |_| HostOptions::new().max_protocol(protocol).timeout(MINUTE);
+        let mut cluster = Cluster::new(1, options).with_three().await;
+        cluster.start(4, SimDisk::new(), How::Join).await;
+        cluster.replica(1).add_learner(4).await.unwrap();
+        sleep(Duration::from_secs(10)).await;
+        cluster.kill(4, CrashStyle::KeepAll);
+        sleep(Duration::from_secs(3)).await;
+        let leader = cluster.leader().await;
+        let (follower, _) = others(leader);
+
+        // The leader waits for the learner for longer than a status waits for an answer.
+        let (promoted, congested) = tokio::join!(cluster.replica(leader).promote(4), async {
+            sleep(Duration::from_millis(100)).await;
+            congested_peers(&cluster, follower).await
+        });
+        promoted.unwrap();
+        assert!(congested.is_empty(), "{congested:?} in protocol {protocol}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_wakes_no_quiescent_group() {
+    for protocol in 2..=4 {
+        let cluster = Cluster::new(1, move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
+        sleep(Duration::from_secs(20)).await;
+        let leader = cluster.leader().await;
+        let (follower, _) = others(leader);
+        status_when(cluster.replica(leader), |status| status.is_quiescent).await;
+        assert!(congested_peers(&cluster, follower).await.is_empty());
+        assert!(cluster.replica(leader).status().await.unwrap().is_quiescent, "in protocol {protocol}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_upgrade_does_not_become_final_while_a_member_is_down_for_its_rollback() {
     let old = || HostOptions::new().max_protocol(1);
     let options = move |id| if id == 3 { old() } else { HostOptions::new() };
