@@ -448,6 +448,34 @@ fn write_under_backpressure_waits_for_one_sync() {
     second.wait().unwrap();
 }
 
+/// In a log without threads, a caller that waits for buffer space must flush once the leader has
+/// left. The leader unlocks while it wakes its waiters, and the rounds let the caller run then.
+#[test]
+fn backpressure_without_threads_ends_after_the_leader_leaves() {
+    let (_dir, disk, gate) = hanging();
+    let wal = options().threads(false).open_on(disk).unwrap();
+    let gate = gate; // dropped before the log
+    for round in 0..100 {
+        let tickets: Vec<Ticket> = (0..8).map(|n| wal.submit(one(n)).unwrap()).collect();
+        gate.0.close("fdatasync", ".seg");
+        let waiters: Vec<_> = tickets.into_iter().map(|ticket| in_background(|| ticket.wait())).collect();
+        gate.0.await_hanging(1);
+
+        let space_waits = wal.stats().space_waits;
+        let log = wal.clone();
+        let blocked = in_background(move || (0..20).for_each(|n| drop(log.submit(one(n)).unwrap())));
+        let begun = Instant::now();
+        // At the end of a segment, the caller may wait for the next one instead.
+        until(|| wal.stats().space_waits > space_waits || begun.elapsed() > Duration::from_millis(10));
+        gate.0.open();
+        assert!(blocked.recv_timeout(DEADLINE).is_ok(), "nobody flushes in round {round}");
+        for waiter in waiters {
+            waiter.recv_timeout(DEADLINE).unwrap().unwrap();
+        }
+        wal.sync().unwrap();
+    }
+}
+
 #[test]
 fn reserve_submit_bypasses_backpressure() {
     let (_dir, disk, gate_guard) = hanging();

@@ -239,7 +239,9 @@ impl Pipeline {
         if state.staging().has_work() && !state.status().is_poisoned() {
             self.work.notify_one();
         }
-        if state.status().is_closed() {
+        // A thread that closes the log waits to lead next. In a log without a committer, so do the
+        // threads that wait for buffer space or for a higher durable LSN.
+        if state.status().is_closed() || !self.options.threads {
             self.changed.notify_all();
         }
     }
