@@ -18,6 +18,7 @@
 //! 3. The data that is written and not durable never exceeds
 //!    [`Options::max_staged_size`](crate::Options::max_staged_size), because recovery rewrites that
 //!    data, and on a full disk has only the reserve (the space that the log sets aside) for it.
+//!    The exception is the flush of a single batch that is larger than this limit.
 //! 4. The trailer of a partial block, which tells recovery how many records are in the file, is not
 //!    overwritten before the block's header covers those records.
 
