@@ -21,7 +21,8 @@ use crate::wire::protocol::Protocol;
 const PROBE_TICKS: u64 = 10;
 const MIN_PROBE_TIME: Duration = Duration::from_secs(1);
 
-/// A host of an older protocol is asked through this many groups, because it may lack a replica.
+/// A host of an older protocol is asked through this many groups, because a replica may just have
+/// stopped.
 const GROUPS_PER_HOST: usize = 4;
 
 #[derive(Default)]
@@ -54,7 +55,8 @@ fn heartbeats(host: &RunningHost) -> BTreeMap<u64, u64> {
         .collect()
 }
 
-/// The other hosts that vote in these groups, each with the first few of its groups.
+/// The other hosts that vote in these groups, each with a few groups in which it follows this host.
+/// Only an active follower is sure to answer at once: a leader may queue a request.
 fn other_voters(
     host: &RunningHost,
     statuses: &BTreeMap<u64, Result<Status, Error>>,
@@ -63,7 +65,8 @@ fn other_voters(
     for status in statuses.values().flatten() {
         for voter in status.members.iter().filter(|member| member.votes) {
             let groups = voters.entry(voter.id).or_default();
-            if groups.len() < GROUPS_PER_HOST {
+            let is_following = status.leader == Some(status.id) && voter.is_active == Some(true);
+            if is_following && groups.len() < GROUPS_PER_HOST {
                 groups.push(status.group);
             }
         }

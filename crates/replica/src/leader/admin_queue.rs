@@ -71,10 +71,6 @@ fn refuse(why: impl Into<String>) -> Step {
     Step::Reply(Reply::Refused(why.into()))
 }
 
-fn not_a_member(id: u64) -> Reply {
-    Reply::Refused(format!("member {id} is not in the group: add it as a learner first"))
-}
-
 const UNCOMMITTED: Step = Step::Wait("the change is not committed yet");
 const DONE: Step = Step::Reply(Reply::Done);
 
@@ -95,11 +91,6 @@ impl AdminQueue {
         if request.operation == Operation::AppendEmpty {
             let appended = group.node.propose(Vec::new(), NO_TIMEOUT);
             return responder(appended.map_or_else(|e| Reply::Retry(e.to_string()), |_| Reply::Done));
-        }
-        // A status times this request to find a congested connection, so it must wait neither for a
-        // read barrier nor for other requests. No member has the id 0.
-        if request.operation == Operation::Promote && request.member == 0 {
-            return responder(not_a_member(0));
         }
         if self.0.len() >= MAX_QUEUED {
             return responder(Reply::Retry("the leader has too many membership requests".to_owned()));
@@ -157,12 +148,13 @@ impl QueuedRequest {
         }
         let is_voter = conf.voters.contains(&id);
         let is_learner = conf.learners.contains(&id);
+        let not_a_member = || refuse(format!("member {id} is not in the group: add it as a learner first"));
         let is_superseded = self.request.predecessor.is_some_and(|old| !conf.voters.contains(&old));
         match self.request.operation {
             Operation::AddLearner if is_voter || is_learner => DONE,
             Operation::AddLearner => self.add_learner(group, controller),
             Operation::Promote if is_voter => DONE,
-            Operation::Promote if !is_learner => Step::Reply(not_a_member(id)),
+            Operation::Promote if !is_learner => not_a_member(),
             Operation::Promote if is_superseded => refuse(format!(
                 "another change has removed the voter that member {id} was to replace, so member {id} stays a \
                  learner. Remove it with `seawall cluster move {} --from {id} --to {own}`",
@@ -187,7 +179,7 @@ impl QueuedRequest {
                 retry(format!("member {id} does not respond"))
             }
             Operation::TransferLeader => hand_over(group.node, id),
-            Operation::SetAddress if !is_voter && !is_learner => Step::Reply(not_a_member(id)),
+            Operation::SetAddress if !is_voter && !is_learner => not_a_member(),
             Operation::SetAddress => self.set_address(group, controller),
             Operation::PreferLeader if id != 0 && !is_voter => refuse(format!("member {id} does not vote")),
             Operation::PreferLeader => prefer_leader(group, controller, Some(id).filter(|id| *id != 0)),

@@ -100,8 +100,8 @@ fn reconnect_if_running(network: &Network, host: u64) -> bool {
 /// The hosts that an entry would not reach by the deadline, because earlier ones fill the
 /// connection. A question stands in for that entry. A host that is down is not named.
 ///
-/// `hosts` has, for each host, some groups in which it votes. Before protocol 4, only a replica can
-/// answer a question.
+/// `hosts` has, for each host, some groups in which it follows this one. Before protocol 4, only a
+/// replica can answer a question, so a host without such a group is not asked.
 #[cfg(feature = "admin")]
 pub(crate) async fn congested_hosts(
     network: &Network,
@@ -121,7 +121,7 @@ pub(crate) async fn congested_hosts(
         && let Ok(Some(answer)) = timeout_at(deadline, pending.next_answer()).await
     {
         let Some(groups) = hosts.remove(&answer.host) else { continue };
-        if answer.content.is_none() {
+        if answer.content.is_none() && !groups.is_empty() {
             // The question was not sent, so the connection may be of an older protocol.
             replies.push((answer.host, network.ping_replicas(answer.host, &groups)));
         }

@@ -398,7 +398,7 @@ impl Network {
         let receiver = self.requests.expect_reply(number);
         for &group in groups {
             let (Some(peer), Some(route)) = (self.peer(host), self.route(group)) else { continue };
-            // No member has the id 0, so a leader refuses this, as does any other replica.
+            // A follower refuses this at once. No member has the id 0, so a new leader refuses it too.
             let body = Body::AdminRequest { number, request: Request::new(Operation::Promote, 0) };
             peer.send_behind_entries(Frame { group, stamp: route.stamp(), body });
         }

@@ -90,6 +90,21 @@ async fn a_waiting_membership_change_is_not_reported_as_congestion() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stopped_replica_is_not_reported_as_congestion() {
+    for protocol in 1..=4 {
+        let cluster = Cluster::new(1, move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
+        sleep(Duration::from_secs(10)).await;
+        let leader = cluster.leader().await;
+        let (stopped, follower) = others(leader);
+        cluster.servers[&stopped].host.stop_group(GROUP).await;
+        sleep(Duration::from_secs(3)).await;
+        for id in [leader, follower] {
+            assert!(congested_peers(&cluster, id).await.is_empty(), "host {id} in protocol {protocol}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_status_wakes_no_quiescent_group() {
     for protocol in 2..=4 {
         let cluster = Cluster::new(1, move |_| HostOptions::new().max_protocol(protocol)).with_three().await;

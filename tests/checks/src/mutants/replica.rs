@@ -53,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "«»let settings = &host.context().settings;", "return Laggards::default()"),
     ]),
     mutant("AnyOldConnection", "a health check ignores congestion before protocol 4", &[SIMULATOR], &[
-        edit("crates/replica/src/network/group_lookup.rs", "if «answer.content.is_none()» {", "false"),
+        edit("crates/replica/src/network/group_lookup.rs", "if «answer.content.is_none()» &&", "false"),
     ]),
     mutant("AnyVersion", "an old application applies commands that need a newer one", &[SIMULATOR], &[
         edit("crates/replica/src/api/replica.rs",
