@@ -6,6 +6,8 @@
 //! The three hosts share one thread. Their clock is paused, and this program advances it by the
 //! time that a round takes at full speed. Callgrind's slowness therefore adds no ticks or elections.
 
+mod apply_time;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -85,7 +87,10 @@ async fn start_groups(hosts: &[Host], groups: u32) -> Result<Vec<Counter>, Failu
     for group in 1..=u64::from(groups) {
         let mut of_group = BTreeMap::new();
         for (id, host) in MEMBERS.into_iter().zip(hosts) {
-            let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
+            let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| {
+                apply_time::hide();
+                *count += 1;
+            });
             of_group.insert(id, host.create(group, MEMBERS, counter).await?);
         }
         replicas.push(of_group);
