@@ -4,7 +4,8 @@
 //! An application fills the disk, and then drops its data in steps. It repeats a refused commit
 //! with all that it has dropped since. The search checks that
 //!
-//! * the commit that drops the rest is accepted after at most one purge, and the space returns;
+//! * the commit that drops the rest is accepted after at most one purge, and the space returns.
+//!   `Run::check_last_refusal` has the exceptions, in which the commit needs free space;
 //! * a commit that is refused after a purge is refused after another, and its error names the
 //!   groups that hold the oldest segment;
 //! * the log opens at every point, with exactly the data that was acknowledged.
@@ -62,6 +63,11 @@ pub trait Application {
 
     /// Whether `drop_items` may drop a few items more or less, unless it drops all.
     fn is_approximate(&self) -> bool {
+        false
+    }
+
+    /// Whether the items are keys. Unlike a drop of a group's last entries, no delete is final.
+    fn has_keys(&self) -> bool {
         false
     }
 
@@ -234,6 +240,8 @@ struct Run<L> {
     volumes: Volumes,
     /// The size of the primary's volume without the neighbour.
     volume: u64,
+    /// Whether the log has accepted the late groups before it found out that the disk is full.
+    has_created_on_full_disk: bool,
     application: Box<dyn Application>,
     /// The acknowledged items of each group.
     stored: Vec<Range<u64>>,
@@ -254,6 +262,7 @@ impl<L: Layer> Run<L> {
             case,
             rng,
             volume: volumes.primary.size(),
+            has_created_on_full_disk: false,
             volumes,
             application,
             stored: vec![0..0; groups],
@@ -282,7 +291,9 @@ impl<L: Layer> Run<L> {
         if creation == Creation::AfterNeighbour {
             self.volumes.primary.leave_free(0);
         }
-        if self.application.create(0..late).is_err() {
+        if self.application.create(0..late).is_ok() {
+            self.has_created_on_full_disk = creation == Creation::AfterNeighbour;
+        } else {
             // The reserve could not grow for them, so the neighbour must leave for a moment.
             assert_eq!(creation, Creation::AfterNeighbour);
             self.volumes.primary.resize(UNLIMITED);
@@ -495,9 +506,12 @@ impl<L: Layer> Run<L> {
     /// The commit that drops the rest may be refused only if it would cost space: each group that
     /// is left needs a snapshot's file that is larger than its items. The log must have given back
     /// all other space, so it accepts them once the neighbour has left. Files that outgrow the
-    /// primary need a larger one.
+    /// primary need a larger one, and the last few keys may need the space that the error names.
     fn check_last_refusal(&mut self, message: &str) {
         const SMALLEST_FILE: u64 = 4096;
+        if self.has_few_keys_beside_short_reserve(message) {
+            return self.commit_with_needed_space(message);
+        }
         let size = self.case.item_size as u64;
         let costs_space = self.stored.iter().all(|items| (items.end - items.start) * size < SMALLEST_FILE);
         let has_neighbour = self.case.has_neighbour || self.volumes.primary.size() < self.volume;
@@ -508,6 +522,28 @@ impl<L: Layer> Run<L> {
         self.volumes.primary.resize(if self.has_outgrown_primary() { UNLIMITED } else { self.volume });
         if let Err(Refused(message)) = self.commit_with_purge() {
             panic!("dead end without the neighbour: {message}: {:?}", self.case);
+        }
+    }
+
+    /// Whether the reserve could not grow for groups that were created on a full disk, and deleting
+    /// the last keys would take more space than it frees. The purges must have freed all they can.
+    fn has_few_keys_beside_short_reserve(&self, message: &str) -> bool {
+        const SMALLEST_BLOCK: u64 = 4096;
+        let keys: u64 = self.stored.iter().map(|items| items.end - items.start).sum();
+        let costs_space = self.application.has_keys() && keys * (self.case.item_size as u64) < SMALLEST_BLOCK;
+        let is_purged = self.application.space().segments.len() == 1;
+        // The error asks for one segment, and for the bytes that the reserve lacks.
+        self.has_created_on_full_disk
+            && costs_space
+            && is_purged
+            && needed_bytes(&message) > self.case.segment_size
+    }
+
+    /// Frees exactly the space that the error asks for, as an operator does with the ballast.
+    fn commit_with_needed_space(&mut self, message: &str) {
+        self.volumes.primary.leave_free(needed_bytes(&message));
+        if let Err(Refused(again)) = self.commit() {
+            panic!("dead end with the needed space: {message}, and then: {again}: {:?}", self.case);
         }
     }
 
