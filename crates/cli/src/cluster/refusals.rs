@@ -43,11 +43,19 @@ pub(super) fn bytes_to_copy(group: &Group, to: u64) -> u64 {
 
 /// Why a host has no space for a replica of the group, besides the `planned` bytes of others.
 pub(super) fn of_copy(cluster: &Cluster, group: &Group, to: u64, planned: u64) -> Option<String> {
-    let free = cluster.hosts.get(&to)?.overview.free_bytes?;
+    let host = &cluster.hosts.get(&to)?.overview;
+    let free = host.free_bytes?;
     let bytes = bytes_to_copy(group, to);
     let needs = format!("with {} free, and the group has {}", HumanBytes(free), HumanBytes(group.bytes()));
     if !group.has(to) && cluster.is_short_of_space(to) && bytes > free.min(SMALL_GROUP_BYTES) {
-        return Some(format!("the disk of host {to} is nearly full, {needs}: add space there"));
+        // With less, the copy would make the host nearly full again.
+        let amount = match host.missing_bytes {
+            Some(missing) => {
+                format!(", about {}", HumanBytes(missing.saturating_add(bytes).saturating_add(planned)))
+            }
+            None => String::new(),
+        };
+        return Some(format!("the disk of host {to} is nearly full, {needs}: add space there{amount}"));
     }
     if bytes <= free.saturating_sub(planned) {
         return None;

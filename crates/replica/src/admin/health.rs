@@ -176,13 +176,18 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
             }
             continue;
         };
+        let needs = match host.missing_bytes {
+            Some(bytes) => format!(". The host needs {bytes} more bytes of free space"),
+            None => String::new(),
+        };
         if host.is_disk_full {
-            problems.add(&format!("host {id}: the disk is full. {}", remedy_for_space(cluster, id)), None);
+            let remedy = remedy_for_space(cluster, id);
+            problems.add(&format!("host {id}: the disk is full. {remedy}{needs}"), None);
         } else if let Some(problem) = &host.log_problem {
             problems.add(&format!("host {id}: {problem}"), None);
         } else if host.is_short_of_space {
             let remedy = remedy_for_space(cluster, id);
-            problems.add(&format!("host {id}: the disk is nearly full. {remedy}"), None);
+            problems.add(&format!("host {id}: the disk is nearly full. {remedy}{needs}"), None);
         }
         if host.is_certificate_expiring {
             problems.add(&format!("host {id}: its certificate is about to expire, or has expired"), None);

@@ -37,6 +37,8 @@ pub struct HostOverview {
     pub is_disk_full: bool,
     pub is_short_of_space: bool,
     pub free_bytes: Option<u64>,
+    /// The additional free space with which it would no longer be nearly full.
+    pub missing_bytes: Option<u64>,
     /// Whether the host runs `Partitions`.
     pub has_partitions: bool,
     /// Whether it knows the calls `Add`, `CatchUp` and `Delete`.
@@ -172,6 +174,7 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         is_disk_full: host.log(0).is_ok_and(|log| context.is_disk_full(&log.wal().health())),
         is_short_of_space: context.is_nearly_full(),
         free_bytes: disk.free_bytes,
+        missing_bytes: context.disk_space.missing_bytes(),
         has_partitions: context.invitations.has_subscriber(),
         can_add: true,
         requires_init: context.settings.requires_init,

@@ -229,8 +229,15 @@ impl<M: StateMachine> Replica<M> {
             Some(_) => "trim the stream",
             None => "delete data with `Replica::freeing_space`",
         };
-        let why =
+        let mut why =
             format!("the disks of members {short:?} are nearly full. Add space, delete a group, or {remedy}");
+        // The reports of other hosts do not say how much they lack.
+        let context = self.shared.runtime.context();
+        if short.contains(&context.id)
+            && let Some(bytes) = context.disk_space.missing_bytes()
+        {
+            why += &format!(". Member {} needs {bytes} more bytes of free space", context.id);
+        }
         Err(Error::Unavailable { group: mailbox.group(), why })
     }
 

@@ -30,6 +30,16 @@ impl SpaceSample {
         let stats = log.wal().stats();
         Some(SpaceSample { free: free.saturating_add(stats.spare_bytes), used_by_log: stats.disk_bytes })
     }
+
+    /// The space to add so that the host is no longer nearly full; 0 if it has `kept` bytes free.
+    fn missing_bytes(self, kept: u64, min_free_bytes: Option<u64>) -> u64 {
+        if self.free >= kept {
+            return 0;
+        }
+        // The default is a fraction of the log's space, so it rises with the space that is added.
+        let by_default = self.used_by_log.div_ceil(KEPT_FRACTION - 1).min(MAX_KEPT_BYTES).max(kept);
+        min_free_bytes.unwrap_or(by_default) - self.free
+    }
 }
 
 /// Tells a log that uses up the disk from one that merely shares a disk with little free space.
@@ -73,12 +83,31 @@ pub(super) async fn watch_space(log: RaftLog, context: Arc<Context>) {
         context.disk_space.set_low(sample.free < by_default);
         let kept = settings.min_free_bytes.unwrap_or(by_default);
         let is_log_growing = growth.is_log_growing(sample, kept);
-        context.disk_space.set_nearly_full(sample.free < kept);
+        context.disk_space.set_missing_bytes(sample.missing_bytes(kept, settings.min_free_bytes));
         if sample.free < kept && (is_strict || is_log_growing) {
             context.disk_space.record_shortage(context.id);
         }
         let until_short =
             Duration::from_millis(sample.free.saturating_sub(kept) / FASTEST_BYTES_PER_MILLISECOND);
         sleep(until_short.clamp(settings.tick, longest_interval)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn adding_the_missing_bytes_ends_a_shortage() {
+        let missing = |free: u64, used_by_log: u64| {
+            let kept = MAX_KEPT_BYTES.min((free + used_by_log) / KEPT_FRACTION);
+            SpaceSample { free, used_by_log }.missing_bytes(kept, None)
+        };
+        for used_by_log in [1000, 70 << 20, 1800 << 20, 1 << 40] {
+            let added = missing(10, used_by_log);
+            assert_eq!(missing(10 + added, used_by_log), 0);
+            assert!(missing(10 + added - 2, used_by_log) > 0);
+        }
+        assert_eq!(SpaceSample { free: 10, used_by_log: 1 << 40 }.missing_bytes(50, Some(50)), 40);
     }
 }

@@ -26,9 +26,9 @@ pub(crate) struct DiskSpace {
     last_snapshot: Mutex<Option<Instant>>,
     /// Whether this host has less space than it would keep by default, whatever its options say.
     is_low: AtomicBool,
-    /// Whether it has less than its options say.
-    is_nearly_full: AtomicBool,
-    /// How often it has become so.
+    /// The bytes that it lacks if it has less than its options say, and otherwise 0.
+    missing_bytes: AtomicU64,
+    /// How often it has become nearly full.
     times_nearly_full: AtomicU64,
     /// Whether `reported` has entries. Every proposal asks, and must not contend.
     has_reports: AtomicBool,
@@ -43,7 +43,7 @@ impl DiskSpace {
             snapshot_interval: settings.ticks(SNAPSHOT_TICKS),
             last_snapshot: Mutex::default(),
             is_low: AtomicBool::new(false),
-            is_nearly_full: AtomicBool::new(false),
+            missing_bytes: AtomicU64::new(0),
             times_nearly_full: AtomicU64::new(0),
             has_reports: AtomicBool::new(false),
             reported: Mutex::default(),
@@ -65,14 +65,20 @@ impl DiskSpace {
         self.is_low.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_nearly_full(&self, is_nearly_full: bool) {
-        let was_nearly_full = self.is_nearly_full.swap(is_nearly_full, Ordering::Relaxed);
-        self.times_nearly_full.fetch_add(u64::from(is_nearly_full && !was_nearly_full), Ordering::Relaxed);
+    /// The host is nearly full unless `bytes` is 0.
+    pub(crate) fn set_missing_bytes(&self, bytes: u64) {
+        let was_nearly_full = self.missing_bytes.swap(bytes, Ordering::Relaxed) > 0;
+        self.times_nearly_full.fetch_add(u64::from(bytes > 0 && !was_nearly_full), Ordering::Relaxed);
+    }
+
+    /// While this host's disk is nearly full, the additional free space that would end that.
+    pub(crate) fn missing_bytes(&self) -> Option<u64> {
+        Some(self.missing_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// While this host's disk is nearly full, a number that differs each time that it becomes so.
     pub(crate) fn episode(&self) -> Option<u64> {
-        self.is_nearly_full.load(Ordering::Relaxed).then(|| self.times_nearly_full.load(Ordering::Relaxed))
+        self.missing_bytes().map(|_| self.times_nearly_full.load(Ordering::Relaxed))
     }
 
     /// Whether a group may now begin a snapshot because of a shortage.

@@ -85,11 +85,15 @@ fn assert_lacks_space(result: Result<(), Error>) {
 async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_not() {
     let brokers = brokers([Some(DISK); 3], HostOptions::new).await;
     exhaust(&brokers[0].topic).await;
+    let mut has_number = false;
     for broker in &brokers {
-        assert_lacks_space(broker.topic.propose(vec![1]).await);
+        let refused = broker.topic.propose(vec![1]).await;
+        has_number |= refused.as_ref().is_err_and(|e| e.to_string().contains("more bytes of free space"));
+        assert_lacks_space(refused);
         broker.metadata.propose(b"delete the topic".to_vec()).await.unwrap();
         assert!(broker.disk.free_space().unwrap() > 0);
     }
+    assert!(has_number, "no member says how much space it needs");
 
     let mut next = Vec::new();
     for broker in &brokers {
