@@ -1,10 +1,11 @@
-//! Commits commands in groups of three replicas without a network, so that `benches/instructions.sh`
-//! can count their instructions.
+//! Commits commands in groups of three replicas without a network, so that
+//! `benches/instructions.sh` can count their instructions.
 //!
 //! `instructions GROUPS ROUNDS`. Each round commits one command in each group.
 //!
 //! The three hosts share one thread. Their clock is paused, and this program advances it by the
-//! time that a round takes at full speed. Callgrind's slowness therefore adds no ticks or elections.
+//! time that a round takes at full speed. Callgrind's slowness therefore adds no ticks and no
+//! elections.
 
 mod apply_time;
 

@@ -14,8 +14,8 @@ pub(crate) struct WaitingWork {
     pub(crate) has_commands: bool,
 }
 
-/// A copy of [`WaitingWork`]. Whoever adds work wakes the driver afterwards, and the wakeup orders the
-/// accesses.
+/// A copy of [`WaitingWork`]. Whoever adds work releases the mailbox's lock and then wakes the
+/// driver. That wakeup orders the accesses.
 #[derive(Default)]
 pub(super) struct Flags {
     applied: AtomicU64,

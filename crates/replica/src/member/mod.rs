@@ -73,7 +73,7 @@ use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::Heartbeat;
-use crate::wire::metadata::{Addresses, Metadata};
+use crate::wire::metadata::{Metadata, StoredAddresses};
 use crate::wire::protocol::Protocol;
 use crate::wire::stamp::FrameSender;
 
@@ -105,7 +105,7 @@ pub(crate) struct Member {
     outbox: Outbox,
     metadata: Metadata,
     /// The stored addresses that the network has been given.
-    used_addresses: Addresses,
+    used_addresses: StoredAddresses,
     /// The driver's tick count when it last called this member.
     now: u64,
 
@@ -175,7 +175,7 @@ impl Member {
             mailbox,
             route,
             metadata: Metadata::default(),
-            used_addresses: Addresses::default(),
+            used_addresses: StoredAddresses::default(),
             now: 0,
             leadership: Leadership::new(),
             candidacy: Candidacy::None,

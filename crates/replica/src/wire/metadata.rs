@@ -13,7 +13,7 @@ use crate::wire::protocol::Protocol;
 use crate::wire::registry::{Registry, RegistryChange};
 
 /// By member id. The applier and the driver share one copy.
-pub(crate) type Addresses = Arc<BTreeMap<u64, StoredAddress>>;
+pub(crate) type StoredAddresses = Arc<BTreeMap<u64, StoredAddress>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
@@ -23,7 +23,7 @@ pub(crate) struct Metadata {
     pub(crate) lowest_version: u32,
     /// The highest application version that an applied command required.
     pub(crate) required_version: u32,
-    pub(crate) addresses: Addresses,
+    pub(crate) addresses: StoredAddresses,
     /// `None` until every member speaks protocol 3.
     pub(crate) registry: Option<Registry>,
     /// Only a group with a registry has one.
