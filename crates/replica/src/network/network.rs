@@ -398,7 +398,7 @@ impl Network {
         let receiver = self.requests.expect_reply(number);
         for &group in groups {
             let (Some(peer), Some(route)) = (self.peer(host), self.route(group)) else { continue };
-            // A follower refuses this at once. No member has the id 0, so a new leader refuses it too.
+            // A follower refuses this at once. A leader would too, because no member has the id 0.
             let body = Body::AdminRequest { number, request: Request::new(Operation::Promote, 0) };
             peer.send_behind_entries(Frame { group, stamp: route.stamp(), body });
         }
