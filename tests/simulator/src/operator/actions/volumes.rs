@@ -125,6 +125,9 @@ impl Step {
         world.may_impersonate(server).then_some(())?;
         let mut image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
         let forks = world.forks();
+        // Such an image is the very directory that `recover` has left, so no host can tell it from
+        // a second restore of the cluster. The guide forbids it.
+        let may_have_recovery = forks > 0 && !server.has_own_volume();
         note(format_args!("an image is taken of {}", server.site));
         world.restart(server);
         let later_run = self.calm_processes();
@@ -137,7 +140,7 @@ impl Step {
             && image.changes == self.changes()
             && world.groups_on(server).iter().all(has_peers)
             && world.may_pass_for_original(server);
-        if world.scenario.requires_init && forks != world.forks() {
+        if world.scenario.requires_init && (forks != world.forks() || may_have_recovery) {
             return None;
         }
         if is_noticeable {
