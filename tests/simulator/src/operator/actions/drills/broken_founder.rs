@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use super::super::Step;
+use super::super::{Action, Step};
 use super::new_partition::init_new;
 use crate::application::clients::expect_apply_time;
 use crate::application::hooks::{Aim, next_moment};
@@ -17,6 +17,12 @@ use crate::operator::server::Server;
 use crate::operator::world::World;
 use crate::oracle::Incarnation;
 use crate::report::{Property, fail, note};
+
+/// A host asks all others for a group that it does not run.
+const UNKNOWN_GROUP: u64 = u64::MAX;
+
+/// Two hosts with new directories accept each other after this long.
+const CALL_BACK: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -82,6 +88,16 @@ async fn call_twice(world: &World, callers: [&Server; 2], group: &'static Incarn
     }
 }
 
+/// Hosts connect on demand, and the first call from a new directory is refused until the callee has
+/// called back. A founding leaves out such a voter, which would be a second fault.
+async fn connect_all(world: &World) {
+    for process in world.processes() {
+        let asking = async move { Some(process.service()?.host.locate(UNKNOWN_GROUP).await) };
+        process.call(asking).await;
+    }
+    sleep(CALL_BACK).await;
+}
+
 impl Step {
     pub(in super::super) async fn drill_broken_founder(&mut self) -> Option<()> {
         let world = self.world;
@@ -91,6 +107,9 @@ impl Step {
         if !world.do_all_require_init() || !scenario.uses_partitions || !can_spare_voter || world.forks() > 0
         {
             return None;
+        }
+        if world.plans(Action::replaces_volumes) {
+            connect_all(world).await;
         }
         let group = world.plan_group(world.groups().len() as u64 + 1, &mut self.random);
         // The voters that stay healthy are all registered.
