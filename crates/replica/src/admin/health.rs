@@ -176,16 +176,21 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
             }
             continue;
         };
-        let needs = match host.missing_bytes {
-            Some(bytes) => format!(". The host needs {bytes} more bytes of free space"),
-            None => String::new(),
-        };
         if host.is_disk_full {
+            // The failed write may need more than `missing_bytes`, and its error says how much.
+            let needs = match &host.log_problem {
+                Some(problem) => format!(". Its log reports: {problem}"),
+                None => String::new(),
+            };
             let remedy = remedy_for_space(cluster, id);
             problems.add(&format!("host {id}: the disk is full. {remedy}{needs}"), None);
         } else if let Some(problem) = &host.log_problem {
             problems.add(&format!("host {id}: {problem}"), None);
         } else if host.is_short_of_space {
+            let needs = match host.missing_bytes {
+                Some(bytes) => format!(". The host needs {bytes} more bytes of free space"),
+                None => String::new(),
+            };
             let remedy = remedy_for_space(cluster, id);
             problems.add(&format!("host {id}: the disk is nearly full. {remedy}{needs}"), None);
         }

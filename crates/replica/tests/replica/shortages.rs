@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use seawall::io::Disk as _;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall_replica::admin::{AdminCall, HostOverview, call_directly};
+use seawall_replica::admin::cluster::{AnsweringHost, Cluster as ClusterView};
+use seawall_replica::admin::health::summarize;
+use seawall_replica::admin::{AdminCall, AdminClient, HostOverview, call_directly};
 use seawall_replica::{
     Durable, Error, Factory, FailureReason, Host, HostOptions, InMemory, Partitions, Replica, StateMachine,
     TroubleReason,
 };
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, Note, Syncing, host, host_with, once, status_with};
+use crate::cluster::{Cluster, How, Note, Syncing, host, host_with, once, status_with};
 use crate::mesh::Mesh;
 
 const DISK: u64 = 24 << 20;
@@ -312,4 +314,32 @@ async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
     database.lacks_memory.store(false, Ordering::Relaxed);
     sleep(Duration::from_secs(3)).await;
     assert_eq!(partitions.get(7).unwrap().propose(8).await.unwrap(), 15);
+}
+
+/// The log needs a whole segment, which is more than this host keeps free.
+#[tokio::test(start_paused = true)]
+async fn the_status_of_a_full_disk_names_enough_space() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new().min_free_bytes(100 << 10));
+    let disk = SimDisk::new();
+    disk.set_space(Some(DISK));
+    cluster.start(1, disk.clone(), How::Create(1)).await;
+    once(cluster.replica(1).clone(), 0).await.unwrap();
+    let used = DISK - disk.free_space().unwrap();
+    disk.set_space(Some(used));
+    while cluster.replica(1).propose(Note(1, MESSAGE)).await.is_ok() {}
+
+    let call = AdminCall::Overview { first_group: 0 };
+    let overview = call_directly(&cluster.servers[&1].host, call, Duration::from_secs(60)).await.unwrap();
+    let overview = serde_json::from_value(overview).unwrap();
+    let host = AnsweringHost { client: AdminClient::new("unused"), overview };
+    let problems = summarize(&ClusterView::merge(vec![host], Vec::new()).unwrap(), None).problems;
+    let text = &problems[0].text;
+    assert!(text.starts_with("host 1: the disk is full"), "{text}");
+    let (_, amount) = text.split_once(" needs ").unwrap();
+    let bytes: u64 = amount.split(' ').next().unwrap().parse().unwrap();
+
+    disk.set_space(Some(used + bytes));
+    sleep(Duration::from_secs(10)).await;
+    let log = cluster.servers[&1].host.log().unwrap();
+    assert!(log.wal().health().full.is_none(), "{text}");
 }
