@@ -43,10 +43,8 @@ impl Factory for Journals {
             let may_be_added = incarnation.membership().may_be_removed_after(process.id(), Duration::ZERO);
             let volume = process.boot.volume.lock().id;
             incarnation.history().end_stray(volume);
-            if incarnation.is_retired()
-                && process.boot.volume.lock().deleted.contains(&group)
-                && !may_be_added
-            {
+            let has_record = process.boot.volume.lock().has_recorded_deletion(group);
+            if incarnation.is_retired() && has_record && !may_be_added {
                 fail(Property::StaysDeleted, format!("{incarnation} has returned to {}", process.boot.site));
             }
             process.complete_addresses(&service);
@@ -133,6 +131,9 @@ impl Process {
         let partitions = self.partitions().await.ok_or(seawall_replica::Error::Stopped { group })?;
         report::called("Partitions::delete");
         self.boot.volume.lock().deleted.insert(group);
+        if self.boot.conditions.with(|now| now.had_shortage) {
+            self.boot.volume.lock().deleted_while_full.insert(group);
+        }
         match self.service().filter(|_| group.is_multiple_of(2)) {
             Some(Service { host, .. }) => {
                 call_directly(&host, AdminCall::Delete { group }, Duration::MAX).await.map(drop)

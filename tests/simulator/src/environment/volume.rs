@@ -46,6 +46,8 @@ pub struct Volume {
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
     /// The partitions that the application has deleted here, which do not return by themselves.
     pub deleted: BTreeSet<u64>,
+    /// Those of them that were deleted while the disk may have had no space for the record.
+    pub deleted_while_full: BTreeSet<u64>,
     /// The groups whose deletion the application has begun, and whose databases it still has.
     pub being_deleted: BTreeSet<u64>,
     /// The outcome of the last call that drained or resumed the host; `None` if it is not known.
@@ -71,6 +73,7 @@ impl Volume {
             impersonates: BTreeSet::new(),
             neglected_addresses: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            deleted_while_full: BTreeSet::new(),
             being_deleted: BTreeSet::new(),
             is_drained: Some(false),
             has_bit_rot: false,
@@ -93,6 +96,11 @@ impl Volume {
     /// The last transaction of a durable state machine.
     pub fn transaction(&self, group: u64) -> Option<&[u8]> {
         self.databases.get(&group).map(|database| &database.committed[..]).filter(|bytes| !bytes.is_empty())
+    }
+
+    /// A full disk must not prevent a deletion, so the host writes its record later.
+    pub fn has_recorded_deletion(&self, group: u64) -> bool {
+        self.deleted.contains(&group) && !self.deleted_while_full.contains(&group)
     }
 
     /// Deletes the identity file. The records of deleted replicas are void without it.
