@@ -195,7 +195,6 @@ fn the_selected_mutant_is_detected() {
         ("MessagesEarly", 0, "kill", &["DurableMessages"]),
         ("VoteUnsaved", 0, "kill", &["DurableMessages"]),
         ("AnyLag", 182, "kill", &["HealthyVerdict"]),
-        ("AnyOldConnection", 41248, "kill", &["HealthyVerdict"]),
         ("AnyVersion", 6, "upgrade,roll-back-application", &["EqualStates"]),
         ("AnyMajority", 59, "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", 0, "rotate-certificates", &["CertificatesRenew"]),

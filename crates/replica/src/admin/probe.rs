@@ -21,10 +21,6 @@ use crate::wire::protocol::Protocol;
 const PROBE_TICKS: u64 = 10;
 const MIN_PROBE_TIME: Duration = Duration::from_secs(1);
 
-/// A host of an older protocol is asked through this many groups, because a replica may just have
-/// stopped.
-const GROUPS_PER_HOST: usize = 4;
-
 #[derive(Default)]
 pub(super) struct Laggards {
     /// By group, the members that have not caught up.
@@ -55,27 +51,6 @@ fn heartbeats(host: &RunningHost) -> BTreeMap<u64, u64> {
         .collect()
 }
 
-/// The other hosts that vote in these groups, each with a few groups in which it follows this host.
-/// Only an active follower is sure to answer at once: a leader may queue a request.
-fn other_voters(
-    host: &RunningHost,
-    statuses: &BTreeMap<u64, Result<Status, Error>>,
-) -> BTreeMap<u64, Vec<u64>> {
-    let mut voters = BTreeMap::<u64, Vec<u64>>::new();
-    for status in statuses.values().flatten() {
-        for voter in status.members.iter().filter(|member| member.votes) {
-            let groups = voters.entry(voter.id).or_default();
-            let is_following = status.leader == Some(status.id) && voter.is_active == Some(true);
-            if is_following && groups.len() < GROUPS_PER_HOST {
-                groups.push(status.group);
-            }
-        }
-    }
-    let peers = host.network().peer_ids();
-    voters.retain(|id, _| peers.contains(id));
-    voters
-}
-
 impl Laggards {
     /// Returns as soon as everyone has caught up, or is known to be unreachable.
     pub(super) async fn probe(
@@ -86,7 +61,7 @@ impl Laggards {
         let settings = &host.context().settings;
         let deadline = Instant::now() + settings.ticks(PROBE_TICKS).max(MIN_PROBE_TIME).min(timeout);
         let mut laggards = Laggards::at_start(host, statuses);
-        let voters = other_voters(host, statuses);
+        let voters = laggards.hosts.keys().copied().collect();
         let watching = async {
             while laggards.may_catch_up(host) && Instant::now() < deadline {
                 sleep(settings.tick / 2).await;

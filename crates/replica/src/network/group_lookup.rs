@@ -98,41 +98,26 @@ fn reconnect_if_running(network: &Network, host: u64) -> bool {
 }
 
 /// The hosts that an entry would not reach by the deadline, because earlier ones fill the
-/// connection. A question stands in for that entry. A host that is down is not named.
-///
-/// `hosts` has, for each host, some groups in which it follows this one. Before protocol 4, only a
-/// replica can answer a question, so a host without such a group is not asked.
+/// connection. A question stands in for that entry. A host that is down, or of an older protocol,
+/// is not named.
 #[cfg(feature = "admin")]
 pub(crate) async fn congested_hosts(
     network: &Network,
-    mut hosts: std::collections::BTreeMap<u64, Vec<u64>>,
+    mut hosts: Vec<u64>,
     deadline: tokio::time::Instant,
 ) -> Vec<u64> {
-    use tokio::time::timeout_at;
-
-    hosts.retain(|host, _| network.error(*host).is_none());
+    hosts.retain(|host| network.error(*host).is_none());
     let mut pending = network.lookups().begin(hosts.len());
-    for peer in hosts.keys().filter_map(|host| network.peer(*host)) {
+    for peer in hosts.iter().filter_map(|host| network.peer(*host)) {
         // No answer comes if the queue is full. Any group serves.
         peer.send_behind_entries(frame(u64::MAX, GroupLookup::Question { number: pending.number() }));
     }
-    let mut replies = Vec::new();
     while !hosts.is_empty()
-        && let Ok(Some(answer)) = timeout_at(deadline, pending.next_answer()).await
+        && let Ok(Some(answer)) = tokio::time::timeout_at(deadline, pending.next_answer()).await
     {
-        let Some(groups) = hosts.remove(&answer.host) else { continue };
-        if answer.content.is_none() && !groups.is_empty() {
-            // The question was not sent, so the connection may be of an older protocol.
-            replies.push((answer.host, network.ping_replicas(answer.host, &groups)));
-        }
+        hosts.retain(|waiting| *waiting != answer.host);
     }
-    let mut congested: Vec<u64> = hosts.into_keys().collect();
-    for (host, reply) in replies {
-        if timeout_at(deadline, reply).await.is_err() {
-            congested.push(host);
-        }
-    }
-    congested
+    hosts
 }
 
 /// Handles a message of a listed host that has passed the handshake.

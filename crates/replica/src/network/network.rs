@@ -388,23 +388,6 @@ impl Network {
         receiver
     }
 
-    /// Sends a request without effect to a host's replicas of these groups, behind the entries that
-    /// are on their way. Every protocol has that request. The result is the first reply.
-    #[cfg(feature = "admin")]
-    pub(super) fn ping_replicas(&self, host: u64, groups: &[u64]) -> oneshot::Receiver<Reply> {
-        use crate::wire::admin_request::Operation;
-
-        let number = random_id();
-        let receiver = self.requests.expect_reply(number);
-        for &group in groups {
-            let (Some(peer), Some(route)) = (self.peer(host), self.route(group)) else { continue };
-            // A follower refuses this at once. A leader would too, because no member has the id 0.
-            let body = Body::AdminRequest { number, request: Request::new(Operation::Promote, 0) };
-            peer.send_behind_entries(Frame { group, stamp: route.stamp(), body });
-        }
-        receiver
-    }
-
     /// Asks hosts whether this one is a member of a group. There is a reply only if it is not.
     ///
     /// The question has a random replica id as its sender. The answer is addressed to that id, so

@@ -43,9 +43,9 @@ async fn congested_peers(cluster: &Cluster, id: u64) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_congested_connection_is_reported_in_every_protocol() {
-    for protocols in [[1, 1, 1], [2, 2, 2], [3, 3, 3], [4, 4, 4], [4, 4, 1]] {
-        let options = move |id| HostOptions::new().max_protocol(protocols[id as usize - 1]).timeout(MINUTE);
+async fn a_congested_connection_is_reported_from_protocol_4_on() {
+    for protocol in 4..=6 {
+        let options = move |_| HostOptions::new().max_protocol(protocol).timeout(MINUTE);
         let cluster = Cluster::new(1, options);
         cluster.mesh.throttle(20_000);
         let cluster = cluster.with_three().await;
@@ -56,64 +56,13 @@ async fn a_congested_connection_is_reported_in_every_protocol() {
         let mut proposal = cluster.replica(leader).submit(Note(1, 60_000)).unwrap();
         sleep(Duration::from_millis(500)).await;
         let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-        assert_eq!(congested_peers(&cluster, leader).await, followers, "{protocols:?}");
+        assert_eq!(congested_peers(&cluster, leader).await, followers, "in protocol {protocol}");
 
         proposal.answer().await.unwrap();
         sleep(Duration::from_secs(10)).await;
         for id in 1..=3 {
-            assert!(congested_peers(&cluster, id).await.is_empty(), "host {id} of {protocols:?}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_waiting_membership_change_is_not_reported_as_congestion() {
-    for protocol in 1..=4 {
-        let options = move |_| HostOptions::new().max_protocol(protocol).timeout(MINUTE);
-        let mut cluster = Cluster::new(1, options).with_three().await;
-        cluster.start(4, SimDisk::new(), How::Join).await;
-        cluster.replica(1).add_learner(4).await.unwrap();
-        sleep(Duration::from_secs(10)).await;
-        cluster.kill(4, CrashStyle::KeepAll);
-        sleep(Duration::from_secs(3)).await;
-        let leader = cluster.leader().await;
-        let (follower, _) = others(leader);
-
-        // The leader waits for the learner for longer than a status waits for an answer.
-        let (promoted, congested) = tokio::join!(cluster.replica(leader).promote(4), async {
-            sleep(Duration::from_millis(100)).await;
-            congested_peers(&cluster, follower).await
-        });
-        promoted.unwrap();
-        assert!(congested.is_empty(), "{congested:?} in protocol {protocol}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stopped_replica_is_not_reported_as_congestion() {
-    for protocol in 1..=4 {
-        let cluster = Cluster::new(1, move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
-        sleep(Duration::from_secs(10)).await;
-        let leader = cluster.leader().await;
-        let (stopped, follower) = others(leader);
-        cluster.servers[&stopped].host.stop_group(GROUP).await;
-        sleep(Duration::from_secs(3)).await;
-        for id in [leader, follower] {
             assert!(congested_peers(&cluster, id).await.is_empty(), "host {id} in protocol {protocol}");
         }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_status_wakes_no_quiescent_group() {
-    for protocol in 2..=4 {
-        let cluster = Cluster::new(1, move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
-        sleep(Duration::from_secs(20)).await;
-        let leader = cluster.leader().await;
-        let (follower, _) = others(leader);
-        status_when(cluster.replica(leader), |status| status.is_quiescent).await;
-        assert!(congested_peers(&cluster, follower).await.is_empty());
-        assert!(cluster.replica(leader).status().await.unwrap().is_quiescent, "in protocol {protocol}");
     }
 }
 

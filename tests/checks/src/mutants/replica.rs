@@ -52,9 +52,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("crates/replica/src/admin/probe.rs",
             "«»let settings = &host.context().settings;", "return Laggards::default()"),
     ]),
-    mutant("AnyOldConnection", "a health check ignores congestion before protocol 4", &[SIMULATOR], &[
-        edit("crates/replica/src/network/group_lookup.rs", "if «answer.content.is_none()» &&", "false"),
-    ]),
     mutant("AnyVersion", "an old application applies commands that need a newer one", &[SIMULATOR], &[
         edit("crates/replica/src/api/replica.rs",
             "«»if required == 0 || self.shared.mailbox.has_ended() {", "return Ok(())"),

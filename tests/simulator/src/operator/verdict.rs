@@ -22,6 +22,9 @@ use crate::scenario::Scenario;
 /// The limit that the CLI gives a host.
 const OVERVIEW_TIME: Duration = Duration::from_secs(5);
 
+/// The status reports a connection on which an entry would wait for this long.
+const CONGESTED: Duration = Duration::from_secs(1);
+
 /// As `status --wait`.
 const WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
@@ -129,6 +132,9 @@ pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Ra
             None => return,
         }
     };
+    if has_unseen_congestion(world) {
+        return;
+    }
     let stopped = world.pick_server(random);
     note(format_args!("THE STATUS IS HEALTHY, so {} is stopped", stopped.site));
     report::reached("a host is stopped on a healthy verdict");
@@ -148,6 +154,12 @@ pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Ra
         }
     }
     commands.join_all().await;
+}
+
+/// Before protocol 4, the status has no question by which it could measure congestion.
+fn has_unseen_congestion(world: &World) -> bool {
+    let is_old = |process: &Process| process.boot.release.old_protocol.is_some_and(|protocol| protocol < 4);
+    world.processes().any(is_old) && network::longest_backlog() > network::longest_delay() + CONGESTED
 }
 
 /// Whether a round trip, with the ticks around it, nearly takes an election timeout.
