@@ -69,10 +69,6 @@ impl Application for OfGroups {
         self.commit(batch)
     }
 
-    fn has_keys(&self) -> bool {
-        self.items == Items::Keys
-    }
-
     fn count(&mut self, group: u64) -> u64 {
         match self.items {
             Items::Entries => self.log.group(group).unwrap().indexes().unwrap().count() as u64,

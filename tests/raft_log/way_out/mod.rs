@@ -108,11 +108,13 @@ fn a_reserve_that_has_grown_in_the_first_segment_survives_a_power_failure() {
     run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
 }
 
-/// The log learns that the disk is full only after it has created 196 groups, so the reserve lacks
-/// their part. Deleting the last three keys then needs the space that the error names.
+/// The log learns that the disk is full only after it has created almost 200 groups, so the reserve
+/// lacks their part. Dropping the last three keys, or entries, then needs the space that the error
+/// names.
 #[test]
-fn the_last_keys_beside_a_short_reserve_are_deleted_with_the_needed_space() {
-    let seed = 72_847u64;
-    let refusals = run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
-    assert!(refusals > 0, "the seed no longer reaches this case");
+fn the_last_items_beside_a_short_reserve_are_dropped_with_the_needed_space() {
+    for seed in [72_847u64, 1_415_887_765_000_245] {
+        let refusals = run_seed(&layers(Habits::draw(&mut Rng::new(!seed))), seed);
+        assert!(refusals > 0, "seed {seed} no longer reaches this case");
+    }
 }

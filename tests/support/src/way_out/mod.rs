@@ -66,11 +66,6 @@ pub trait Application {
         false
     }
 
-    /// Whether the items are keys. Unlike a drop of a group's last entries, no delete is final.
-    fn has_keys(&self) -> bool {
-        false
-    }
-
     /// A number that grows with each write that must precede a drop, such as a snapshot.
     fn prepared(&self) -> u64 {
         0
@@ -506,10 +501,10 @@ impl<L: Layer> Run<L> {
     /// The commit that drops the rest may be refused only if it would cost space: each group that
     /// is left needs a snapshot's file that is larger than its items. The log must have given back
     /// all other space, so it accepts them once the neighbour has left. Files that outgrow the
-    /// primary need a larger one, and the last few keys may need the space that the error names.
+    /// primary need a larger one, and the last few items may need the space that the error names.
     fn check_last_refusal(&mut self, message: &str) {
         const SMALLEST_FILE: u64 = 4096;
-        if self.has_few_keys_beside_short_reserve(message) {
+        if self.has_few_items_beside_short_reserve(message) {
             return self.commit_with_needed_space(message);
         }
         let size = self.case.item_size as u64;
@@ -525,13 +520,15 @@ impl<L: Layer> Run<L> {
         }
     }
 
-    /// Whether the reserve could not grow for groups that were created on a full disk, and deleting
-    /// the last keys would take more space than it frees. The purges must have freed all they can.
-    fn has_few_keys_beside_short_reserve(&self, message: &str) -> bool {
+    /// Whether the reserve could not grow for groups that were created on a full disk, and dropping
+    /// the last items would take more space than it frees. The log must have less dead data than a
+    /// segment, so that no purge could make the reserve whole.
+    fn has_few_items_beside_short_reserve(&self, message: &str) -> bool {
         const SMALLEST_BLOCK: u64 = 4096;
-        let keys: u64 = self.stored.iter().map(|items| items.end - items.start).sum();
-        let costs_space = self.application.has_keys() && keys * (self.case.item_size as u64) < SMALLEST_BLOCK;
-        let is_purged = self.application.space().segments.len() == 1;
+        let items: u64 = self.stored.iter().map(|items| items.end - items.start).sum();
+        let costs_space = items * (self.case.item_size as u64) < SMALLEST_BLOCK;
+        let dead: u64 = self.application.space().segments.iter().map(|segment| segment.dead_bytes).sum();
+        let is_purged = dead < self.case.segment_size;
         // The error asks for one segment, and for the bytes that the reserve lacks.
         self.has_created_on_full_disk
             && costs_space
