@@ -198,7 +198,7 @@ impl<M: StateMachine> Partitions<M> {
     /// Deletes this host's replica of a group, if it has one. Call it on all hosts. Those that
     /// still have the group do not bring it back here, unless this host had a working replica, and
     /// they remove its member and add it again. The host reports a group that it declines.
-    /// A host whose disk is full records the deletion later, so repeat the call if it crashes first.
+    /// A host with a full disk records the deletion later. Repeat the call if it crashes first.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the group is outside the range; [`Error::Failed`] if
