@@ -8,24 +8,11 @@ use std::time::Duration;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use seawall::groups::{EntryKind, GroupOptions};
 use seawall::io::sim::{CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall::raft::{Apply, Node, NodeConfig, NodeError, RaftLog, RepairMessage, SnapshotPolicy};
+use seawall::raft::{Apply, Node, NodeConfig, NodeError, RaftLog, SnapshotPolicy};
 use seawall_test_support::bit_rot::*;
-use seawall_test_support::node::{decode, encode};
+use seawall_test_support::node::{Group, Member, encode};
 
 type Commands = BTreeMap<u64, Vec<u8>>;
-
-struct Member {
-    node: Node,
-    commands: Commands,
-}
-
-#[derive(Default)]
-struct Cluster {
-    members: BTreeMap<u64, Member>,
-    /// Members that neither send nor receive.
-    cut: BTreeSet<u64>,
-    snapshots_sent: usize,
-}
 
 /// The disk of a member with these entries in a sealed segment.
 fn disk(id: u64, terms: &[u64], commit: u64, prepare: impl FnOnce(&RaftLog)) -> SimDisk {
@@ -56,108 +43,46 @@ fn config(id: u64) -> NodeConfig {
     NodeConfig::new(id).election_timeout(timeout..timeout + 1).repair_from_peers(true)
 }
 
-impl Member {
-    /// Starts with an in-memory state machine, as the guide describes.
-    fn start(id: u64, disk: &SimDisk) -> Member {
-        let storage = open(disk, id, options()).group(GROUP).unwrap();
-        let is_intact = storage.find_corrupt_snapshot().unwrap().is_none();
-        let snapshot = is_intact.then(|| storage.snapshot_data().unwrap()).flatten().unwrap_or_default();
-        let config = config(id).applied(snapshot.get_metadata().index, snapshot.get_metadata().term);
-        Member { node: Node::new(config, storage).unwrap(), commands: decode(snapshot.get_data()) }
-    }
-
-    fn work(&mut self, messages: &mut Vec<Message>, repairs: &mut Vec<RepairMessage>) -> bool {
-        let mut out = self.node.wait_durable().unwrap();
-        let is_busy = !out.is_empty() || self.node.in_flight() > 0;
-        out.inline_snapshots().ok();
-        for apply in out.apply {
-            if let Apply::Snapshot(snapshot) = &apply {
-                self.commands = decode(&snapshot.data().unwrap());
-            }
-            for entry in apply.commands() {
-                assert_eq!(self.commands.insert(entry.index, entry.data.to_vec()), None, "applied twice");
-            }
-            match self.node.storage().snapshot_policy() {
-                SnapshotPolicy::OnDemand => self.node.report_durably_applied(apply.last().0).unwrap(),
-                _ => self.node.report_applied(apply.last().0).unwrap(),
-            }
-        }
-        if out.wanted_snapshot.is_some() {
-            self.node.save_snapshot(self.node.status().applied, encode(&self.commands)).ok();
-        }
-        messages.extend(out.messages);
-        repairs.extend(out.repairs);
-        is_busy
-    }
+fn start(disks: &[SimDisk]) -> Group {
+    Group::of(disks.iter().cloned().zip(1..).map(|(disk, id)| {
+        let mut member = Member::on_log(id, config(id), move || open(&disk, id, options()));
+        member.saves_wanted_snapshots = true;
+        member
+    }))
 }
 
-impl Cluster {
-    fn start(disks: &[SimDisk]) -> Cluster {
-        let members = disks.iter().zip(1..).map(|(disk, id)| (id, Member::start(id, disk))).collect();
-        Cluster { members, ..Cluster::default() }
-    }
+/// Restarts member 1 with a durable state machine that has applied these commands, up to `index`.
+fn restart_with_state(group: &mut Group, index: u64, commands: Commands) {
+    group.member(1).start(config(1).applied(index, 3)).unwrap();
+    group.member(1).commands = commands;
+}
 
-    fn node(&mut self, id: u64) -> &mut Node {
-        &mut self.members.get_mut(&id).unwrap().node
-    }
+fn connected_leader(group: &mut Group) -> Option<u64> {
+    (1..=group.members.len() as u64).find(|id| !group.cut.contains(id) && group.node(*id).is_leader())
+}
 
-    fn run(&mut self, ticks: u64) {
-        for _ in 0..ticks {
-            self.members.values_mut().for_each(|member| member.node.tick().unwrap());
-            while self.exchange() {}
+/// Proposes a command at the leader, if there is one, and returns its index.
+fn propose(group: &mut Group) -> Option<u64> {
+    let leader = connected_leader(group)?;
+    let index = group.node(leader).propose(b"new".to_vec(), Duration::from_secs(3600)).ok()?.position().0;
+    group.run(2);
+    Some(index)
+}
+
+/// Checks that the group accepts a command, and that all connected members have it after these.
+fn check_recovered(group: &mut Group, mut expected: Commands) -> Result<(), String> {
+    expected.insert(propose(group).ok_or("there is no leader")?, b"new".to_vec());
+    for member in group.members.values_mut().filter(|member| !group.cut.contains(&member.id)) {
+        let status = member.node().status();
+        if member.commands != expected || !status.corrupt.is_empty() || status.awaits_snapshot {
+            return Err(format!("wrong state at {status}"));
         }
     }
+    Ok(())
+}
 
-    fn exchange(&mut self) -> bool {
-        let mut messages = Vec::new();
-        let mut repairs = Vec::new();
-        let cut = self.cut.clone();
-        let busy = self.members.values_mut().map(|member| member.work(&mut messages, &mut repairs));
-        let is_busy = busy.filter(|is_busy| *is_busy).count() > 0;
-        let arrives = |from, to| !cut.contains(&from) && !cut.contains(&to);
-        for message in messages.into_iter().filter(|m| arrives(m.from, m.to)) {
-            let from = message.from;
-            let to = message.to;
-            let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-            self.node(to).step(message).ok();
-            if is_snapshot {
-                self.snapshots_sent += 1;
-                self.node(from).report_snapshot(to, true).unwrap();
-            }
-        }
-        for message in repairs.into_iter().filter(|m| arrives(m.sender(), m.to())) {
-            self.node(message.to()).step_repair(RepairMessage::decode(&message.encode()).unwrap()).unwrap();
-        }
-        is_busy
-    }
-
-    fn leader(&mut self) -> Option<u64> {
-        (1..=self.members.len() as u64).find(|id| !self.cut.contains(id) && self.node(*id).is_leader())
-    }
-
-    /// Proposes a command at the leader, if there is one, and returns its index.
-    fn propose(&mut self) -> Option<u64> {
-        let leader = self.leader()?;
-        let index = self.node(leader).propose(b"new".to_vec(), Duration::from_secs(3600)).ok()?.position().0;
-        self.run(2);
-        Some(index)
-    }
-
-    /// Checks that the group accepts a command, and that all connected members have it after these.
-    fn check_recovered(&mut self, mut expected: Commands) -> Result<(), String> {
-        expected.insert(self.propose().ok_or("there is no leader")?, b"new".to_vec());
-        for (_, member) in self.members.iter().filter(|(id, _)| !self.cut.contains(id)) {
-            let status = member.node.status();
-            if member.commands != expected || !status.corrupt.is_empty() || status.awaits_snapshot {
-                return Err(format!("wrong state at {status}"));
-            }
-        }
-        Ok(())
-    }
-
-    fn lost(&mut self, id: u64) -> Vec<(u64, u64)> {
-        self.node(id).status().corrupt.iter().filter(|e| e.is_lost).map(|e| (e.index, e.term)).collect()
-    }
+fn lost_entries(node: &Node) -> Vec<(u64, u64)> {
+    node.status().corrupt.iter().filter(|e| e.is_lost).map(|e| (e.index, e.term)).collect()
 }
 
 const TERMS: [u64; 4] = [1, 1, 2, 3];
@@ -179,17 +104,17 @@ fn experiment(intact: &[SimDisk], case: u32, sabotage: impl Fn(u64, &SimDisk)) -
     }
     let lost: Vec<(u64, u64)> =
         entries().filter(|(index, _)| (1..=3).all(|id| is_corrupt(id, *index))).collect();
-    let mut cluster = Cluster::start(&disks);
-    cluster.run(50);
+    let mut group = start(&disks);
+    group.run(50);
     let Some((first_lost, _)) = lost.first() else {
-        return cluster.check_recovered(commands(&TERMS)).map(|()| true);
+        return check_recovered(&mut group, commands(&TERMS)).map(|()| true);
     };
-    cluster.propose();
+    propose(&mut group);
     for id in 1..=3 {
-        if cluster.members[&id].commands != commands(&TERMS[..*first_lost as usize - 1])
-            || cluster.lost(id) != lost
+        if group.members[&id].commands != commands(&TERMS[..*first_lost as usize - 1])
+            || lost_entries(group.node(id)) != lost
         {
-            return Err(format!("wrong state at {}", cluster.node(id).status()));
+            return Err(format!("wrong state at {}", group.node(id).status()));
         }
     }
     Ok(false)
@@ -241,17 +166,17 @@ fn an_entry_that_may_be_committed_is_never_dropped() {
     // Entry 4 is on a quorum, although no member knows that it is committed.
     let disks = [disk(1, &TERMS, 3, |_| {}), disk(2, &TERMS, 3, |_| {}), disk(3, &TERMS[..3], 3, |_| {})];
     corrupt(&disks[0], &entry(4, 3).data);
-    let mut cluster = Cluster::start(&disks);
-    cluster.cut = [2].into();
-    cluster.run(120);
-    assert_eq!((cluster.leader(), cluster.lost(1)), (None, vec![]));
-    assert!(cluster.node(1).status().to_string().contains("corrupt entries: 4 (term 3)"));
+    let mut group = start(&disks);
+    group.cut = [2].into();
+    group.run(120);
+    assert_eq!((connected_leader(&mut group), lost_entries(group.node(1))), (None, vec![]));
+    assert!(group.node(1).status().to_string().contains("corrupt entries: 4 (term 3)"));
     assert!(
-        matches!(cluster.node(1).campaign(), Err(NodeError::NotNow { why, .. }) if why.contains("corrupt"))
+        matches!(group.node(1).campaign(), Err(NodeError::NotNow { why, .. }) if why.contains("corrupt"))
     );
-    cluster.cut.clear();
-    cluster.run(50);
-    cluster.check_recovered(commands(&TERMS)).unwrap();
+    group.cut.clear();
+    group.run(50);
+    check_recovered(&mut group, commands(&TERMS)).unwrap();
 }
 
 #[test]
@@ -259,11 +184,11 @@ fn an_entry_that_a_quorum_lacks_is_overwritten_by_their_leader() {
     let disks =
         [disk(1, &TERMS, 3, |_| {}), disk(2, &TERMS[..3], 3, |_| {}), disk(3, &TERMS[..3], 3, |_| {})];
     corrupt(&disks[0], &entry(4, 3).data);
-    let mut cluster = Cluster::start(&disks);
-    cluster.run(10);
-    assert_eq!(cluster.leader(), Some(1));
-    cluster.run(70);
-    cluster.check_recovered(commands(&TERMS[..3])).unwrap();
+    let mut group = start(&disks);
+    group.run(10);
+    assert_eq!(connected_leader(&mut group), Some(1));
+    group.run(70);
+    check_recovered(&mut group, commands(&TERMS[..3])).unwrap();
 }
 
 /// With one group, all live entries are usually in the newest segment.
@@ -280,15 +205,15 @@ fn any_of_fifty_entries_in_the_newest_segment_heals() {
         });
         let victim = 1 + index % 3;
         corrupt(&disks[victim as usize - 1], &entry(index, 1).data);
-        let mut cluster = Cluster::start(&disks);
-        cluster.run(30);
-        cluster.check_recovered(commands(&terms)).unwrap();
-        assert_eq!(cluster.node(victim).status().repaired, 1);
+        let mut group = start(&disks);
+        group.run(30);
+        check_recovered(&mut group, commands(&terms)).unwrap();
+        assert_eq!(group.node(victim).status().repaired, 1);
     }
 }
 
 /// Member `n` has the first `lengths[n - 1]` of `TERMS`, and every copy of entry 4 is corrupt.
-fn with_corrupt_last_entry(lengths: &[usize]) -> Cluster {
+fn with_corrupt_last_entry(lengths: &[usize]) -> Group {
     let voters: Vec<u64> = (1..=lengths.len() as u64).collect();
     let member = |(id, length): (&u64, &usize)| {
         let disk = disk_among(&voters, *id, &TERMS[..*length], 1, |_| {});
@@ -297,18 +222,18 @@ fn with_corrupt_last_entry(lengths: &[usize]) -> Cluster {
         }
         disk
     };
-    Cluster::start(&voters.iter().zip(lengths).map(member).collect::<Vec<_>>())
+    start(&voters.iter().zip(lengths).map(member).collect::<Vec<_>>())
 }
 
 #[test]
 fn an_entry_that_half_of_the_voters_lack_is_overwritten() {
     for lengths in [&[4, 3][..], &[3, 4], &[4, 1], &[4, 4, 3, 3], &[2, 4, 3, 4]] {
-        let mut cluster = with_corrupt_last_entry(lengths);
-        cluster.run(200);
-        let leader = cluster.leader().unwrap_or_else(|| panic!("{lengths:?}: no leader"));
-        let kept = cluster.members[&leader].commands.len();
+        let mut group = with_corrupt_last_entry(lengths);
+        group.run(200);
+        let leader = connected_leader(&mut group).unwrap_or_else(|| panic!("{lengths:?}: no leader"));
+        let kept = group.members[&leader].commands.len();
         assert!(kept >= 1, "{lengths:?}: the committed entry is gone");
-        cluster.check_recovered(commands(&TERMS[..kept])).unwrap();
+        check_recovered(&mut group, commands(&TERMS[..kept])).unwrap();
     }
 }
 
@@ -317,13 +242,13 @@ fn an_entry_that_half_of_the_voters_lack_is_overwritten() {
 fn a_voter_that_lacks_committed_entries_too_is_caught_up_first() {
     let disks = [disk_among(&[1, 2], 1, &TERMS, 3, |_| {}), disk_among(&[1, 2], 2, &TERMS[..1], 1, |_| {})];
     corrupt(&disks[0], &entry(4, 3).data);
-    let mut cluster = Cluster::start(&disks);
-    cluster.node(1).storage().find_corrupt_entries().unwrap();
-    cluster.cut = [2].into();
-    cluster.run(30);
-    cluster.cut.clear();
-    cluster.run(200);
-    cluster.check_recovered(commands(&TERMS[..3])).unwrap();
+    let mut group = start(&disks);
+    group.node(1).storage().find_corrupt_entries().unwrap();
+    group.cut = [2].into();
+    group.run(30);
+    group.cut.clear();
+    group.run(200);
+    check_recovered(&mut group, commands(&TERMS[..3])).unwrap();
 }
 
 /// Entry 4 is a change that neither of two voters knows to be committed. Entry 5 is corrupt, and
@@ -347,11 +272,11 @@ fn an_unapplied_change_counts_for_the_quorums() {
             })
         });
         corrupt(&disks[0], &entry(5, 3).data);
-        let mut cluster = Cluster::start(&disks);
-        cluster.cut = [3].into();
-        cluster.run(200);
+        let mut group = start(&disks);
+        group.cut = [3].into();
+        group.run(200);
         // As a voter, node 3 may have formed a quorum with member 1.
-        assert_eq!(cluster.node(1).status().corrupt.is_empty(), is_provable);
+        assert_eq!(group.node(1).status().corrupt.is_empty(), is_provable);
     }
 }
 
@@ -362,10 +287,10 @@ fn an_entry_that_fewer_than_half_of_the_voters_lack_is_waited_for() {
     // Member 4 lacks the entry, but is down, so nobody can know.
     let mut unknown = with_corrupt_last_entry(&[4, 4, 3, 3]);
     unknown.cut = [4].into();
-    for cluster in [&mut three_of_four, &mut both, &mut unknown] {
-        cluster.run(200);
-        let corrupt = cluster.node(1).storage().corrupt_entries().unwrap();
-        assert_eq!(corrupt, [(4, 3)], "{}", cluster.node(1).status());
+    for group in [&mut three_of_four, &mut both, &mut unknown] {
+        group.run(200);
+        let corrupt = group.node(1).storage().corrupt_entries().unwrap();
+        assert_eq!(corrupt, [(4, 3)], "{}", group.node(1).status());
     }
 }
 
@@ -373,13 +298,13 @@ fn an_entry_that_fewer_than_half_of_the_voters_lack_is_waited_for() {
 fn a_leader_fetches_what_a_follower_needs_or_covers_it_with_its_own_snapshot() {
     for has_peer in [true, false] {
         let disks = [disk(1, &TERMS, 4, |_| {}), disk(2, &TERMS, 4, |_| {}), disk(3, &[], 0, |_| {})];
-        let mut cluster = Cluster::start(&disks);
-        cluster.run(1);
+        let mut group = start(&disks);
+        group.run(1);
         corrupt(&disks[0], &entry(2, 1).data);
-        cluster.cut.extend((!has_peer).then_some(2));
-        cluster.run(50);
-        assert_eq!((cluster.leader(), cluster.snapshots_sent), (Some(1), usize::from(!has_peer)));
-        cluster.check_recovered(commands(&TERMS)).unwrap();
+        group.cut.extend((!has_peer).then_some(2));
+        group.run(50);
+        assert_eq!((connected_leader(&mut group), group.snapshots), (Some(1), usize::from(!has_peer)));
+        check_recovered(&mut group, commands(&TERMS)).unwrap();
     }
 }
 
@@ -403,13 +328,13 @@ fn a_snapshot_replaces_what_the_peers_have_compacted() {
         let disks = [1, 2, 3].map(of);
         let needle = if loses_snapshot { encode(&commands(&TERMS[..3])) } else { entry(2, 1).data.to_vec() };
         corrupt(&disks[victim as usize - 1], &needle);
-        let mut cluster = Cluster::start(&disks);
-        assert_eq!(cluster.node(victim).status().awaits_snapshot, loses_snapshot);
-        assert!(cluster.node(victim).snapshot_writer(3).is_err(), "the state machine is empty");
-        cluster.run(70);
-        assert_eq!(cluster.snapshots_sent, 1);
-        cluster.check_recovered(commands(&TERMS)).unwrap();
-        assert!(cluster.node(victim).storage().log().wal().health().is_healthy());
+        let mut group = start(&disks);
+        assert_eq!(group.node(victim).status().awaits_snapshot, loses_snapshot);
+        assert!(group.node(victim).snapshot_writer(3).is_err(), "the state machine is empty");
+        group.run(70);
+        assert_eq!(group.snapshots, 1);
+        check_recovered(&mut group, commands(&TERMS)).unwrap();
+        assert!(group.node(victim).storage().log().wal().health().is_healthy());
     }
 }
 
@@ -421,24 +346,22 @@ fn a_corrupt_snapshot_is_saved_again_from_the_state_machine() {
         disk(2, &[], 0, |_| {}),
         disk(3, &[], 0, |_| {}),
     ];
-    let mut cluster = Cluster::start(&disks);
+    let mut group = start(&disks);
     corrupt(&disks[0], &state);
-    cluster.run(50);
-    cluster.check_recovered(commands(&TERMS)).unwrap();
+    group.run(50);
+    check_recovered(&mut group, commands(&TERMS)).unwrap();
 }
 
 #[test]
 fn a_durable_state_machine_that_is_ahead_of_a_corrupt_entry_starts() {
     let disks = intact_disks();
     corrupt(&disks[0], &entry(3, 2).data);
-    let mut cluster = Cluster::start(&disks);
-    let storage = cluster.members.remove(&1).unwrap().node.storage().clone();
-    let without_the_option = Node::new(NodeConfig::new(1).applied(4, 3), storage.clone());
+    let mut group = start(&disks);
+    let without_the_option = group.member(1).start(NodeConfig::new(1).applied(4, 3));
     assert!(matches!(without_the_option, Err(NodeError::Storage(_))));
-    let node = Node::new(config(1).applied(4, 3), storage).unwrap();
-    cluster.members.insert(1, Member { node, commands: commands(&TERMS) });
-    cluster.run(30);
-    cluster.check_recovered(commands(&TERMS)).unwrap();
+    restart_with_state(&mut group, 4, commands(&TERMS));
+    group.run(30);
+    check_recovered(&mut group, commands(&TERMS)).unwrap();
 }
 
 #[test]
@@ -446,19 +369,16 @@ fn a_crash_at_any_call_of_a_repair_loses_nothing() {
     let disks = intact_disks();
     (1..).zip(TERMS).take(3).for_each(|(index, term)| corrupt(&disks[0], &entry(index, term).data));
     disks[0].keep_history();
-    let mut cluster = Cluster::start(&disks);
-    cluster.run(12);
-    assert_eq!(cluster.node(1).status().repaired, 3);
+    let mut group = start(&disks);
+    group.run(12);
+    assert_eq!(group.node(1).status().repaired, 3);
     let others = intact_disks();
     for call in disks[0].history() {
         let crashed = disks[0].before(call).unwrap().crash(CrashStyle::Chaos(call));
-        let mut cluster = Cluster::start(&[
-            crashed,
-            others[1].crash(CrashStyle::KeepAll),
-            others[2].crash(CrashStyle::KeepAll),
-        ]);
-        cluster.run(40);
-        cluster.check_recovered(commands(&TERMS)).unwrap();
+        let mut group =
+            start(&[crashed, others[1].crash(CrashStyle::KeepAll), others[2].crash(CrashStyle::KeepAll)]);
+        group.run(40);
+        check_recovered(&mut group, commands(&TERMS)).unwrap();
     }
 }
 
@@ -523,15 +443,15 @@ fn without_a_possible_leader(loss: Loss) -> [SimDisk; 3] {
     [victim, peer, disk(3, &[], 0, |_| {})]
 }
 
-fn check_member_1_leads_with_everything(mut cluster: Cluster) {
-    cluster.cut = [3].into();
-    cluster.run(60);
-    cluster.check_recovered(commands_around_the_change()).unwrap();
+fn check_member_1_leads_with_everything(mut group: Group) {
+    group.cut = [3].into();
+    group.run(60);
+    check_recovered(&mut group, commands_around_the_change()).unwrap();
     for id in [1, 2] {
-        let stored = cluster.node(id).storage().conf_state().voters;
+        let stored = group.node(id).storage().conf_state().voters;
         assert_eq!(BTreeSet::from_iter(stored), [1, 2].into());
     }
-    assert!(cluster.node(1).storage().corrupt_snapshot().is_none());
+    assert!(group.node(1).storage().corrupt_snapshot().is_none());
 }
 
 #[test]
@@ -539,18 +459,16 @@ fn a_follower_supplies_a_snapshot_when_no_leader_can_be_elected() {
     use {Loss::*, SnapshotPolicy::*};
     for loss in [Snapshot { commit: 4 }, Snapshot { commit: 1 }, Change(Kept), Change(OnDemand)] {
         println!("{loss:?}");
-        check_member_1_leads_with_everything(Cluster::start(&without_a_possible_leader(loss)));
+        check_member_1_leads_with_everything(start(&without_a_possible_leader(loss)));
     }
 }
 
 #[test]
 fn a_state_machine_that_is_ahead_of_the_snapshot_takes_only_its_configuration() {
     for policy in [SnapshotPolicy::Kept, SnapshotPolicy::OnDemand] {
-        let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Change(policy)));
-        let storage = cluster.members.remove(&1).unwrap().node.storage().clone();
-        let node = Node::new(config(1).applied(5, 3), storage).unwrap();
-        cluster.members.insert(1, Member { node, commands: commands_around_the_change() });
-        check_member_1_leads_with_everything(cluster);
+        let mut group = start(&without_a_possible_leader(Loss::Change(policy)));
+        restart_with_state(&mut group, 5, commands_around_the_change());
+        check_member_1_leads_with_everything(group);
     }
 }
 
@@ -560,23 +478,23 @@ fn a_crash_at_any_call_while_a_peers_snapshot_is_adopted_loses_nothing() {
         let disks = without_a_possible_leader(loss);
         let others = [1, 2].map(|n| disks[n].crash(CrashStyle::KeepAll));
         disks[0].keep_history();
-        let mut cluster = Cluster::start(&disks);
-        cluster.cut = [3].into();
+        let mut group = start(&disks);
+        group.cut = [3].into();
         assert!((0..60).any(|_| {
-            cluster.run(1);
-            cluster.snapshots_sent > 0
+            group.run(1);
+            group.snapshots > 0
         }));
         for call in disks[0].history() {
             let [two, three] = others.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
             let crashed = disks[0].before(call).unwrap().crash(CrashStyle::Chaos(call));
-            check_member_1_leads_with_everything(Cluster::start(&[crashed, two, three]));
+            check_member_1_leads_with_everything(start(&[crashed, two, three]));
         }
     }
 }
 
 #[test]
 fn step_refuses_the_message_of_a_peers_stream_even_below_the_commit_index() {
-    let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
+    let mut group = start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
     let mut message = Message { from: 3, to: 1, log_term: 9, request_snapshot: 1, ..Message::default() };
     message.set_msg_type(MessageType::MsgSnapshot);
     message.context = b"seawall: streamed".to_vec().into();
@@ -584,13 +502,13 @@ fn step_refuses_the_message_of_a_peers_stream_even_below_the_commit_index() {
     meta.index = 3;
     meta.term = TERMS[2];
     meta.set_conf_state(ConfState::from((vec![1, 2, 3], vec![])));
-    let refusal = cluster.node(1).step(message).unwrap_err();
+    let refusal = group.node(1).step(message).unwrap_err();
     assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
 }
 
 #[test]
 fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
-    let mut cluster = Cluster::start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
+    let mut group = start(&without_a_possible_leader(Loss::Snapshot { commit: 4 }));
     let offer = |to, index, term| {
         let mut message = Message { from: 3, to, log_term: 9, request_snapshot: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
@@ -602,7 +520,7 @@ fn a_peers_snapshot_is_refused_unless_it_is_needed_and_ends_in_the_log() {
     };
     // Below the compaction point, of another term, beyond the log, and for an intact member.
     for message in [offer(1, 2, 1), offer(1, 5, 4), offer(1, 6, 3), offer(2, 4, 3)] {
-        let node = cluster.node(message.to);
+        let node = group.node(message.to);
         let before = node.storage().recovered();
         assert!(matches!(node.receive_snapshot(message.clone()), Err(NodeError::NotNow { .. })));
         assert!(matches!(node.step(message), Err(NodeError::NotNow { .. })));
@@ -616,21 +534,21 @@ fn a_transient_read_error_does_not_mark_an_outgoing_snapshot_as_corrupt() {
     for (kind, is_corrupt) in [(ErrorKind::OutOfMemory, false), (ErrorKind::Other, true)] {
         let state = encode(&commands(&TERMS));
         let disks = [disk(1, &TERMS, 4, |log| snapshot(log, 4, &state, 4)), disk(2, &[], 0, |_| {})];
-        let mut cluster = Cluster::start(&disks);
+        let mut group = start(&disks);
         let mut outgoing = Vec::new();
         let mut messages = Vec::<Message>::new();
-        cluster.node(1).campaign().unwrap();
+        group.node(1).campaign().unwrap();
         for _ in 0..20 {
             for id in [1, 2] {
-                messages.extract_if(.., |m| m.to == id).for_each(|m| cluster.node(id).step(m).unwrap());
-                let out = cluster.node(id).wait_durable().unwrap();
+                messages.extract_if(.., |m| m.to == id).for_each(|m| group.node(id).step(m).unwrap());
+                let out = group.node(id).wait_durable().unwrap();
                 messages.extend(out.messages);
                 outgoing.extend(out.snapshots);
             }
         }
         disks[0].plan(FaultPlan::none().with(Trigger::At(0), Fault::Error(kind)));
         assert_eq!(outgoing.pop().unwrap().into_message().unwrap_err().kind(), kind);
-        cluster.node(1).tick().unwrap();
-        assert_eq!(cluster.node(1).storage().corrupt_snapshot().is_some(), is_corrupt, "{kind}");
+        group.node(1).tick().unwrap();
+        assert_eq!(group.node(1).storage().corrupt_snapshot().is_some(), is_corrupt, "{kind}");
     }
 }

@@ -12,7 +12,10 @@ use raft::prelude::{
 };
 use seawall::Options;
 use seawall::io::RealDisk;
-use seawall::raft::{Apply, Node, NodeConfig, NodeError, Output, Proposal, RaftLog, RaftOptions, Role};
+use seawall::raft::{
+    Apply, Node, NodeConfig, NodeError, Output, Proposal, RaftLog, RaftOptions, RepairMessage, Role,
+    SnapshotPolicy,
+};
 use tempfile::TempDir;
 
 use crate::intercepted_disk::{InterceptedDisk, Interceptor, Op};
@@ -95,11 +98,16 @@ pub fn open_log(id: u64, dir: &Path, gate: &Arc<Gate>, segment: u64) -> RaftLog 
     RaftOptions::new().node_id(id).wal(options).open_on(disk).unwrap()
 }
 
-/// One member: a directory, a node on it while it runs, and a state machine in memory.
+/// Opens a member's log, at each start.
+type OpenLog = Box<dyn Fn() -> RaftLog + Send>;
+
+/// One member: a log, a node on it while it runs, and a state machine in memory.
 pub struct Member {
     pub id: u64,
     pub gate: Arc<Gate>,
-    dir: PathBuf,
+    open_log: OpenLog,
+    /// `None` on a simulated disk.
+    dir: Option<PathBuf>,
     /// Removes the directory on drop, if this member created it.
     made: Option<TempDir>,
     log: Option<RaftLog>,
@@ -110,12 +118,15 @@ pub struct Member {
     pub waiting: Vec<Apply>,
     /// Whether the state machine is paused.
     pub slow: bool,
+    /// Whether the state machine saves a snapshot when the node asks for one.
+    pub saves_wanted_snapshots: bool,
     pub reads: Vec<(seawall::raft::ReadId, u64)>,
     pub failed_reads: Vec<(seawall::raft::ReadId, seawall::raft::ReadError)>,
     /// Whether the node reported that it was removed from the group.
     pub removed: bool,
     pub config: NodeConfig,
-    segment: u64,
+    /// The repair messages that are not sent yet.
+    repairs: Vec<RepairMessage>,
 }
 
 impl Member {
@@ -125,12 +136,11 @@ impl Member {
 
     pub fn with_segments(id: u64, voters: &[u64], learners: &[u64], segment: u64) -> Self {
         let dir = TempDir::new().unwrap();
-        let gate = Arc::new(Gate::default());
-        let log = open_log(id, dir.path(), &gate, segment);
+        let mut member = Member::in_directory(id, dir.path().to_owned(), segment);
+        let log = (member.open_log)();
         let state = ConfState::from((voters.to_vec(), learners.to_vec()));
         let storage = log.create_group(GROUP, state).unwrap();
         let node = Node::new(NodeConfig::new(id), storage).unwrap();
-        let mut member = Member::stopped(id, dir.path().to_owned(), gate, segment);
         member.log = Some(log);
         member.node = Some(node);
         member.made = Some(dir);
@@ -139,27 +149,50 @@ impl Member {
 
     /// Starts a member from an existing directory.
     pub fn found(id: u64, dir: PathBuf) -> Self {
-        let mut member = Member::stopped(id, dir, Arc::default(), SMALL);
+        let mut member = Member::in_directory(id, dir, SMALL);
         member.restart();
         member
     }
 
-    fn stopped(id: u64, dir: PathBuf, gate: Arc<Gate>, segment: u64) -> Self {
+    /// Starts a member from an existing log, which its [`Gate`] does not affect.
+    pub fn on_log(id: u64, config: NodeConfig, open_log: impl Fn() -> RaftLog + Send + 'static) -> Self {
+        let mut member = Member::stopped(id, Box::new(open_log));
+        member.config = config;
+        member.restart();
+        member
+    }
+
+    fn in_directory(id: u64, dir: PathBuf, segment: u64) -> Self {
+        let gate = Arc::<Gate>::default();
+        let open = {
+            let dir = dir.clone();
+            let gate = Arc::clone(&gate);
+            move || open_log(id, &dir, &gate, segment)
+        };
+        let mut member = Member::stopped(id, Box::new(open));
+        member.gate = gate;
+        member.dir = Some(dir);
+        member
+    }
+
+    fn stopped(id: u64, open_log: OpenLog) -> Self {
         Member {
             id,
-            gate,
-            dir,
+            gate: Arc::default(),
+            open_log,
+            dir: None,
             made: None,
             log: None,
             node: None,
             commands: BTreeMap::new(),
             waiting: Vec::new(),
             slow: false,
+            saves_wanted_snapshots: false,
             reads: Vec::new(),
             failed_reads: Vec::new(),
             removed: false,
             config: NodeConfig::new(id),
-            segment,
+            repairs: Vec::new(),
         }
     }
 
@@ -168,7 +201,7 @@ impl Member {
     }
 
     pub fn dir(&self) -> &Path {
-        &self.dir
+        self.dir.as_deref().unwrap()
     }
 
     pub fn log(&self) -> &RaftLog {
@@ -185,25 +218,31 @@ impl Member {
         self.waiting.clear();
     }
 
-    /// Restarts the node from its disk. The state machine keeps its state, as a durable one would.
+    /// Restarts the node from its disk. The state machine keeps its state up to the index at which
+    /// the node starts, as a durable one would.
     pub fn start(&mut self, config: NodeConfig) -> Result<(), NodeError> {
         self.stop();
         self.gate.open();
-        let log = open_log(self.id, &self.dir, &self.gate, self.segment);
+        let log = (self.open_log)();
         let storage = log.group(GROUP).unwrap();
         self.log = Some(log);
-        self.node = Some(Node::new(config, storage)?);
+        let node = Node::new(config, storage)?;
+        self.commands.split_off(&(node.status().applied + 1));
+        self.node = Some(node);
         Ok(())
     }
 
-    /// Restarts the node and rebuilds the state machine from the newest snapshot.
+    /// Restarts the node and rebuilds the state machine from the newest snapshot, unless that is
+    /// corrupt.
     pub fn restart(&mut self) {
         self.stop();
-        let log = open_log(self.id, &self.dir, &self.gate, self.segment);
+        let log = (self.open_log)();
         let storage = log.group(GROUP).unwrap();
         self.commands.clear();
         let mut at = (0, 0);
-        if let Some(snapshot) = storage.snapshot_data().unwrap() {
+        if storage.find_corrupt_snapshot().unwrap().is_none()
+            && let Some(snapshot) = storage.snapshot_data().unwrap()
+        {
             at = (snapshot.get_metadata().index, snapshot.get_metadata().term);
             self.commands = decode(snapshot.get_data());
         }
@@ -216,8 +255,14 @@ impl Member {
         if let Apply::Snapshot(snapshot) = &apply {
             self.commands = decode(&snapshot.data().unwrap());
         }
-        self.commands.extend(apply.commands().map(|e| (e.index, e.data.to_vec())));
-        self.node().report_applied(apply.last().0).unwrap();
+        for entry in apply.commands() {
+            assert_eq!(self.commands.insert(entry.index, entry.data.to_vec()), None, "applied twice");
+        }
+        let node = self.node();
+        match node.storage().snapshot_policy() {
+            SnapshotPolicy::OnDemand => node.report_durably_applied(apply.last().0).unwrap(),
+            _ => node.report_applied(apply.last().0).unwrap(),
+        }
     }
 
     pub fn apply_all(&mut self) {
@@ -228,13 +273,22 @@ impl Member {
 
     /// Processes an output; returns the messages to send.
     pub fn take(&mut self, mut out: Output) -> Vec<Message> {
-        out.inline_snapshots().unwrap();
+        if let Err(e) = out.inline_snapshots() {
+            assert_eq!(e.kind(), io::ErrorKind::InvalidData, "only a corrupt snapshot stays unsent: {e}");
+        }
+        self.repairs.extend(out.repairs);
         self.waiting.extend(out.apply);
         self.reads.extend(out.reads);
         self.failed_reads.extend(out.failed_reads);
         self.removed |= out.removed;
         if !self.slow {
             self.apply_all();
+        }
+        if self.saves_wanted_snapshots && out.wanted_snapshot.is_some() {
+            let data = self.snapshot_data();
+            let node = self.node();
+            // The node asks again if the state machine is not far enough.
+            node.save_snapshot(node.status().applied, data).ok();
         }
         out.messages
     }
@@ -312,7 +366,11 @@ impl Group {
 
     pub fn with_learners(voters: &[u64], learners: &[u64]) -> Self {
         let ids = voters.iter().chain(learners);
-        let members = ids.map(|id| (*id, Member::new(*id, voters, learners))).collect();
+        Group::of(ids.map(|id| Member::new(*id, voters, learners)))
+    }
+
+    pub fn of(members: impl IntoIterator<Item = Member>) -> Self {
+        let members = members.into_iter().map(|member| (member.id, member)).collect();
         Group { members, cut: BTreeSet::new(), unreported: false, snapshots: 0 }
     }
 
@@ -333,9 +391,7 @@ impl Group {
         self.node(2).save_snapshot(applied, data).unwrap();
         self.node(2).compact(applied).unwrap();
         self.cut.clear();
-        for _ in 0..5 {
-            self.tick();
-        }
+        self.run(5);
         open
     }
 
@@ -351,13 +407,24 @@ impl Group {
     pub fn settle(&mut self) {
         loop {
             let mut messages = Vec::new();
+            let mut repairs = Vec::new();
             for member in self.members.values_mut().filter(|m| m.node.is_some()) {
                 messages.extend(member.settle());
+                repairs.append(&mut member.repairs);
             }
-            if messages.is_empty() {
+            if messages.is_empty() && repairs.is_empty() {
                 return;
             }
             self.deliver(messages);
+            self.deliver_repairs(repairs);
+        }
+    }
+
+    fn deliver_repairs(&mut self, repairs: Vec<RepairMessage>) {
+        for repair in repairs {
+            if !self.cut.contains(&repair.sender()) && !self.cut.contains(&repair.to()) {
+                self.node(repair.to()).step_repair(RepairMessage::decode(&repair.encode()).unwrap()).unwrap();
+            }
         }
     }
 
@@ -433,6 +500,10 @@ impl Group {
             member.node().tick().unwrap();
         }
         self.settle();
+    }
+
+    pub fn run(&mut self, ticks: u64) {
+        (0..ticks).for_each(|_| self.tick());
     }
 
     /// Ticks until all members have the same entries. This can take time, because the leader

@@ -91,8 +91,8 @@ fn a_whole_cluster_is_restored_to_a_point_in_time() {
     (0..6).for_each(|_| page.run(0));
     // Only hosts need the recovery.
     page.skip();
-    let members = NODES.map(|id| (id, Member::found(id, restored(above.path(), id))));
-    let mut group = Group { members: members.into(), ..Group::new(&[]) };
+    let members = NODES.map(|id| Member::found(id, restored(above.path(), id)));
+    let mut group = Group::of(members);
     group.elect(3);
     drop(group.propose(3, b"and so on"));
     group.tick_until_equal();
@@ -180,7 +180,7 @@ fn the_last_surviving_member_continues_alone() {
     let group = GROUP.to_string();
     expect(&["archive", "restore", archive, at], 0, "");
     expect(&["recover", at, "--group", &group, "--voters", "2", "--yes"], 0, "");
-    let mut alone = Group { members: [(2, Member::found(2, dir.clone()))].into(), ..Group::new(&[]) };
+    let mut alone = Group::of([Member::found(2, dir.clone())]);
     alone.elect(2);
     assert_eq!(alone.commands(2).len(), 20);
 
