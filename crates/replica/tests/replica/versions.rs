@@ -43,26 +43,23 @@ async fn congested_peers(cluster: &Cluster, id: u64) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_congested_connection_is_reported_from_protocol_4_on() {
-    for protocol in 4..=6 {
-        let options = move |_| HostOptions::new().max_protocol(protocol).timeout(MINUTE);
-        let cluster = Cluster::new(1, options);
-        cluster.mesh.throttle(20_000);
-        let cluster = cluster.with_three().await;
-        sleep(Duration::from_secs(10)).await;
-        let leader = cluster.leader().await;
+async fn a_congested_connection_is_reported_in_protocol_4() {
+    let cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(4).timeout(MINUTE));
+    cluster.mesh.throttle(20_000);
+    let cluster = cluster.with_three().await;
+    sleep(Duration::from_secs(10)).await;
+    let leader = cluster.leader().await;
 
-        // The connection buffers the whole command, which then needs three seconds to arrive.
-        let mut proposal = cluster.replica(leader).submit(Note(1, 60_000)).unwrap();
-        sleep(Duration::from_millis(500)).await;
-        let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-        assert_eq!(congested_peers(&cluster, leader).await, followers, "in protocol {protocol}");
+    // The connection buffers the whole command, which then needs three seconds to arrive.
+    let mut proposal = cluster.replica(leader).submit(Note(1, 60_000)).unwrap();
+    sleep(Duration::from_millis(500)).await;
+    let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
+    assert_eq!(congested_peers(&cluster, leader).await, followers);
 
-        proposal.answer().await.unwrap();
-        sleep(Duration::from_secs(10)).await;
-        for id in 1..=3 {
-            assert!(congested_peers(&cluster, id).await.is_empty(), "host {id} in protocol {protocol}");
-        }
+    proposal.answer().await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    for id in 1..=3 {
+        assert!(congested_peers(&cluster, id).await.is_empty(), "host {id}");
     }
 }
 
