@@ -50,6 +50,7 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a replica fails: Stranded", "stray"),
     ("a snapshot cannot be saved", "break-saving"),
     ("a state machine diverges", "diverge-state-machine"),
+    ("an image from before a fork is restored", "roll-back-image,restore-majority --founding create"),
     ("an image is restored with its identity file", "roll-back-image"),
     ("an unfit leader hands over", "hang-state-machine"),
     ("bit rot on two hosts", "rot-any-file"),

@@ -125,6 +125,8 @@ impl Step {
         world.may_impersonate(server).then_some(())?;
         let mut image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
         let forks = world.forks();
+        let forks_by_group: Vec<_> =
+            world.groups().into_iter().map(|group| (group, group.history().forks())).collect();
         // Such an image is the very directory that `recover` has left, so no host can tell it from
         // a second restore of the cluster. The guide forbids it.
         let may_have_recovery = forks > 0 && !server.has_own_volume();
@@ -149,6 +151,12 @@ impl Step {
         } else {
             self.turn_into_copy(&mut image.volume);
             self.restore(server, image, "an image")?;
+        }
+        for (group, forks) in forks_by_group {
+            if group.history().forks() != forks {
+                report::reached("an image from before a fork is restored");
+                group.history().set_stranded(server.id, true);
+            }
         }
         self.return_later(server).await
     }
