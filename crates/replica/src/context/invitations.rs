@@ -19,6 +19,9 @@ const MAX_INVITATIONS: usize = 4096;
 pub(crate) struct Invitation {
     pub(crate) group: u64,
     pub(crate) stamp: Stamp,
+    /// A leader sends heartbeats only to members. It also sends an append to a removed member, to
+    /// tell it of its removal.
+    pub(crate) is_heartbeat: bool,
 }
 
 #[cfg_attr(not(feature = "admin"), allow(dead_code))]

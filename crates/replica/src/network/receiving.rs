@@ -208,7 +208,8 @@ async fn deliver_heartbeats(
                 route.deliver(sender, EventKind::Heartbeat { from: caller.id, epoch, heartbeat }, None).await;
             }
             Ok(None) if heartbeat.kind.is_from_leader() => {
-                invite(network, caller, Invitation { group: heartbeat.group, stamp: heartbeat.stamp });
+                let Heartbeat { group, stamp, .. } = heartbeat;
+                invite(network, caller, Invitation { group, stamp, is_heartbeat: true });
             }
             Ok(None) => {}
             Err(why) => {
@@ -256,9 +257,10 @@ fn invite(network: &Network, caller: &Caller, invitation: Invitation) {
 async fn deliver(network: &Arc<Network>, caller: &mut Caller, frame: Frame) -> Result<(), Refusal> {
     network.check_membership_answer(&frame);
     let Some(route) = screen(network, caller, frame.group, frame.stamp)? else {
-        let is_from_leader = |kind| matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
-        if matches!(&frame.body, Body::Raft(message) if is_from_leader(message.get_msg_type())) {
-            invite(network, caller, Invitation { group: frame.group, stamp: frame.stamp });
+        let Body::Raft(message) = &frame.body else { return Ok(()) };
+        let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
+        if is_heartbeat || message.get_msg_type() == MessageType::MsgAppend {
+            invite(network, caller, Invitation { group: frame.group, stamp: frame.stamp, is_heartbeat });
         }
         return Ok(());
     };

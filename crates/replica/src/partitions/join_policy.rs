@@ -36,7 +36,9 @@ impl JoinPolicy {
     }
 
     pub(super) fn decide(&mut self, invitation: Invitation, predecessor: Option<ReplicaRecord>) -> Decision {
+        let may_be_late_notice = !invitation.is_heartbeat && predecessor.is_some_and(|it| it.is_removed);
         let decision = match JoinRule::of(predecessor, invitation.stamp) {
+            JoinRule::Join if may_be_late_notice => return Decision::Wait,
             JoinRule::Join => Decision::Join,
             _ if !self.has_lasted(invitation.group) => return Decision::Wait,
             JoinRule::JoinIfRepeated => Decision::Join,
@@ -99,7 +101,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_gap_restarts_the_count_of_repetitions() {
         let mut policy = JoinPolicy::new(Duration::from_secs(3));
-        let invitation = Invitation { group: 1, stamp: stamp(9, Addressee::Nobody) };
+        let invitation = Invitation { group: 1, stamp: stamp(9, Addressee::Nobody), is_heartbeat: true };
         for (pause, expected) in [(0, false), (60, false), (1, false), (1, false), (1, true)] {
             tokio::time::sleep(Duration::from_secs(pause)).await;
             assert_eq!(policy.decide(invitation, Some(deleted())) == Decision::Join, expected);

@@ -191,6 +191,20 @@ async fn a_member_that_was_removed_while_it_was_down_deletes_its_replica() {
     assert!(service.groups(3).is_empty());
 }
 
+/// The round trip exceeds an election timeout, so the leader answers several requests for votes
+/// with the removal. The later answers arrive after the deletion.
+#[tokio::test(start_paused = true)]
+async fn a_late_notice_of_a_removal_does_not_start_the_replica_again() {
+    let mut service = Service::with(1..=1).await;
+    let disk = service.kill(3);
+    service.replica(1, 1).await.set_members([1, 2, 4], []).await.unwrap();
+    service.start(3, disk).await;
+    sleep(Duration::from_millis(500)).await;
+    service.mesh.set_latency(&address(3), Duration::from_millis(1200));
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(*service.factories[&3].0.lock(), ["open 1", "open 1", "discard 1"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_empty_replica_that_no_leader_wants_is_deleted() {
     let mut service = Service::with(1..=1).await;
