@@ -197,10 +197,7 @@ impl Driver {
                 self.obey(next);
             }
             for event in events.drain(..) {
-                if let Some(Some(member)) = self.slots.get_mut(event.slot) {
-                    member.set_clock(&self.clock);
-                    member.handle(event.kind, event.sender);
-                }
+                self.handle(event);
             }
             self.continue_sweep();
             self.turn();
@@ -216,6 +213,18 @@ impl Driver {
         for stopper in self.stoppers {
             // The caller may be gone.
             stopper.send(()).ok();
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        // A refused append makes the follower reject all later ones, and the leader repeat them.
+        let member = self.slots.get(event.slot).and_then(Option::as_ref);
+        if member.is_some_and(|member| member.needs_turn_before(&event.kind)) {
+            self.turn();
+        }
+        if let Some(Some(member)) = self.slots.get_mut(event.slot) {
+            member.set_clock(&self.clock);
+            member.handle(event.kind, event.sender);
         }
     }
 

@@ -522,6 +522,11 @@ impl Member {
         }
     }
 
+    /// Whether the node must write its entries before it can take those of this event.
+    pub(crate) fn needs_turn_before(&self, event: &EventKind) -> bool {
+        matches!(event, EventKind::Raft(message) if self.node.must_write_before(message))
+    }
+
     fn report_unreachable(&mut self, peer: u64) {
         // Fails only for a peer that was removed meanwhile, or a node that has failed.
         drop(self.node.report_unreachable(peer));

@@ -1,13 +1,17 @@
 //! Each command is applied once, whatever happens to messages and members.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::io::sim::CrashStyle;
-use seawall_replica::{Error, Proposal};
+use seawall::Options;
+use seawall::io::sim::{CrashStyle, SimDisk};
+use seawall_replica::{Error, HostOptions, Proposal};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::cluster::{
-    Cluster, FILL, How, Journal, Note, POISON, Server, UNREADABLE, address, fill, once, outcome,
+    Cluster, FILL, GROUP, How, Journal, Note, POISON, Server, UNREADABLE, address, fill, log_options, once,
+    others, outcome, start_syncing, status_when,
 };
 use crate::mesh::Faults;
 
@@ -237,4 +241,32 @@ async fn a_broken_state_machine_ends_its_replica_only() {
         assert!(matches!(cluster.replica(1).ended().await, Error::Failed { .. }));
         assert_eq!(other.propose(Note(1, 0)).await.unwrap(), 1);
     }
+}
+
+/// A follower's node takes half a segment before it must write, and here more arrives at once.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_lacks_many_segments_catches_up_in_few_round_trips() {
+    let mut cluster = Cluster::new(1, |_| HostOptions::new());
+    for id in 1..=3 {
+        let disk = SimDisk::new();
+        let small_segments = Options::new().threads(false).segment_size(32 << 10);
+        let log = log_options(Some(id)).wal(small_segments).open_on(Arc::new(disk.clone())).unwrap();
+        let syncing = start_syncing(&log);
+        let options = HostOptions::new().transport(cluster.mesh.listen(&address(id)));
+        let host = options.start(log, cluster.addresses.clone()).await.unwrap();
+        let replica = host.create(GROUP, 1..=3, Journal::default()).await.unwrap();
+        cluster.servers.insert(id, Server { host, replica, disk, syncing });
+    }
+    let leader = cluster.settle().await;
+    let (follower, _) = others(leader);
+    cluster.mesh.cut(&address(follower));
+    for number in 0..400 {
+        outcome(cluster.replica(leader).submit(Note(number, 4000)).unwrap()).await.unwrap();
+    }
+    let commit = cluster.replica(leader).status().await.unwrap().node.commit;
+    cluster.mesh.set_latency(&address(follower), Duration::from_millis(100));
+    cluster.mesh.heal();
+    let began = Instant::now();
+    status_when(cluster.replica(follower), |status| status.node.applied >= commit).await;
+    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
 }

@@ -338,8 +338,7 @@ impl Node {
         let Some(message) = self.filter_while_healing(message)? else { return Ok(()) };
         let proof = self.detect_data_loss(&message);
         let Some(message) = self.filter_after_data_loss(message)? else { return proof };
-        let bytes: u64 = message.entries.iter().map(|e| e.data.len() as u64).sum();
-        self.check_unwritten_limit(bytes, message.entries.len())?;
+        self.check_message_fits(&message)?;
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return Err(self.not_now());
         }
