@@ -33,6 +33,18 @@ fn new_group() {
 }
 
 #[test]
+fn a_limited_read_keeps_no_memory_for_the_rest_of_its_range() {
+    let mut node = Node::new();
+    node.create(1);
+    node.append_committed(1, 1, 100, 1);
+    node.before_and_after_reopen(|node| {
+        let read = entries(&node.group(1), 1, 101, Some(0)).unwrap();
+        assert_eq!(read.len(), 1);
+        assert!(read.capacity() <= 4, "{}", read.capacity());
+    });
+}
+
+#[test]
 fn first_index_last_index_and_term() {
     let mut node = Node::new();
     node.create(1);

@@ -465,6 +465,8 @@ fn collect(group: &Group, range: Range<u64>, max_size: Option<u64>) -> Result<Ve
             entries.push(entry);
             Ok::<_, Error>(ControlFlow::Continue(()))
         })?;
+        // The limit may have admitted only one entry, and callers queue many such results.
+        entries.shrink_to(2 * entries.len());
         Ok(entries)
     })
 }
