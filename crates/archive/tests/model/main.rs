@@ -44,7 +44,9 @@ fn nothing_recent_is_lost_among_many_timelines() {
     let late_return = 1_849_931_371_004_703;
     // Production's clock is a day behind, and only a rival has renewed its claim.
     let rival_claim = 1_849_931_371_007_106;
-    let known = (0..10).chain([late_return, rival_claim]);
+    // Production returns after a takeover has made it a side branch.
+    let passed_over = 54_048_309_001_195;
+    let known = (0..10).chain([late_return, rival_claim, passed_over]);
     search(known, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
 }
 

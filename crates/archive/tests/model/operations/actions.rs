@@ -171,7 +171,11 @@ impl Operations<'_> {
         if let Some(side) = side {
             let behind = self.machines.iter().filter(|machine| machine.wal.now() < side.end.1);
             let behind = behind.map(|machine| machine.timeline).collect();
-            self.ended_sides.insert(side.number, EndedSide { replaced: replaced(side), behind });
+            let replaced = replaced(side);
+            let between = replaced.unwrap_or(side.number)..side.number;
+            let sides = timelines.iter().filter(|it| it.role == Role::Side).map(|it| it.number);
+            let passed_over = sides.filter(|number| between.contains(number)).collect();
+            self.ended_sides.insert(side.number, EndedSide { replaced, passed_over, behind });
         }
     }
 

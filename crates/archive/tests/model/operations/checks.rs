@@ -161,7 +161,10 @@ impl Operations<'_> {
         // A timeline that production never saw is a side branch only because a later one has taken
         // over. If production returns and contests that, both are candidates again.
         self.ended_sides.retain(|_, side| {
-            !timelines.iter().any(|found| Some(found.number) == side.replaced && found.role != Role::Former)
+            !timelines.iter().any(|found| match Some(found.number) == side.replaced {
+                true => found.role != Role::Former,
+                false => side.passed_over.contains(&found.number) && found.role == Role::Contested,
+            })
         });
         let mut revived =
             timelines.iter().filter(|t| self.ended_sides.contains_key(&t.number) && t.role != Role::Side);
