@@ -45,8 +45,8 @@ fn nothing_recent_is_lost_among_many_timelines() {
     // Production's clock is a day behind, and only a rival has renewed its claim.
     let rival_claim = 1_849_931_371_007_106;
     // Production returns after a takeover has made it a side branch.
-    let passed_over = 54_048_309_001_195;
-    let known = (0..10).chain([late_return, rival_claim, passed_over]);
+    let passed_over = [54_048_309_001_195, 3_700_914_402_000_649];
+    let known = (0..10).chain([late_return, rival_claim]).chain(passed_over);
     search(known, 4, |seed, tally| Operations::run(seed, Some(&actions), tally));
 }
 

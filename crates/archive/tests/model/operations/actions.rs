@@ -171,11 +171,14 @@ impl Operations<'_> {
         if let Some(side) = side {
             let behind = self.machines.iter().filter(|machine| machine.wal.now() < side.end.1);
             let behind = behind.map(|machine| machine.timeline).collect();
-            let replaced = replaced(side);
-            let between = replaced.unwrap_or(side.number)..side.number;
-            let sides = timelines.iter().filter(|it| it.role == Role::Side).map(|it| it.number);
-            let passed_over = sides.filter(|number| between.contains(number)).collect();
-            self.ended_sides.insert(side.number, EndedSide { replaced, passed_over, behind });
+            let is_passed_over = |other: &&Timeline| {
+                let mut later = timelines.iter().filter(|it| it.number > other.number);
+                other.number < side.number
+                    && other.role == Role::Side
+                    && later.any(|it| it.role != Role::Side)
+            };
+            let passed_over = timelines.iter().filter(is_passed_over).map(|it| it.number).collect();
+            self.ended_sides.insert(side.number, EndedSide { replaced: replaced(side), passed_over, behind });
         }
     }
 

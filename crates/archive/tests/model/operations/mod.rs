@@ -42,7 +42,7 @@ struct Written {
 struct EndedSide {
     /// The earlier timeline from which a later one had taken over by then.
     replaced: Option<u32>,
-    /// The side branches between that timeline and this one. Production may be one of them.
+    /// The earlier side branches that a takeover had passed over. Production may be one of them.
     passed_over: Vec<u32>,
     /// The timelines of the running logs whose clocks were behind its own; `None` for a log that
     /// had not archived yet.
