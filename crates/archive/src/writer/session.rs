@@ -154,7 +154,20 @@ impl Session {
                 return Ok(false);
             }
         }
+        if self.may_miss_claims(client)? {
+            return Ok(false);
+        }
         self.holds_claim(client, now)
+    }
+
+    /// Whether the last examined claim of another timeline has been lost. A copy of this log can
+    /// then claim this timeline with an epoch that [`Session::holds_claim`] has already passed.
+    fn may_miss_claims(&self, client: Client<'_>) -> Result<bool> {
+        if self.last_claim == self.id.epoch {
+            return Ok(false);
+        }
+        let claim = tolerate_damage(Claim::read(client, self.last_claim))?;
+        Ok(claim.ok().is_none_or(|claim| claim.timeline == self.id.timeline))
     }
 
     /// Reads the claims on timelines that other archivers have made since the last call. Returns

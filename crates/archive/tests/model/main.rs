@@ -82,8 +82,10 @@ fn histories_that_once_failed_pass() {
     let reused_number = [7_177_551];
     // A clone continues a timeline on which the original has released data.
     let older_copy = [7_235_592];
+    // A trial's claim is lost, and a clone takes its epoch for the original's timeline.
+    let reused_epoch = [3_700_914_402_108_300];
     let seeds = clock_jumps.into_iter().chain(adjacent_timelines).chain(clones_and_unmounts);
-    let seeds = seeds.chain(reused_number).chain(older_copy);
+    let seeds = seeds.chain(reused_number).chain(older_copy).chain(reused_epoch);
     let failures: Vec<String> =
         seeds.filter_map(|seed| World::run(seed, None, &mut Tally::new()).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
