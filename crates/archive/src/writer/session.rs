@@ -24,6 +24,8 @@ pub(super) struct Session {
     attached_at: Seconds,
     /// The highest epoch whose [`Claim`] has been examined.
     last_claim: u64,
+    /// The claim of that epoch, if it is another archiver's.
+    foreign_claim: Option<Claim>,
     lineage: Lineage,
     unrecorded: Vec<Sighting>,
     previous: Option<Previous>,
@@ -63,6 +65,7 @@ impl Session {
             id,
             attached_at: now,
             last_claim: id.epoch,
+            foreign_claim: None,
             lineage,
             unrecorded: Vec::new(),
             previous,
@@ -163,11 +166,9 @@ impl Session {
     /// Whether the last examined claim of another timeline has been lost. A copy of this log can
     /// then claim this timeline with an epoch that [`Session::holds_claim`] has already passed.
     fn may_miss_claims(&self, client: Client<'_>) -> Result<bool> {
-        if self.last_claim == self.id.epoch {
-            return Ok(false);
-        }
-        let claim = tolerate_damage(Claim::read(client, self.last_claim))?;
-        Ok(claim.ok().is_none_or(|claim| claim.timeline == self.id.timeline))
+        let Some(examined) = self.foreign_claim else { return Ok(false) };
+        let stored = tolerate_damage(Claim::read(client, self.last_claim))?;
+        Ok(stored.ok() != Some(examined))
     }
 
     /// Reads the claims on timelines that other archivers have made since the last call. Returns
@@ -180,6 +181,7 @@ impl Session {
                         self.own_head().is_none_or(|head| now <= head.point.until() + head.point.lease);
                     self.observe(claim.newest, is_alive);
                     self.last_claim += 1;
+                    self.foreign_claim = Some(claim);
                 }
                 claim => return Ok(claim.is_err_and(|e| e.is_missing())),
             }

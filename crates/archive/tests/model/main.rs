@@ -14,6 +14,7 @@ macro_rules! ensure {
     };
 }
 
+mod lost_claims;
 mod mutants;
 mod node;
 mod operations;
