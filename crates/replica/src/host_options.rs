@@ -20,7 +20,6 @@ use crate::network::{self, Link};
 use crate::reason::TroubleReason;
 use crate::rebuild::open_log;
 use crate::wire::introduction::MAX_TEXT;
-use crate::wire::protocol::Protocol;
 #[cfg(doc)]
 use crate::{Replica, StateMachine};
 
@@ -31,8 +30,6 @@ const MAX_COMMAND: u64 = 16 << 20;
 #[must_use]
 pub struct HostOptions {
     settings: Settings,
-    /// The default depends on `require_init`.
-    max_protocol: Option<Protocol>,
     transport: Option<Arc<dyn AnyTransport>>,
     #[cfg(feature = "tls")]
     tls: Option<crate::network::tls::Tls>,
@@ -57,29 +54,12 @@ impl HostOptions {
     pub fn new() -> Self {
         HostOptions {
             settings: Settings::default(),
-            max_protocol: None,
             transport: None,
             #[cfg(feature = "tls")]
             tls: None,
             #[cfg(feature = "admin")]
             admin: None,
         }
-    }
-
-    /// Whether only [`Host::init`] founds groups, and no replica leads by itself on a directory
-    /// that may be outdated. **Turn it on for every new cluster.** The default is false, for
-    /// programs that call [`Host::create`].
-    ///
-    /// * Every start is the same: [`Host::open`] starts an empty replica if the log lacks the
-    ///   group. That replica waits for a leader, or for `init`.
-    /// * A replica from a backup or a copy of a directory waits for a leader, or for
-    ///   `seawall recover`.
-    ///
-    /// A running cluster can turn it on one host at a time, once its groups are
-    /// [protected](crate::Status::is_protected): see identity (`docs/reference/identity.md`).
-    pub fn require_init(mut self, is_on: bool) -> Self {
-        self.settings.requires_init = is_on;
-        self
     }
 
     /// The heartbeat interval, which must be the same on all hosts. A leader that is silent for 10
@@ -127,8 +107,8 @@ impl HostOptions {
     /// database to a member that needs a snapshot. A state machine that lacks one of these two
     /// methods fails to start.
     ///
-    /// The hosts of a group can turn the option on or off one at a time, once all of them speak
-    /// protocol 4. **The log alone then no longer restores the group**, so back up the database too
+    /// The hosts of a group can turn the option on or off one at a time. **The log alone then no
+    /// longer restores the group**, so back up the database too
     /// (`docs/operate/cluster-database-backups.md`).
     pub fn snapshots_on_demand(mut self, is_on: bool) -> Self {
         self.settings.snapshots_on_demand = is_on;
@@ -237,18 +217,6 @@ impl HostOptions {
         self
     }
 
-    /// The highest protocol version to speak; by default 6 with [`HostOptions::require_init`], and
-    /// otherwise 4. A group switches to protocol 2 or 3 for good as soon as all its members are up
-    /// and speak it. Set the old one during an upgrade to keep a rollback possible. Stored
-    /// addresses, application versions, digests and the repair of corruption need protocol 2, and
-    /// replica ids protocol 3. [`Host::locate`], the reports of nearly full disks and snapshots on
-    /// demand need protocol 4, [`Host::init`] protocol 5, and a founding while a host is down
-    /// protocol 6. No group switches to those for good.
-    pub fn max_protocol(mut self, version: u8) -> Self {
-        self.max_protocol = Some(Protocol(version));
-        self
-    }
-
     /// The version of the application on this host; 0 by default. See
     /// [`StateMachine::required_version`] and
     /// [`View::lowest_version`](crate::View::lowest_version).
@@ -335,12 +303,6 @@ impl HostOptions {
         self
     }
 
-    fn checked_settings(&self) -> Result<Settings, Error> {
-        let max_protocol = self.max_protocol.unwrap_or(newest_protocol(&self.settings));
-        let settings = Settings { max_protocol, ..self.settings.clone() };
-        check_settings(&settings).map(|()| settings)
-    }
-
     /// Opens the log in `dir`, and starts the host on it.
     ///
     /// If the log is too corrupt to open, and each of its groups has a majority of voters on other
@@ -375,7 +337,8 @@ impl HostOptions {
         log: RaftOptions,
         addresses: impl IntoIterator<Item = (u64, impl Into<String>)>,
     ) -> Result<Host, Error> {
-        let limit = self.checked_settings()?.max_set_aside;
+        check_settings(&self.settings)?;
+        let limit = self.settings.max_set_aside;
         let opening = tokio::task::spawn_blocking(move || open_log(&disk, log, limit));
         self.start(opening.await.map_err(Error::invalid)??, addresses).await
     }
@@ -391,7 +354,8 @@ impl HostOptions {
     ) -> Result<Host, Error> {
         let addresses: Vec<_> = addresses.into_iter().map(|(id, address)| (id, address.into())).collect();
         let (id, own) = check_addresses(&log, &addresses)?;
-        let settings = self.checked_settings()?;
+        check_settings(&self.settings)?;
+        let settings = self.settings.clone();
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             tls.certificate().check(id).map_err(Error::invalid)?;
@@ -478,10 +442,6 @@ fn load_context(log: &RaftLog, id: u64, settings: Settings, metrics: Metrics) ->
     Ok(context)
 }
 
-fn newest_protocol(settings: &Settings) -> Protocol {
-    if settings.requires_init { Protocol::NEWEST } else { Protocol::V4 }
-}
-
 fn check_settings(settings: &Settings) -> Result<(), Error> {
     let problem = if settings.tick.is_zero() || settings.drivers == 0 || settings.snapshot_every == Some(0) {
         "`tick`, `drivers` and `snapshot_every` must not be zero".to_owned()
@@ -494,13 +454,6 @@ fn check_settings(settings: &Settings) -> Result<(), Error> {
         format!("a command may have {MAX_COMMAND} bytes at most, and not {}", settings.largest_command)
     } else if settings.cluster_name.len() > MAX_TEXT {
         format!("`cluster_name` may have {MAX_TEXT} bytes at most")
-    } else if !(Protocol::V1..=newest_protocol(settings)).contains(&settings.max_protocol) {
-        format!("`max_protocol` must be from 1 to {}", newest_protocol(settings))
-    } else if settings.requires_init && !settings.max_protocol.includes(Protocol::V3) {
-        "`require_init` needs protocol 3: finish the upgrade first, and remove `max_protocol`".to_owned()
-    } else if settings.snapshots_on_demand && !settings.max_protocol.includes(Protocol::V4) {
-        "`snapshots_on_demand` needs protocol 4: finish the upgrade first, and remove `max_protocol`"
-            .to_owned()
     } else {
         return Ok(());
     };

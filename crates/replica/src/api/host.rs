@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::identity::GroupStart;
 use crate::init::{self, InitCall};
 use crate::mailbox::view::View;
-use crate::network::{self, Source};
+use crate::network::Source;
 use crate::reason::FailureReason;
 use crate::wire::init::InitScope;
 
@@ -37,15 +37,6 @@ impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Host").field("id", &self.id()).finish_non_exhaustive()
     }
-}
-
-/// The action to take if the log does not have a group.
-enum IfMissing {
-    /// Create the group with these voters.
-    Create(Vec<u64>),
-    /// Create the group without members.
-    Join,
-    Fail,
 }
 
 impl Host {
@@ -74,23 +65,22 @@ impl Host {
     /// stored the group, so that no single host is needed to elect its leader. Any host may make
     /// the call.
     ///
-    /// The hosts need [`require_init`](crate::HostOptions::require_init). Each voter must run an
-    /// empty replica ([`Host::open`]), or [`Partitions`](crate::Partitions) for this id. Every host
-    /// in the address list must answer, because it might have the group. A host answers only if its
-    /// own address list has the one that asks. To found a partition while a host is down, use
-    /// [`Partitions::init_new`](crate::Partitions::init_new).
+    /// Each voter must run an empty replica ([`Host::open`]), or [`Partitions`](crate::Partitions)
+    /// for this id. Every host in the address list must answer, because it might have the group. A
+    /// host answers only if its own address list has the one that asks. To found a partition while
+    /// a host is down, use [`Partitions::init_new`](crate::Partitions::init_new).
     ///
     /// The call can be repeated, or made on several hosts at once. But make it only for a group
     /// that you know to be new, and never at every start: if all hosts have lost the group,
     /// it would be founded again.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this host lacks the option, or the address of a voter;
-    /// [`Error::Refused`] if another host lacks the option, or has met a group with this id that no
-    /// host has any more; [`Error::Unavailable`] if a host has not answered, or not started the
-    /// group, within the [timeout](crate::HostOptions::timeout); [`Error::Undecided`] if the
-    /// founding has begun and not finished, as when the group has never elected a leader. The call
-    /// may then have founded the group, although its repetition returns false.
+    /// [`Error::Invalid`] if this host lacks the address of a voter; [`Error::Refused`] if another
+    /// host has met a group with this id that no host has any more; [`Error::Unavailable`] if a
+    /// host has not answered, or not started the group, within the
+    /// [timeout](crate::HostOptions::timeout); [`Error::Undecided`] if the founding has begun and
+    /// not finished, as when the group has never elected a leader. The call may then have founded
+    /// the group, although its repetition returns false.
     pub async fn init(&self, group: u64, voters: impl IntoIterator<Item = u64>) -> Result<bool, Error> {
         self.found(InitCall { group, voters: voters.into_iter().collect(), scope: InitScope::AllHosts }).await
     }
@@ -100,52 +90,50 @@ impl Host {
         init::init(self.runtime.network(), &founding, self.runtime.context().settings.timeout).await
     }
 
-    /// Starts this member of a group, and creates the group if the log does not have it. All
-    /// initial members pass the same list. `machine` is the state before the first command.
+    /// Starts this member of a group. `machine` is the state before the first command. If the call
+    /// is cancelled, the replica stops, and the call can be repeated.
     ///
-    /// Prefer [`require_init`](crate::HostOptions::require_init), with which this call is the same
-    /// as [`Host::open`]. A host without that option trusts its own directory, and so needs this
-    /// rule: **never let directories that are empty or outdated form a majority of the voters that
-    /// they know.** They would elect a second leader, which acknowledges commands that the group
-    /// never sees. That happens if you repeat `create` on a replaced disk, or restore a backup of
-    /// the time when a member was the only voter. It can also happen if a directory is lost before
-    /// the group is [protected](crate::Status::is_protected).
+    /// Every start is the same. If the log does not have the group, an empty replica waits for a
+    /// leader or for [`Host::init`]. A replica from a backup or a copy of a directory waits for a
+    /// leader or for `seawall recover`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this member is not in the list or a member's address is not known;
-    /// otherwise as [`Host::open`].
-    pub async fn create<M: StateMachine>(
-        &self,
-        group: u64,
-        first: impl IntoIterator<Item = u64>,
-        machine: M,
-    ) -> Result<Replica<M>, Error> {
-        self.start_group(group, IfMissing::Create(first.into_iter().collect()), machine).await
-    }
-
-    /// Starts a new member of a group that exists elsewhere. It waits to be added there
-    /// ([`Replica::add_learner`]). On later starts, call [`Host::open`].
-    ///
-    /// # Errors
-    /// As [`Host::open`].
-    pub async fn join<M: StateMachine>(&self, group: u64, machine: M) -> Result<Replica<M>, Error> {
-        self.start_group(group, IfMissing::Join, machine).await
-    }
-
-    /// Starts this member of a group. `machine` is the state before the first command. If this
-    /// call, [`Host::create`] or [`Host::join`] is cancelled, the replica stops, and the call can
-    /// be repeated.
-    ///
-    /// With [`require_init`](crate::HostOptions::require_init), this call serves for every start.
-    /// If the log does not have the group, an empty replica waits for a leader or for
-    /// [`Host::init`].
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the log does not have the group, and the host lacks that option;
     /// [`Error::Storage`] if the group is already running or cannot be read; [`Error::Failed`] if
     /// its state cannot be loaded.
     pub async fn open<M: StateMachine>(&self, group: u64, machine: M) -> Result<Replica<M>, Error> {
-        self.start_group(group, IfMissing::Fail, machine).await
+        let runtime = Arc::clone(&self.runtime);
+        let log = self.runtime.log(group)?;
+        runtime.begin_purging();
+        if log.group(group).is_some_and(|storage| storage.conf_state().voters == [self.id()]) {
+            // Only a peer can tell that this directory has replaced another one, or is an image.
+            runtime.network().meet_peers().await;
+        }
+        let lock = runtime.lock_group(group).await;
+        let starting = async move {
+            let owner = Arc::clone(&runtime);
+            let started = runtime.context().tasks.block(move || {
+                let start =
+                    if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
+                let storage = storage_of(&owner, &log, group)?;
+                let started = owner.start_group(storage, start, machine)?;
+                Ok(Replica::new(owner, started))
+            });
+            let started = started.await.unwrap_or_else(|e| Err(Error::failed(group, e)));
+            if let Ok(replica) = &started {
+                runtime.context().invitations.offer(group, replica);
+            }
+            // Nobody would have a handle on the replica, and a second call could not start it.
+            let runtime = started.is_ok().then(|| Arc::downgrade(&runtime));
+            let stopping = async move {
+                if let Some(runtime) = runtime.and_then(|runtime| runtime.upgrade()) {
+                    runtime.stop_group(group).await;
+                }
+                drop(lock);
+            };
+            (started, stopping)
+        };
+        let started = self.runtime.context().tasks.undo_if_cancelled(starting).await;
+        started.unwrap_or(Err(Error::Stopped { group }))
     }
 
     /// Stops this host's replica of one group the way [`Host::shutdown`] stops all, and drops its
@@ -214,9 +202,9 @@ impl Host {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no host that answered runs the group. A host answers only if it
-    /// speaks [protocol 4](crate::HostOptions::max_protocol), and knows the address of this one.
-    /// `seawall cluster add` and `move` tell the others a new host's address. A group stores only
-    /// its members' addresses, so a host that is in no group must be in the others' address lists.
+    /// knows the address of this one. `seawall cluster add` and `move` tell the others a new host's
+    /// address. A group stores only its members' addresses, so a host that is in no group must be
+    /// in the others' address lists.
     pub async fn locate(&self, group: u64) -> Result<Location, Error> {
         location::locate(&self.runtime, group).await
     }
@@ -259,8 +247,7 @@ impl Host {
 
     /// Hands over every group that this host leads, for maintenance. Until [`Host::resume`], even
     /// after a restart, the host leads a group only while no other voter can. Its replicas still
-    /// vote and serve. Returns when it leads only groups that have no other voter. To a peer
-    /// that does not speak protocol 3, it hands over only during this call.
+    /// vote and serve. Returns when it leads only groups that have no other voter.
     ///
     /// # Errors
     /// [`Error::Undecided`] if no group was handed over within the
@@ -314,109 +301,13 @@ impl Host {
     pub async fn shutdown(self) {
         self.runtime.shutdown().await;
     }
-
-    async fn start_group<M: StateMachine>(
-        &self,
-        group: u64,
-        mut if_missing: IfMissing,
-        machine: M,
-    ) -> Result<Replica<M>, Error> {
-        let runtime = Arc::clone(&self.runtime);
-        let log = self.runtime.log(group)?;
-        runtime.begin_purging();
-        let requires_init = runtime.context().settings.requires_init;
-        if requires_init {
-            if_missing = IfMissing::Join;
-        }
-        let voters = match (log.group(group), &if_missing) {
-            (Some(storage), _) => storage.conf_state().voters,
-            (None, IfMissing::Create(voters)) => voters.clone(),
-            (None, IfMissing::Join | IfMissing::Fail) => Vec::new(),
-        };
-        let is_only_voter = voters == [self.id()];
-        let would_found = matches!(if_missing, IfMissing::Create(_)) && log.group(group).is_none();
-        let directories = &runtime.context().directories;
-        if (is_only_voter || would_found) && (directories.is_new() || requires_init) {
-            // Only a peer can tell that this directory has replaced another one, or is an image.
-            runtime.network().meet_peers().await;
-        }
-        // A majority of emptied founders would elect a leader before a survivor calls them.
-        let may_be_emptied = would_found && !is_only_voter && directories.is_known_as_another();
-        if may_be_emptied
-            && voters.contains(&self.id())
-            && network::is_founded(runtime.network(), group).await
-        {
-            if_missing = IfMissing::Join;
-        }
-        let lock = runtime.lock_group(group).await;
-        let starting = async move {
-            let owner = Arc::clone(&runtime);
-            let started = runtime.context().tasks.block(move || {
-                let start =
-                    if log.group(group).is_some() { GroupStart::Reopened } else { GroupStart::Created };
-                let storage = storage_of(&owner, &log, group, if_missing)?;
-                let started = owner.start_group(storage, start, machine)?;
-                Ok(Replica::new(owner, started))
-            });
-            let started = started.await.unwrap_or_else(|e| Err(Error::failed(group, e)));
-            if let Ok(replica) = &started {
-                runtime.context().invitations.offer(group, replica);
-            }
-            // Nobody would have a handle on the replica, and a second call could not start it.
-            let runtime = started.is_ok().then(|| Arc::downgrade(&runtime));
-            let stopping = async move {
-                if let Some(runtime) = runtime.and_then(|runtime| runtime.upgrade()) {
-                    runtime.stop_group(group).await;
-                }
-                drop(lock);
-            };
-            (started, stopping)
-        };
-        self.runtime
-            .context()
-            .tasks
-            .undo_if_cancelled(starting)
-            .await
-            .unwrap_or(Err(Error::Stopped { group }))
-    }
 }
 
-/// Finds or creates a group's storage. Blocks.
-fn storage_of(
-    runtime: &RunningHost,
-    log: &RaftLog,
-    group: u64,
-    if_missing: IfMissing,
-) -> Result<GroupStorage, Error> {
-    let own = runtime.context().id;
-    // An existing group may name members without a configured address: its log has their addresses.
-    Ok(match (log.group(group), if_missing) {
-        (Some(storage), _) => storage,
-        (None, IfMissing::Fail) => {
-            return Err(Error::invalid(format!(
-                "the log of member {own} has no group {group}: is it the right directory? For a new \
-                 group or a new member, start the host with `HostOptions::require_init`"
-            )));
-        }
-        (None, IfMissing::Join) => {
-            if runtime.context().settings.requires_init {
-                runtime.end_reservation(group)?;
-            }
-            log.create_group(group, ConfState::default())?
-        }
-        (None, IfMissing::Create(voters)) => {
-            if let Some(id) = voters.iter().find(|id| runtime.network().address(**id).is_none()) {
-                return Err(Error::invalid(format!(
-                    "group {group} has member {id}, whose address is not known"
-                )));
-            }
-            if !voters.contains(&own) {
-                return Err(Error::invalid(format!(
-                    "member {own} is not among the first members of group {group}: start a \
-                     member that is added later with `HostOptions::require_init` and `Host::open`"
-                )));
-            }
-            log.create_group(group, ConfState::from((voters, Vec::new())))?
-        }
-    })
+/// Finds a group's storage, or creates an empty one. Blocks.
+fn storage_of(runtime: &RunningHost, log: &RaftLog, group: u64) -> Result<GroupStorage, Error> {
+    if let Some(storage) = log.group(group) {
+        return Ok(storage);
+    }
+    runtime.end_reservation(group)?;
+    Ok(log.create_group(group, ConfState::default())?)
 }

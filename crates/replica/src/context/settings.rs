@@ -53,7 +53,7 @@ impl Default for Settings {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Settings {
-            requires_init: false,
+            requires_init: true,
             tick: Duration::from_millis(100),
             timeout: Duration::from_secs(5),
             // Each driver sends its own frames and writes its own batches, so more drivers make
@@ -72,7 +72,7 @@ impl Default for Settings {
             #[cfg(feature = "admin")]
             intended_voters: None,
             cluster_name: String::new(),
-            max_protocol: Protocol::V4,
+            max_protocol: Protocol::NEWEST,
             application_version: 0,
             max_pending_bytes: 128 << 20,
             max_backlog: None,

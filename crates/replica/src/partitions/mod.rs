@@ -33,7 +33,7 @@ use crate::wire::init::InitScope;
 ///   [`OtherHistory`](crate::FailureReason::OtherHistory). It may be the only copy of some
 ///   commands. So may a replica that has entries and no cluster id, which is kept unless it applies
 ///   its own removal.
-/// * A replica that the application starts in the range, as with [`Host::join`], joins the set.
+/// * A replica that the application starts in the range, with [`Host::open`], joins the set.
 ///
 /// All this ends when the last handle is dropped. A replica that fails stays in the set until its
 /// member is removed, and its calls return the cause. After a
@@ -170,29 +170,6 @@ impl<M: StateMachine> Partitions<M> {
         }
         let founding = InitCall { group, voters: voters.into_iter().collect(), scope: InitScope::Majority };
         self.0.host().found(founding).await
-    }
-
-    /// Creates a group on hosts without [`require_init`](crate::HostOptions::require_init). Prefer
-    /// that option, and [`Partitions::init_new`].
-    ///
-    /// The group has these first voters. Call it on all of them, with the same list; a
-    /// majority is enough, and the others then join.
-    ///
-    /// Returns this host's replica, which may have existed before. Returns `None`, and does
-    /// nothing, if this host is not listed, or has deleted its replica. So every host may call it,
-    /// and may repeat the call, but a group's id cannot be used again.
-    ///
-    /// The rule of [`Host::create`] applies: never call it on a replaced directory.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if the group is outside the range, or the host has `require_init`;
-    /// otherwise as [`Host::create`].
-    pub async fn create(
-        &self,
-        group: u64,
-        first: impl IntoIterator<Item = u64>,
-    ) -> Result<Option<Replica<M>>, Error> {
-        self.0.create(group, first.into_iter().collect()).await
     }
 
     /// Deletes this host's replica of a group, if it has one. Call it on all hosts. Those that

@@ -66,12 +66,6 @@ pub(super) struct Supervisor<M> {
     suspects: Suspects,
 }
 
-enum Beginning {
-    Open,
-    Join,
-    Create(Vec<u64>),
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DeletionCause {
     Removal,
@@ -201,51 +195,12 @@ impl<M: StateMachine> Supervisor<M> {
         async move { result.await.unwrap_or(Err(Error::Stopped { group })) }
     }
 
-    pub(super) async fn create(
-        self: &Arc<Self>,
-        group: u64,
-        first: Vec<u64>,
-    ) -> Result<Option<Replica<M>>, Error> {
-        if self.context().settings.requires_init {
-            return Err(Error::invalid("with `HostOptions::require_init`, only `Host::init` founds a group"));
-        }
-        let create = move |this: Arc<Self>| async move {
-            if first.contains(&this.host.id()) {
-                this.undo_early_join(group).await?;
-            }
-            let existing = this.replicas.borrow().get(&group).cloned();
-            let was_here = this.context().incarnations.record(group).is_some() && !this.is_stored(group);
-            if existing.is_some() || was_here || !first.contains(&this.host.id()) {
-                return Ok(existing);
-            }
-            this.start_replica(group, Beginning::Create(first)).await.map(Some)
-        };
-        self.run(group, create).await
-    }
-
-    /// Removes a replica that was invited before the application created it, and has got nothing
-    /// yet. It does not know the members, so it could not vote if that leader failed.
-    async fn undo_early_join(self: &Arc<Self>, group: u64) -> Result<(), Error> {
-        let is_untouched = || self.is_empty(group) && self.context().incarnations.record(group).is_none();
-        if !is_untouched() {
-            return Ok(());
-        }
-        self.host.stop_group(group).await;
-        self.replicas.send_if_modified(|replicas| replicas.remove(&group).is_some());
-        if is_untouched() {
-            let log = self.host.runtime().log(group)?;
-            let removed = self.context().tasks.block(move || log.remove_group(group)).await;
-            return Ok(removed.map_err(|e| Error::failed(group, e))??);
-        }
-        self.start_replica(group, Beginning::Open).await.map(drop)
-    }
-
     pub(super) async fn delete(self: &Arc<Self>, group: u64) -> Result<(), Error> {
         self.run(group, move |this| this.delete_replica(group, DeletionCause::Application)).await
     }
 
     async fn reopen(self: Arc<Self>, group: u64) -> Result<(), Error> {
-        self.start_replica(group, Beginning::Open).await.map(drop)
+        self.start_replica(group).await
     }
 
     fn has_met_shortage(&self, group: u64) -> bool {
@@ -314,17 +269,15 @@ impl<M: StateMachine> Supervisor<M> {
             .map_err(|e| Error::failed(group, format_args!("its state machine cannot be discarded: {e}")))
     }
 
-    async fn start_replica(self: &Arc<Self>, group: u64, beginning: Beginning) -> Result<Replica<M>, Error> {
+    async fn start_replica(self: &Arc<Self>, group: u64) -> Result<(), Error> {
         let machine = self.call_factory(move |factory| factory.open(group)).await;
         let factory_failure = machine.as_ref().err().map(|e| match seawall::error::is_shortage(e) {
             true => FailureReason::Shortage,
             false => FailureReason::StateMachine,
         });
-        let started = match (machine, beginning) {
-            (Err(e), _) => Err(Error::failed(group, format_args!("its state machine cannot be opened: {e}"))),
-            (Ok(machine), Beginning::Open) => self.host.open(group, machine).await,
-            (Ok(machine), Beginning::Join) => self.host.join(group, machine).await,
-            (Ok(machine), Beginning::Create(first)) => self.host.create(group, first, machine).await,
+        let started = match machine {
+            Ok(machine) => self.host.open(group, machine).await.map(drop),
+            Err(e) => Err(Error::failed(group, format_args!("its state machine cannot be opened: {e}"))),
         };
         started.inspect_err(|e| {
             if self.is_stored(group) {
@@ -439,7 +392,7 @@ impl<M: StateMachine> Supervisor<M> {
             self.discard(group).await?;
         }
         event!(info, "joining a group", member = self.host.id(), group = group);
-        self.start_replica(group, Beginning::Join).await.map(drop)
+        self.start_replica(group).await
     }
 
     async fn delete_strays(this: Weak<Self>, context: Arc<Context>) {
