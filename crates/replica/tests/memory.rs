@@ -59,7 +59,8 @@ async fn in_replicas(groups: u64, concurrent_commands: usize, allocated: fn() ->
     let host = Host::start(log, [(1, "127.0.0.1:0")]).await.unwrap();
     for group in 1..=groups {
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        let replica = host.create(group, [1], counter).await.unwrap().within(Duration::from_secs(60));
+        let replica = host.open(group, counter).await.unwrap().within(Duration::from_secs(60));
+        host.init(group, [1]).await.unwrap();
         let proposals: Vec<_> =
             (0..concurrent_commands).map(|_| replica.submit(Vec::new()).unwrap()).collect();
         for mut proposal in proposals {
@@ -93,9 +94,10 @@ async fn in_three_replicas(groups: u64) -> usize {
     for group in 1..=groups {
         for host in &hosts {
             let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-            let replica = host.create(group, [1, 2, 3], counter).await.unwrap();
+            let replica = host.open(group, counter).await.unwrap();
             replicas.push(replica.within(Duration::from_secs(60)));
         }
+        hosts[0].init(group, 1..=3).await.unwrap();
     }
     for replica in &replicas {
         replica.propose(Vec::new()).await.unwrap();

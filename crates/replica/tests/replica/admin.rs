@@ -8,7 +8,7 @@ use seawall_replica::{Error, Host, HostOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cluster::{GROUP, Journal, Syncing, address, host_among, host_with, log, status_when};
+use crate::cluster::{GROUP, Journal, Syncing, address, found, host_among, host_with, log, status_when};
 use crate::mesh::Mesh;
 use crate::tls::Authority;
 
@@ -88,7 +88,7 @@ async fn an_introduced_address_replaces_a_wrong_one_but_not_one_that_works() {
     let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let options = HostOptions::new().admin(&endpoint);
     let (host, _syncing) = host_among(&mesh, 1, &SimDisk::new(), options, &[(1, address(1))]).await;
-    let replica = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    let replica = found(&host, GROUP, [1], Journal::default()).await;
     let client = AdminClient::new(&endpoint);
     let introduce = async |address: &str| {
         let call = AdminCall::Introduce { member: 2, address: address.to_owned() };
@@ -97,7 +97,7 @@ async fn an_introduced_address_replaces_a_wrong_one_but_not_one_that_works() {
     introduce("mistyped").await;
     replica.add_learner(2).await.unwrap();
     let (second, _syncing) = host_with(&mesh, 2, &SimDisk::new(), HostOptions::new()).await;
-    let _learner = second.join(GROUP, Journal::default()).await.unwrap();
+    let _learner = second.open(GROUP, Journal::default()).await.unwrap();
 
     introduce(&address(2)).await;
     status_when(&replica, |status| status.members[1].lacks == Some(0)).await;

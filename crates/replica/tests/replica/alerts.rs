@@ -14,7 +14,7 @@ use seawall_replica::HostOptions;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, GROUP, Journal, Note, POISON, address, host, host_with, others};
+use crate::cluster::{Cluster, GROUP, Journal, Note, POISON, address, found, host, host_with, others};
 use crate::corruption::{FIRST, corrupt, restarted};
 use crate::mesh::Mesh;
 use crate::tls::Authority;
@@ -120,7 +120,7 @@ async fn a_failed_replica_alerts_until_it_is_deleted() {
     let recorder = recorder();
     let _installed = metrics::set_default_local_recorder(&recorder);
     let (host, _syncing) = host(&Mesh::default(), 1, &SimDisk::new()).await;
-    let replica = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    let replica = found(&host, GROUP, [1], Journal::default()).await;
     replica.propose(Note(POISON, 0)).await.unwrap_err();
     sleep(Duration::from_secs(3)).await;
     assert_firing(&recorder, &["ReplicaFailed"]);

@@ -6,7 +6,7 @@ use seawall::io::sim::SimDisk;
 use seawall_replica::{HostOptions, Partitions};
 use tokio::time::sleep;
 
-use crate::cluster::{self, Cluster, GROUP, How, Journal, address, once};
+use crate::cluster::{self, Cluster, GROUP, Journal, address, found, once};
 use crate::mesh::Mesh;
 
 /// Polls a call a few times, and drops it.
@@ -26,7 +26,7 @@ async fn cancel<T>(call: impl Future<Output = T>, polls: u64) -> Option<T> {
 async fn a_cancelled_start_can_be_repeated() {
     let (host, _syncing) = cluster::host(&Mesh::default(), 1, &SimDisk::new()).await;
     for group in [GROUP, 100, 101] {
-        host.create(group, [1], Journal::default()).await.unwrap();
+        found(&host, group, [1], Journal::default()).await;
         host.stop_group(group).await;
     }
     assert!(cancel(host.open(GROUP, Journal::default()), 1).await.is_none());
@@ -46,9 +46,9 @@ async fn an_address_can_be_set_from_a_thread_or_a_runtime_that_ends() {
         let mut cluster = Cluster::new(1, |_| HostOptions::new());
         let all = cluster.addresses.clone();
         cluster.addresses.truncate(1);
-        cluster.start(1, SimDisk::new(), How::Create(1)).await;
+        cluster.found(1).await;
         cluster.addresses = all;
-        cluster.start(2, SimDisk::new(), How::Join).await;
+        cluster.start(2, SimDisk::new()).await;
         let host = cluster.servers[&1].host.clone();
         let setting = std::thread::spawn(move || {
             let runtime = has_runtime.then(|| tokio::runtime::Builder::new_current_thread().build().unwrap());

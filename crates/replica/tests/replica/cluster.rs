@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions, Recovered};
 use seawall::{Batch, Options};
 use seawall_replica::{
-    Data, Error, Host, HostOptions, Proposal, Replica, StateMachine, Status, TroubleReason,
+    Data, Error, Host, HostOptions, Partitions, Proposal, Replica, StateMachine, Status, TroubleReason,
 };
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
@@ -17,7 +18,7 @@ use tokio::time::sleep;
 use crate::mesh::Mesh;
 
 pub const GROUP: u64 = 7;
-const IDS: std::ops::RangeInclusive<u64> = 1..=5;
+const IDS: RangeInclusive<u64> = 1..=5;
 
 /// A number, and a count of padding bytes.
 #[derive(Clone, Copy, Debug)]
@@ -73,13 +74,6 @@ impl StateMachine for Journal {
         self.0 = bytes.chunks_exact(8).map(|c| u64::from_le_bytes(c.try_into().unwrap())).collect();
         Ok(())
     }
-}
-
-#[derive(Clone, Copy)]
-pub enum How {
-    Create(u64),
-    Join,
-    Open,
 }
 
 pub struct Server<M = Journal> {
@@ -165,6 +159,49 @@ pub async fn host_among(
     (options.drivers(2).transport(mesh.listen(own)).start(log, addresses.to_vec()).await.unwrap(), syncing)
 }
 
+/// Starts a voter's replica and founds its group, which the other voters have opened. Most hosts
+/// here list spare ones that do not run. [`Host::init`] would wait for those, so this calls
+/// [`Partitions::init_new`], which asks only the voters.
+pub async fn found<M: StateMachine>(
+    host: &Host,
+    group: u64,
+    voters: impl IntoIterator<Item = u64>,
+    machine: M,
+) -> Replica<M> {
+    let no_factory = |_| -> M { unreachable!("the replica is started by hand") };
+    let partitions = Partitions::start(host, group..=group, no_factory).await.unwrap();
+    let replica = host.open(group, machine).await.unwrap();
+    let voters = Vec::from_iter(voters);
+    // On a slow network or a busy machine, one call may time out.
+    for attempt in 1.. {
+        match partitions.init_new(group, voters.clone()).await {
+            Ok(_) => break,
+            Err(e) => assert!(e.is_transient() && attempt < 20, "{e}"),
+        }
+    }
+    replica
+}
+
+/// Starts a replica on each host, and [founds](found) their group. Returns once all have it.
+pub async fn found_on<'a, M: StateMachine>(
+    hosts: impl IntoIterator<Item = &'a Host>,
+    group: u64,
+    voters: impl IntoIterator<Item = u64>,
+    mut machine: impl FnMut(u64) -> M,
+) -> Vec<Replica<M>> {
+    let hosts = Vec::from_iter(hosts);
+    let (last, others) = hosts.split_last().unwrap();
+    let mut replicas = Vec::new();
+    for host in others {
+        replicas.push(host.open(group, machine(host.id())).await.unwrap());
+    }
+    replicas.push(found(last, group, voters, machine(last.id())).await);
+    for replica in &replicas {
+        status_when(replica, |status| status.is_protected && status.node.forgotten.is_none()).await;
+    }
+    replicas
+}
+
 /// Polls a replica's status until it satisfies the condition.
 pub async fn status_when<M: StateMachine>(
     replica: &Replica<M>,
@@ -201,15 +238,36 @@ impl<M: StateMachine> Cluster<M> {
         Cluster { mesh: Mesh::seeded(seed), addresses, options: Box::new(options), servers: BTreeMap::new() }
     }
 
-    pub async fn start_with(&mut self, id: u64, disk: SimDisk, how: How, machine: M) -> Result<(), Error> {
+    pub async fn start_with(&mut self, id: u64, disk: SimDisk, machine: M) -> Result<(), Error> {
         let (host, syncing) = host_among(&self.mesh, id, &disk, (self.options)(id), &self.addresses).await;
-        let replica = match how {
-            How::Create(members) => host.create(GROUP, 1..=members, machine).await,
-            How::Join => host.join(GROUP, machine).await,
-            How::Open => host.open(GROUP, machine).await,
-        }?;
+        let replica = host.open(GROUP, machine).await?;
         self.servers.insert(id, Server { host, replica, disk, syncing });
         Ok(())
+    }
+
+    /// Starts a host for each state machine, on an empty disk, and founds their group.
+    pub async fn found_with(&mut self, machines: impl IntoIterator<Item = M>) {
+        let machines = BTreeMap::from_iter((1..).zip(machines));
+        self.found_among(1..=machines.len() as u64, machines).await;
+    }
+
+    /// The same for the hosts with these ids. Any other voter is down.
+    async fn found_among(&mut self, voters: RangeInclusive<u64>, mut machines: BTreeMap<u64, M>) {
+        let mut started = Vec::new();
+        for &id in machines.keys() {
+            let disk = SimDisk::new();
+            started
+                .push((host_among(&self.mesh, id, &disk, (self.options)(id), &self.addresses).await, disk));
+        }
+        let hosts = started.iter().map(|((host, _), _)| host);
+        let replicas = found_on(hosts, GROUP, voters, |id| machines.remove(&id).unwrap()).await;
+        for (((host, syncing), disk), replica) in started.into_iter().zip(replicas) {
+            self.servers.insert(host.id(), Server { host, replica, disk, syncing });
+        }
+    }
+
+    pub fn hosts(&self) -> impl Iterator<Item = &Host> {
+        self.servers.values().map(|server| &server.host)
     }
 
     pub fn replica(&self, id: u64) -> &Replica<M> {
@@ -254,10 +312,27 @@ impl Cluster {
     }
 
     pub async fn with_three(mut self) -> Cluster {
-        for id in 1..=3 {
-            self.start(id, SimDisk::new(), How::Create(3)).await;
-        }
+        self.found(3).await;
         self
+    }
+
+    /// Starts the hosts from 1 to `voters` on empty disks, and founds their group.
+    pub async fn found(&mut self, voters: u64) {
+        self.found_with((1..=voters).map(|_| Journal::default())).await;
+    }
+
+    /// Founds a group of three while one voter is down.
+    pub async fn found_without(&mut self, down: u64) {
+        let machines = (1..=3).filter(|id| *id != down).map(|id| (id, Journal::default()));
+        self.found_among(1..=3, machines.collect()).await;
+    }
+
+    /// Founds the group on the running hosts, which have deleted it.
+    pub async fn found_again(&mut self, voters: RangeInclusive<u64>) {
+        let replicas = found_on(self.hosts(), GROUP, voters, |_| Journal::default()).await;
+        for (server, replica) in self.servers.values_mut().zip(replicas) {
+            server.replica = replica;
+        }
     }
 
     /// Another cluster on the same network, with the same member ids and no hosts yet.
@@ -280,11 +355,11 @@ impl Cluster {
 
     pub async fn restart(&mut self, id: u64) {
         let disk = self.kill(id, CrashStyle::KeepAll);
-        self.start(id, disk, How::Open).await;
+        self.start(id, disk).await;
     }
 
-    pub async fn start(&mut self, id: u64, disk: SimDisk, how: How) {
-        self.start_with(id, disk, how, Journal::default()).await.unwrap();
+    pub async fn start(&mut self, id: u64, disk: SimDisk) {
+        self.start_with(id, disk, Journal::default()).await.unwrap();
     }
 
     pub async fn leader(&self) -> u64 {

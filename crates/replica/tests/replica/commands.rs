@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cluster::{
-    Cluster, FILL, GROUP, How, Journal, Note, POISON, Server, UNREADABLE, address, fill, log_options, once,
+    Cluster, FILL, GROUP, Journal, Note, POISON, Server, UNREADABLE, address, fill, found, log_options, once,
     others, outcome, start_syncing, status_when,
 };
 use crate::mesh::Faults;
@@ -86,7 +86,7 @@ async fn leaders_lose_power() {
         while let Some(done) = clients.join_next().await {
             done.unwrap().unwrap();
         }
-        cluster.start(leader, disk, How::Open).await;
+        cluster.start(leader, disk).await;
     }
     assert_eq!(sorted(cluster.journal().await), (0..commands).collect::<Vec<_>>());
 }
@@ -175,7 +175,7 @@ async fn an_evicted_proposer_starts_a_new_session() {
     quiet.propose(Note(0, 0)).await.unwrap();
     for run in 1..=70 {
         let disk = cluster.kill(3, CrashStyle::KeepAll);
-        cluster.start(3, disk, How::Open).await;
+        cluster.start(3, disk).await;
         once(cluster.replica(3).clone(), run).await.unwrap();
     }
     once(quiet, 71).await.unwrap();
@@ -196,7 +196,7 @@ async fn a_proposer_evicted_during_a_partition_reads_the_state() {
     let lost = replica.submit(Note(2, 0)).unwrap();
     for run in 1..=70 {
         let disk = cluster.kill(other, CrashStyle::KeepAll);
-        cluster.start(other, disk, How::Open).await;
+        cluster.start(other, disk).await;
         once(cluster.replica(other).clone(), 10 + run).await.unwrap();
     }
     fill(cluster.replica(leader), 100).await;
@@ -234,7 +234,7 @@ async fn a_broken_state_machine_ends_its_replica_only() {
     ] {
         let cluster = Cluster::of_three(5).await;
         let host = &cluster.servers[&1].host;
-        let other = host.create(8, [1], Journal::default()).await.unwrap();
+        let other = found(&host, 8, [1], Journal::default()).await;
         let e = cluster.replica(1).propose(Note(command, 0)).await.unwrap_err();
         assert!(e.to_string().contains(why), "{e}");
         assert!(matches!(cluster.replica(1).propose(Note(1, 0)).await, Err(Error::Failed { .. })));
@@ -254,7 +254,10 @@ async fn a_follower_that_lacks_many_segments_catches_up_in_few_round_trips() {
         let syncing = start_syncing(&log);
         let options = HostOptions::new().transport(cluster.mesh.listen(&address(id)));
         let host = options.start(log, cluster.addresses.clone()).await.unwrap();
-        let replica = host.create(GROUP, 1..=3, Journal::default()).await.unwrap();
+        let replica = match id {
+            3 => found(&host, GROUP, 1..=3, Journal::default()).await,
+            _ => host.open(GROUP, Journal::default()).await.unwrap(),
+        };
         cluster.servers.insert(id, Server { host, replica, disk, syncing });
     }
     let leader = cluster.settle().await;

@@ -11,7 +11,7 @@ use seawall::raft::{RaftOptions, verify_on};
 use seawall_replica::HostOptions;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, How, Note, once, others, status_says, status_when};
+use crate::cluster::{Cluster, Note, once, others, status_says, status_when};
 
 pub const FIRST: u64 = 0x5eaa_0000_1111_0000;
 const COMMANDS: Range<u64> = FIRST..FIRST + 30;
@@ -41,7 +41,7 @@ pub async fn restarted(options: fn(u64) -> HostOptions, harm: impl Fn(u64, &SimD
     cluster.settle().await;
     for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
         harm(id, &disk);
-        cluster.start(id, disk, How::Open).await;
+        cluster.start(id, disk).await;
     }
     cluster
 }
@@ -79,13 +79,13 @@ async fn an_entry_that_all_members_have_lost_is_named_and_never_skipped() {
 #[tokio::test(start_paused = true)]
 async fn a_request_to_an_only_voter_names_its_lost_entry() {
     let mut cluster = Cluster::new(5, |_| HostOptions::new());
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.found(1).await;
     for command in FIRST..FIRST + 5 {
         cluster.replica(1).propose(Note(command, 100)).await.unwrap();
     }
     let disk = cluster.kill(1, CrashStyle::KeepAll);
     corrupt(&disk, ".seg", FIRST + 2);
-    cluster.start(1, disk, How::Open).await;
+    cluster.start(1, disk).await;
     status_says(cluster.replica(1), "LOST: no member has it").await;
     let refusal = cluster.replica(1).read(|_| ()).await.unwrap_err().to_string();
     assert!(refusal.contains("no member has an intact copy, so an operator"), "{refusal}");
@@ -113,7 +113,7 @@ async fn restart_without_snapshot(cluster: &mut Cluster, id: u64) {
     status_when(cluster.replica(id), |status| status.node.first > 1).await;
     let disk = cluster.kill(id, CrashStyle::KeepAll);
     corrupt(&disk, ".snap", FIRST);
-    cluster.start(id, disk, How::Open).await;
+    cluster.start(id, disk).await;
     assert!(cluster.replica(id).status().await.unwrap().node.awaits_snapshot);
 }
 
@@ -134,7 +134,7 @@ async fn the_only_electable_member_gets_a_snapshot_from_a_follower() {
     // The proposal would keep its host running.
     drop(pending);
     restart_without_snapshot(&mut cluster, leader).await;
-    cluster.start(follower, disk, How::Open).await;
+    cluster.start(follower, disk).await;
     assert_eq!(cluster.settle().await, leader);
     cluster.replica(follower).read(|_| ()).await.unwrap();
     assert_eq!(cluster.journal().await, COMMANDS.chain([2]).collect::<Vec<_>>());
@@ -144,8 +144,8 @@ async fn the_only_electable_member_gets_a_snapshot_from_a_follower() {
 #[tokio::test(start_paused = true)]
 async fn the_only_voter_gets_a_snapshot_from_a_learner() {
     let mut cluster = Cluster::new(5, |_| HostOptions::new().snapshot_every(10));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
-    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.found(1).await;
+    cluster.start(2, SimDisk::new()).await;
     cluster.replica(1).add_learner(2).await.unwrap();
     for command in COMMANDS {
         once(cluster.replica(1).clone(), command).await.unwrap();

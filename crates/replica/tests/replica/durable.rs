@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Durable, Error, StateMachine};
 
-use crate::cluster::{GROUP, Journal, Note, host};
+use crate::cluster::{GROUP, Journal, Note, found, host};
 use crate::mesh::Mesh;
 
 /// A stand-in for a database: the committed journal and its position.
@@ -121,8 +121,8 @@ async fn a_failed_transaction_does_not_block_another_group() {
     let is_locked = Arc::default();
     let machine =
         || Shared { journal: Journal::default(), is_locked: Arc::clone(&is_locked), is_mine: false };
-    let broken = host.create(GROUP, [1], machine()).await.unwrap();
-    let other = host.create(GROUP + 1, [1], machine()).await.unwrap();
+    let broken = found(&host, GROUP, [1], machine()).await;
+    let other = found(&host, GROUP + 1, [1], machine()).await;
     assert!(matches!(broken.propose(Note(u64::MAX, 0)).await, Err(Error::Failed { .. })));
     assert_eq!(other.propose(Note(1, 0)).await.unwrap(), 1);
     assert!(matches!(broken.ended().await, Error::Failed { .. }));
@@ -135,7 +135,10 @@ async fn a_database_resumes_from_its_last_transaction() {
     for run in 0..30 {
         let (host, _syncing) = host(&Mesh::default(), 1, &disk).await;
         let database = Database { tables: Arc::clone(&tables), journal: Journal::default() };
-        let replica = host.create(GROUP, [1], database).await.unwrap();
+        let replica = match run {
+            0 => found(&host, GROUP, [1], database).await,
+            _ => host.open(GROUP, database).await.unwrap(),
+        };
         for command in run * 10..run * 10 + 10 {
             assert_eq!(replica.propose(Note(command, 0)).await.unwrap(), 1);
         }
@@ -156,7 +159,10 @@ async fn a_database_that_restarts_often_still_saves_snapshots() {
     for run in 0..12 {
         let (host, _syncing) = host(&Mesh::default(), 1, &disk).await;
         let database = Database { tables: Arc::clone(&tables), journal: Journal::default() };
-        let replica = host.create(GROUP, [1], database).await.unwrap();
+        let replica = match run {
+            0 => found(&host, GROUP, [1], database).await,
+            _ => host.open(GROUP, database).await.unwrap(),
+        };
         for command in run * 5..run * 5 + 5 {
             replica.propose(Note(command, 100 << 10)).await.unwrap();
         }

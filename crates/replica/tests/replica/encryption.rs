@@ -15,6 +15,8 @@ use seawall_test_support::encryption::{KeyService, files_with, ids, with_keys};
 use seawall_test_support::golden::files_in;
 use tempfile::TempDir;
 
+use crate::cluster::found;
+
 // The markers share no substring, so the first of each survives the archive's compression.
 const IN_COMMAND: &str = "<COMMAND-MARKER>";
 const IN_ANSWER: &str = "[answer.marker]";
@@ -81,7 +83,7 @@ impl Service {
         self.dir.path().join(name.to_string())
     }
 
-    /// Members 1 to 3 found the group, and member 4 joins it.
+    /// The first start of member 3 founds the group of the members 1 to 3. Member 4 joins it.
     async fn start(&mut self, id: u64) {
         let keys = KeyService::of(&[id as u8]);
         let wal = match self.storage {
@@ -92,10 +94,12 @@ impl Service {
         let options = options.transport(self.listeners.remove(&id).unwrap());
         let host =
             options.start_in(self.path(id), log_options(id, wal), self.addresses.clone()).await.unwrap();
-        let replica =
-            if id == 4 { host.join(1, ledger()).await } else { host.create(1, [1, 2, 3], ledger()).await };
-        self.members
-            .insert(id, Member { host, replica: replica.unwrap().within(Duration::from_secs(60)), keys });
+        let replica = if id == 3 && host.log().unwrap().group(1).is_none() {
+            found(&host, 1, 1..=3, ledger()).await
+        } else {
+            host.open(1, ledger()).await.unwrap()
+        };
+        self.members.insert(id, Member { host, replica: replica.within(Duration::from_secs(60)), keys });
     }
 
     fn log(&self, id: u64) -> RaftLog {

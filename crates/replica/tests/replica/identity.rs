@@ -10,7 +10,7 @@ use seawall_replica::{Error, Host, HostOptions, TroubleReason};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    self, Cluster, GROUP, How, Journal, Note, Syncing, address, once, others, status_says, status_when,
+    self, Cluster, GROUP, Journal, Note, Syncing, address, once, others, status_says, status_when,
     status_with,
 };
 use crate::mesh::Mesh;
@@ -37,22 +37,6 @@ async fn inconsistent_ids_and_addresses_are_refused() {
     assert!(refusal(without_id, &[(1, "a")]).await.contains("node_id"));
 }
 
-#[tokio::test(start_paused = true)]
-async fn create_and_open_check_their_arguments() {
-    let options = HostOptions::new().transport(Mesh::default().listen("a"));
-    let (log, _syncing) = log(1);
-    let host = options.start(log, [(1, "a"), (2, "b")]).await.unwrap();
-    let why = |begun: Result<_, Error>| match begun {
-        Err(e) => e.to_string(),
-        Ok(replica) => format!("{replica:?}"),
-    };
-    assert!(why(host.open(GROUP, Journal::default()).await).contains("is it the right directory?"));
-    assert!(
-        why(host.create(GROUP, [1, 3], Journal::default()).await).contains("has member 3, whose address")
-    );
-    assert!(why(host.create(GROUP, [2], Journal::default()).await).contains("not among the first members"));
-}
-
 async fn host_at(mesh: &Mesh, id: u64, at: &str, addresses: [(u64, &str); 3]) -> (Host, Syncing) {
     let (log, syncing) = log(id);
     (HostOptions::new().transport(mesh.listen(at)).start(log, addresses).await.unwrap(), syncing)
@@ -65,14 +49,20 @@ async fn swapped_addresses_are_reported() {
     let (first, _syncing) = host_at(&mesh, 1, "a", [(1, "a"), (2, "c"), (3, "b")]).await;
     let _second = host_at(&mesh, 2, "b", [(1, "a"), (2, "b"), (3, "c")]).await;
     let _third = host_at(&mesh, 3, "c", [(1, "a"), (2, "b"), (3, "c")]).await;
-    let replica = first.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
-    sleep(Duration::from_secs(3)).await;
-    let status = replica.status().await.unwrap().to_string();
-    assert!(status.contains("this is member 3, not member 2"), "{status}");
+    let _replica = first.open(GROUP, Journal::default()).await.unwrap();
+    let refused = first.init(GROUP, 1..=3).await.unwrap_err();
     assert!(
-        status.contains("nobody leads") && status.contains("2 of 3 voters cannot be reached"),
-        "{status}"
+        refused.had_no_effect() && refused.to_string().contains("this is member 3, not member 2"),
+        "{refused}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_counts_the_voters_that_cannot_be_reached() {
+    let mut cluster = Cluster::of_three(1).await;
+    cluster.servers.retain(|id, _| *id == 1);
+    let status = status_says(cluster.replica(1), "nobody leads").await.to_string();
+    assert!(status.contains("2 of 3 voters cannot be reached"), "{status}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -80,14 +70,16 @@ async fn two_processes_with_one_id_are_noticed() {
     let mesh = Mesh::default();
     let addresses = [(1, "a"), (2, "b"), (3, "c")];
     let (first, _syncing) = host_at(&mesh, 1, "a", addresses).await;
-    let replica = first.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+    let replica = first.open(GROUP, Journal::default()).await.unwrap();
     let twins = [host_at(&mesh, 2, "b", addresses).await, host_at(&mesh, 2, "elsewhere", addresses).await];
     for (twin, _) in &twins {
-        let begun = twin.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+        let begun = twin.open(GROUP, Journal::default()).await.unwrap();
         drop(begun);
     }
     for _ in 0..100 {
-        sleep(Duration::from_secs(1)).await;
+        // An empty replica calls nobody by itself. These calls fail, because host 3 is down.
+        let results = tokio::join!(twins[0].0.init(GROUP, 1..=3), twins[1].0.init(GROUP, 1..=3));
+        assert!(results.0.is_err() && results.1.is_err());
         // Both must connect more than once.
         mesh.disconnect_all();
         if replica.status().await.unwrap().to_string().contains("two processes are member 2") {
@@ -98,8 +90,8 @@ async fn two_processes_with_one_id_are_noticed() {
 }
 
 /// A test cluster with a higher term and a longer log than the production cluster's.
-async fn busy_neighbour(production: &Cluster, protocol: u8) -> Cluster {
-    let test = production.neighbour(move |_| HostOptions::new().max_protocol(protocol)).with_three().await;
+async fn busy_neighbour(production: &Cluster) -> Cluster {
+    let test = production.neighbour(|_| HostOptions::new()).with_three().await;
     for command in 1000..1020 {
         test.replica(1).transfer_leader(1 + command % 3).await.unwrap();
         once(test.replica(1).clone(), command).await.unwrap();
@@ -109,26 +101,21 @@ async fn busy_neighbour(production: &Cluster, protocol: u8) -> Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_with_an_address_in_another_cluster_is_refused() {
-    for (protocol, complaint) in
-        [(3, "belongs to another cluster"), (2, "belongs to another cluster"), (1, "speaks protocol 1")]
-    {
-        let production = Cluster::of_three(1).await;
-        production.settle().await;
-        once(production.replica(1).clone(), 1).await.unwrap();
-        let test = busy_neighbour(&production, protocol).await;
-        let leader = test.leader().await;
-        let term = production.replica(1).status().await.unwrap().node.term;
-        let (victim, _) = others(leader);
-        test.servers[&leader].host.set_address(victim, address(victim));
-        once(test.replica(leader).clone(), 2000).await.unwrap();
-        sleep(Duration::from_secs(5)).await;
+    let complaint = "belongs to another cluster";
+    let production = Cluster::of_three(1).await;
+    production.settle().await;
+    once(production.replica(1).clone(), 1).await.unwrap();
+    let test = busy_neighbour(&production).await;
+    let leader = test.leader().await;
+    let term = production.replica(1).status().await.unwrap().node.term;
+    let (victim, _) = others(leader);
+    test.servers[&leader].host.set_address(victim, address(victim));
+    once(test.replica(leader).clone(), 2000).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
 
-        assert_eq!(production.replica(victim).read(Clone::clone).await.unwrap().0, [1]);
-        assert_eq!(status_says(production.replica(victim), complaint).await.node.term, term);
-        if protocol >= 2 {
-            status_says(test.replica(leader), complaint).await;
-        }
-    }
+    assert_eq!(production.replica(victim).read(Clone::clone).await.unwrap().0, [1]);
+    assert_eq!(status_says(production.replica(victim), complaint).await.node.term, term);
+    status_says(test.replica(leader), complaint).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,24 +124,23 @@ async fn a_new_member_of_another_cluster_cannot_take_over_an_id_by_calling_in() 
     production.settle().await;
     let mut test = production.neighbour(|_| HostOptions::new());
     test.addresses[1].1 = address(2);
-    test.start(1, SimDisk::new(), How::Create(3)).await;
-    status_says(test.replica(1), "with another directory").await;
+    test.start(1, SimDisk::new()).await;
+    let refused = test.servers[&1].host.init(GROUP, 1..=3).await.unwrap_err();
+    assert!(refused.to_string().contains("with another directory"), "{refused}");
     assert_unharmed(&production).await;
 }
 
 /// The caller has the id of a real member, and a newer process than that member.
 #[tokio::test(start_paused = true)]
 async fn a_refused_caller_does_not_lock_the_real_member_out() {
-    for protocol in [1, 2, 3] {
-        let production = Cluster::new(2, |_| HostOptions::new().application_version(5)).with_three().await;
-        production.settle().await;
-        let test = busy_neighbour(&production, protocol).await;
-        test.replica(1).transfer_leader(1).await.unwrap();
-        test.servers[&1].host.set_address(2, address(2));
-        status_says(production.replica(2), "another cluster").await;
-        assert_unharmed(&production).await;
-        assert_eq!(production.replica(2).status().await.unwrap().lowest_version, 5);
-    }
+    let production = Cluster::new(2, |_| HostOptions::new().application_version(5)).with_three().await;
+    production.settle().await;
+    let test = busy_neighbour(&production).await;
+    test.replica(1).transfer_leader(1).await.unwrap();
+    test.servers[&1].host.set_address(2, address(2));
+    status_says(production.replica(2), "another cluster").await;
+    assert_unharmed(&production).await;
+    assert_eq!(production.replica(2).status().await.unwrap().lowest_version, 5);
 }
 
 /// After all connections were broken, each member can lead, and serves the others.
@@ -167,7 +153,6 @@ async fn assert_unharmed(cluster: &Cluster) {
             once(cluster.replica(id).clone(), 10 * leader + id).await.unwrap();
             let status = cluster.replica(id).status().await.unwrap();
             assert!(!status.to_string().contains("lost its data"), "{status}");
-            assert!(status.members.iter().all(|member| member.protocol == Some(4)), "{status}");
         }
     }
 }
@@ -177,12 +162,12 @@ async fn a_second_process_on_a_copy_of_a_directory_is_noticed() {
     let mut cluster = Cluster::of_three(8).await;
     cluster.settle().await;
     let disk = cluster.kill(2, CrashStyle::KeepAll);
-    cluster.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    cluster.start(2, disk.crash(CrashStyle::KeepAll)).await;
     cluster.settle().await;
     let mut copy = cluster.neighbour(|_| HostOptions::new());
     copy.addresses[0].1 = address(1);
     copy.addresses[2].1 = address(3);
-    copy.start(2, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    copy.start(2, disk.crash(CrashStyle::KeepAll)).await;
     sleep(Duration::from_secs(2)).await;
     cluster.mesh.disconnect_all();
     status_says(cluster.replica(1), "two processes are member 2").await;
@@ -193,10 +178,11 @@ async fn a_name_protects_the_first_start() {
     let mut production = Cluster::new(3, |_| HostOptions::new().cluster_name("production"));
     let mut test = production.neighbour(|_| HostOptions::new().cluster_name("test"));
     test.addresses[1].1 = address(2);
-    production.start(2, SimDisk::new(), How::Create(3)).await;
-    test.start(1, SimDisk::new(), How::Create(3)).await;
-    let status = status_says(test.replica(1), "another cluster, \"production\"").await;
-    assert_eq!(status.leader, None);
+    production.start(2, SimDisk::new()).await;
+    test.start(1, SimDisk::new()).await;
+    let refused = test.servers[&1].host.init(GROUP, 1..=3).await.unwrap_err();
+    assert!(refused.to_string().contains("another cluster, \"production\""), "{refused}");
+    assert_eq!(test.replica(1).status().await.unwrap().leader, None);
     status_says(production.replica(2), "another cluster, \"test\"").await;
 }
 
@@ -226,7 +212,7 @@ async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
         let backup = SimDisk::new();
         let disk = cluster.kill(victim, CrashStyle::KeepAll);
         cluster::log(Some(victim), &disk).0.backup_on(Arc::new(backup.clone())).unwrap();
-        cluster.start(victim, disk.crash(CrashStyle::KeepAll), How::Open).await;
+        cluster.start(victim, disk.crash(CrashStyle::KeepAll)).await;
         let of_stale = cluster.kill(stale, CrashStyle::LoseAll);
         once(cluster.replica(leader).clone(), 2).await.unwrap();
         let of_leader = cluster.kill(leader, CrashStyle::LoseAll);
@@ -239,8 +225,8 @@ async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
             "restored" => backup,
             _ => of_victim,
         };
-        cluster.start(victim, disk, How::Create(3)).await;
-        cluster.start(stale, of_stale, How::Create(3)).await;
+        cluster.start(victim, disk).await;
+        cluster.start(stale, of_stale).await;
         status_with(cluster.replica(victim), TroubleReason::LostData).await;
         // The loss is remembered across a restart, although the peer now knows the new directory.
         cluster.restart(victim).await;
@@ -248,7 +234,7 @@ async fn a_member_that_lost_its_data_does_not_help_to_elect_a_stale_leader() {
         let status = cluster.replica(stale).status().await.unwrap();
         assert_eq!(status.leader, None, "{loss}: {status}");
 
-        cluster.start(leader, of_leader, How::Open).await;
+        cluster.start(leader, of_leader).await;
         let leader = cluster.settle().await;
         assert_eq!(cluster.journal().await, [1, 2], "{loss}");
         // Once it has caught up, its vote counts again.
@@ -270,30 +256,32 @@ async fn a_corrupt_identity_file_is_reported_and_can_be_deleted() {
     assert!(why.contains("identity") && why.contains("corrupt"), "{why}");
 
     dir.remove("identity").unwrap();
-    cluster.start(follower, disk.crash(CrashStyle::KeepAll), How::Open).await;
+    cluster.start(follower, disk.crash(CrashStyle::KeepAll)).await;
     status_with(cluster.replica(follower), TroubleReason::LostData).await;
     status_when(cluster.replica(follower), |status| status.node.forgotten.is_none()).await;
 }
 
-/// Protocol 1 cannot prevent the loss, but the member that still has the write must say so.
+/// No peer can notice the image of a running host, so writes are lost. The member that still has
+/// them must say so.
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_committed_entry_is_contradicted_fails_loudly() {
-    let mut cluster = Cluster::new(7, |_| HostOptions::new().max_protocol(1)).with_three().await;
+    let mut cluster = Cluster::of_three(7).await;
     once(cluster.replica(1).clone(), 1).await.unwrap();
     let leader = cluster.leader().await;
-    let (stale, wiped) = others(leader);
+    let (stale, rolled_back) = others(leader);
     cluster.journal().await;
+    let image = cluster.servers[&rolled_back].disk.crash(CrashStyle::KeepAll);
     let of_stale = cluster.kill(stale, CrashStyle::KeepAll);
     for command in 2..5 {
         once(cluster.replica(leader).clone(), command).await.unwrap();
     }
     let of_leader = cluster.kill(leader, CrashStyle::KeepAll);
-    cluster.kill(wiped, CrashStyle::LoseAll);
-    cluster.start(wiped, SimDisk::new(), How::Create(3)).await;
-    cluster.start(stale, of_stale, How::Open).await;
+    cluster.kill(rolled_back, CrashStyle::LoseAll);
+    cluster.start(rolled_back, image).await;
+    cluster.start(stale, of_stale).await;
     cluster.replica(stale).within(Duration::from_secs(60)).propose(Note(9, 0)).await.unwrap();
 
-    cluster.start(leader, of_leader, How::Open).await;
+    cluster.start(leader, of_leader).await;
     let why = timeout(Duration::from_secs(60), cluster.replica(leader).ended()).await.unwrap();
     assert!(
         matches!(why, Error::Failed { .. }) && why.to_string().contains("contradicts the entry committed"),
@@ -307,7 +295,7 @@ async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
     let mut cluster = Cluster::of_three(1).await;
     let (wiped, _) = others(cluster.settle().await);
     cluster.kill(wiped, CrashStyle::LoseAll);
-    cluster.start(wiped, SimDisk::new(), How::Create(3)).await;
+    cluster.start(wiped, SimDisk::new()).await;
     for is_forgotten in [true, false] {
         let begun = tokio::time::Instant::now();
         while cluster.replica(wiped).status().await.unwrap().node.forgotten.is_some() != is_forgotten {
@@ -318,7 +306,7 @@ async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
     sleep(Duration::from_millis(5)).await;
     let disk = cluster.kill(wiped, CrashStyle::LoseAll);
     cluster.mesh.cut(&address(wiped));
-    cluster.start(wiped, disk, How::Open).await;
+    cluster.start(wiped, disk).await;
     assert_eq!(cluster.replica(wiped).status().await.unwrap().node.forgotten, None);
 }
 
@@ -330,10 +318,10 @@ async fn a_group_is_not_created_before_the_directory_has_stored_its_id() {
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Rename, 0), refusal));
     let options = HostOptions::new().transport(Mesh::default().listen("a"));
     let host = options.start(log, [(1, "a"), (2, "b")]).await.unwrap();
-    let why = host.create(GROUP, [1, 2], Journal::default()).await.unwrap_err();
+    let why = host.open(GROUP, Journal::default()).await.unwrap_err();
     assert!(why.to_string().contains("replica/identity"), "{why}");
     disk.plan(FaultPlan::none());
-    host.create(GROUP, [1, 2], Journal::default()).await.unwrap();
+    host.open(GROUP, Journal::default()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -346,16 +334,16 @@ async fn peers_do_not_learn_a_directory_id_that_a_restart_would_lose() {
     );
     let options = HostOptions::new().transport(cluster.mesh.listen(&cluster::address(1)));
     let host = options.start(log, cluster.addresses.clone()).await.unwrap();
-    for id in 2..=3 {
-        cluster.start(id, SimDisk::new(), How::Create(3)).await;
-    }
+    cluster.found_without(1).await;
     once(cluster.replica(2).clone(), 1).await.unwrap();
     status_says(cluster.replica(2), "cannot store the id of its new directory").await;
     let disk = disk.crash(CrashStyle::KeepAll);
     drop((host, syncing));
-    cluster.kill(3, CrashStyle::KeepAll);
     sleep(Duration::from_secs(5)).await;
-    cluster.start(1, disk, How::Create(3)).await;
+    cluster.start(1, disk).await;
+    let status = cluster.replica(cluster.settle().await).status().await.unwrap();
+    assert!(!status.trouble_reasons.contains(&TroubleReason::PeerLostData), "{status}");
+    cluster.kill(3, CrashStyle::KeepAll);
     once(cluster.replica(1).clone(), 2).await.unwrap();
 }
 
@@ -380,8 +368,9 @@ async fn start_two_emptied_founders(connect_time: Duration) {
     }
     cluster.mesh.set_connect_time(connect_time);
     for id in [2, 3] {
-        cluster.start(id, SimDisk::new(), How::Create(3)).await;
+        cluster.start(id, SimDisk::new()).await;
     }
+    assert!(!cluster.servers[&2].host.init(GROUP, 1..=3).await.unwrap());
     let refused = cluster.replica(2).within(Duration::from_secs(30)).propose(Note(2, 0)).await;
     assert!(matches!(refused, Err(Error::Unavailable { .. })), "{refused:?}");
 }

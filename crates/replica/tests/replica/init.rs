@@ -1,4 +1,4 @@
-//! Founding with `HostOptions::require_init` and `Host::init`.
+//! Founding with `Host::init` and `Partitions::init_new`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,16 +9,14 @@ use seawall_replica::{Error, Host, HostOptions, Partitions};
 use tokio::sync::RwLock;
 use tokio::time::sleep;
 
-use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, Syncing, host_among, once, status_says, status_when,
-};
+use crate::cluster::{Cluster, GROUP, Journal, Note, Syncing, host_among, once, status_says, status_when};
 use crate::restores::partitioned;
 
 pub const LONG: Duration = Duration::from_secs(30);
 
 /// No hosts yet, of which each will list the hosts from 1 to `hosts`.
 pub fn planned(hosts: usize) -> Cluster {
-    let mut cluster = Cluster::new(1, |_| HostOptions::new().require_init(true));
+    let mut cluster = Cluster::new(1, |_| HostOptions::new());
     cluster.addresses.truncate(hosts);
     cluster
 }
@@ -26,7 +24,7 @@ pub fn planned(hosts: usize) -> Cluster {
 async fn waiting(hosts: u64) -> Cluster {
     let mut cluster = planned(hosts as usize);
     for id in 1..=hosts {
-        cluster.start(id, SimDisk::new(), How::Open).await;
+        cluster.start(id, SimDisk::new()).await;
     }
     cluster
 }
@@ -43,7 +41,7 @@ pub async fn founded(hosts: u64) -> Cluster {
 pub async fn grow(cluster: &mut Cluster, hosts: u64) {
     cluster.addresses = planned(hosts as usize).addresses;
     for id in 2..=hosts {
-        cluster.start(id, SimDisk::new(), How::Join).await;
+        cluster.start(id, SimDisk::new()).await;
         cluster.servers[&1].host.set_address(id, crate::cluster::address(id));
         cluster.replica(1).within(LONG).add_learner(id).await.unwrap();
         cluster.replica(1).within(LONG).promote(id).await.unwrap();
@@ -59,11 +57,12 @@ pub async fn assert_waits(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn empty_replicas_wait_for_init_whichever_call_has_started_them() {
+async fn empty_replicas_wait_for_init() {
     let mut cluster = planned(3);
-    for (id, how) in [(1, How::Create(1)), (2, How::Join), (3, How::Open)] {
-        cluster.start(id, SimDisk::new(), how).await;
-        assert!(status_says(cluster.replica(id), "run `seawall cluster init`").await.awaits_init);
+    for id in 1..=3 {
+        cluster.start(id, SimDisk::new()).await;
+        let status = status_says(cluster.replica(id), "run `seawall cluster init`").await;
+        assert!(status.awaits_init && !status.is_protected, "{status}");
     }
     assert_waits(&cluster, 1).await;
 
@@ -82,14 +81,14 @@ async fn a_former_only_voter_on_an_empty_volume_waits_and_cannot_be_founded_agai
     let mut cluster = founded(1).await;
     grow(&mut cluster, 3).await;
     let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.start(1, SimDisk::new()).await;
     assert_waits(&cluster, 1).await;
     let refused = cluster.servers[&1].host.init(GROUP, [1]).await.unwrap_err();
     assert!(refused.had_no_effect() && refused.to_string().contains("host 2 does not answer"), "{refused}");
 
-    cluster.start(2, disks[1].clone(), How::Open).await;
+    cluster.start(2, disks[1].clone()).await;
     assert!(!cluster.servers[&1].host.init(GROUP, [1]).await.unwrap());
-    cluster.start(3, disks[2].clone(), How::Open).await;
+    cluster.start(3, disks[2].clone()).await;
     once(cluster.replica(1).clone(), 2).await.unwrap();
     assert_eq!(cluster.journal().await, [1, 2]);
 }
@@ -97,19 +96,16 @@ async fn a_former_only_voter_on_an_empty_volume_waits_and_cannot_be_founded_agai
 #[tokio::test(start_paused = true)]
 async fn init_names_the_host_that_is_in_its_way() {
     let mut cluster = planned(2);
-    cluster.start(1, SimDisk::new(), How::Open).await;
+    cluster.start(1, SimDisk::new()).await;
     let host = cluster.servers[&1].host.clone();
     assert!(matches!(host.init(GROUP, []).await, Err(Error::Invalid { .. })));
     assert!(matches!(host.init(GROUP, [1, 9]).await, Err(Error::Invalid { .. })));
-    for (has_option, expected) in [(false, "host 2 runs without"), (true, "host 2 has not started the group")]
-    {
-        let options = HostOptions::new().require_init(has_option);
-        let (other, _syncing) =
-            host_among(&cluster.mesh, 2, &SimDisk::new(), options, &cluster.addresses).await;
-        let refused = host.init(GROUP, [1, 2]).await.unwrap_err();
-        assert!(refused.had_no_effect() && refused.to_string().contains(expected), "{refused}");
-        other.shutdown().await;
-    }
+    let _other = host_among(&cluster.mesh, 2, &SimDisk::new(), HostOptions::new(), &cluster.addresses).await;
+    let refused = host.init(GROUP, [1, 2]).await.unwrap_err();
+    assert!(
+        refused.had_no_effect() && refused.to_string().contains("host 2 has not started the group"),
+        "{refused}"
+    );
     assert!(cluster.replica(1).status().await.unwrap().awaits_init);
 }
 
@@ -139,7 +135,7 @@ async fn calls_that_share_only_one_voter_found_one_group() {
             let is_listed = |other: u64| lists.iter().any(|list| list.contains(&id) && list.contains(&other));
             cluster.addresses = planned(5).addresses;
             cluster.addresses.retain(|(other, _)| is_listed(*other));
-            cluster.start(id, SimDisk::new(), How::Open).await;
+            cluster.start(id, SimDisk::new()).await;
             cluster.mesh.set_latency(&crate::cluster::address(id), Duration::from_millis(2));
         }
         let first = cluster.servers[&1].host.init(GROUP, lists[0]);
@@ -157,26 +153,10 @@ async fn calls_that_share_only_one_voter_found_one_group() {
     }
 }
 
+/// The caller, host 3, is cut off while host 1 founds the group and answers.
 #[tokio::test(start_paused = true)]
 async fn a_call_knows_its_own_group_although_the_answer_is_lost() {
-    assert!(init_with_lost_answer(waiting(3).await).await.unwrap());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_call_whose_coordinator_speaks_protocol_5_never_disowns_its_own_group() {
-    let mut cluster = planned(3);
-    cluster.options =
-        Box::new(|id| HostOptions::new().require_init(true).max_protocol(if id == 1 { 5 } else { 6 }));
-    for id in 1..=3 {
-        cluster.start(id, SimDisk::new(), How::Open).await;
-    }
-    let error = init_with_lost_answer(cluster).await.unwrap_err();
-    assert!(matches!(error, Error::Undecided { .. }), "{error}");
-    assert!(error.to_string().contains("whether this call has founded it"), "{error}");
-}
-
-/// Calls `init` on host 3, which is cut off while host 1 founds the group and answers.
-async fn init_with_lost_answer(cluster: Cluster) -> Result<bool, Error> {
+    let cluster = waiting(3).await;
     let caller = crate::cluster::address(3);
     cluster.mesh.set_latency(&crate::cluster::address(2), Duration::from_millis(20));
     let log = cluster.servers[&1].host.log().unwrap();
@@ -192,7 +172,7 @@ async fn init_with_lost_answer(cluster: Cluster) -> Result<bool, Error> {
         cluster.mesh.heal();
     };
     let (result, ()) = tokio::join!(cluster.servers[&3].host.init(GROUP, 1..=3), losing);
-    result
+    assert!(result.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,7 +191,7 @@ async fn a_founding_that_can_never_elect_a_leader_is_no_success() {
     }
     for id in [2, 3] {
         cluster.kill(id, CrashStyle::KeepAll);
-        cluster.start(id, SimDisk::new(), How::Open).await;
+        cluster.start(id, SimDisk::new()).await;
     }
     let error = cluster.servers[&2].host.init(GROUP, 1..=3).await.unwrap_err();
     assert!(error.to_string().contains("has not elected its first leader"), "{error}");
@@ -251,7 +231,7 @@ async fn a_blackout_at_any_time_leaves_a_group_that_works_or_can_be_founded() {
         );
         let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::LoseAll));
         for (id, disk) in (1..).zip(disks) {
-            cluster.start(id, disk, How::Open).await;
+            cluster.start(id, disk).await;
         }
         outcomes.push(cluster.servers[&3].host.init(GROUP, 1..=3).await.unwrap());
         once(cluster.replica(3).clone(), 1).await.unwrap();
@@ -279,11 +259,11 @@ async fn a_host_that_has_only_met_a_group_is_named_and_can_forget_it() {
     let mut cluster = founded(3).await;
     cluster.kill(2, CrashStyle::KeepAll);
     cluster.kill(3, CrashStyle::KeepAll);
-    cluster.start(3, SimDisk::new(), How::Open).await;
+    cluster.start(3, SimDisk::new()).await;
     status_says(cluster.replica(3), "has lost").await;
     cluster.kill(1, CrashStyle::KeepAll);
     for id in 1..=2 {
-        cluster.start(id, SimDisk::new(), How::Open).await;
+        cluster.start(id, SimDisk::new()).await;
     }
     sleep(LONG).await;
     let refused = cluster.servers[&1].host.init(GROUP, 1..=3).await.unwrap_err();
@@ -312,7 +292,6 @@ async fn a_partition_is_founded_by_any_host_once_all_have_answered() {
         hosts.push((host, partitions, syncing));
     }
     let (caller, own, _) = &hosts[0];
-    assert!(matches!(own.create(100, [1]).await, Err(Error::Invalid { .. })));
     assert!(caller.init(100, [2, 3]).await.unwrap());
     assert!(own.get(100).is_none());
     once(hosts[2].1.get(100).unwrap(), 1).await.unwrap();
@@ -522,25 +501,6 @@ async fn a_voter_that_has_missed_the_founding_is_not_said_to_have_lost_data() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn hosts_of_protocol_5_take_part_in_a_founding() {
-    for old in 1..=3 {
-        let mut cluster = planned(3);
-        cluster.options = Box::new(move |id| {
-            HostOptions::new().require_init(true).max_protocol(if id == old { 5 } else { 6 })
-        });
-        let mut hosts = Vec::new();
-        for id in 1..=3 {
-            hosts.push(partitioned(&cluster, id, &SimDisk::new()).await);
-        }
-        assert!(hosts[1].0.init(GROUP, 1..=3).await.unwrap());
-        let results = tokio::join!(hosts[1].0.init(GROUP + 2, 1..=3), hosts[2].0.init(GROUP + 2, 1..=3));
-        assert!(results.0.unwrap() != results.1.unwrap());
-        assert!(hosts[1].1.init_new(GROUP + 1, 1..=3).await.unwrap());
-        assert!(!hosts[2].1.init_new(GROUP + 1, 1..=3).await.unwrap());
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_running_host_that_does_not_list_the_caller_never_counts_as_down() {
     let cluster = planned(2);
     let start = async |id: u64, listed: usize| {
@@ -575,40 +535,14 @@ async fn a_running_host_that_does_not_list_the_caller_never_counts_as_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_running_host_without_the_option_keeps_a_partition_from_being_founded() {
-    let cluster = planned(2);
-    let (host, _syncing) =
-        host_among(&cluster.mesh, 1, &SimDisk::new(), (cluster.options)(1), &cluster.addresses).await;
-    let _partitions = Partitions::start(&host, 100.., |_| Journal::default()).await.unwrap();
-    let _other = host_among(&cluster.mesh, 2, &SimDisk::new(), HostOptions::new(), &cluster.addresses).await;
-    let refused = host.init(100, [1]).await.unwrap_err();
-    assert!(refused.had_no_effect() && refused.to_string().contains("host 2 runs without"), "{refused}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn partitions_have_a_replica_that_join_has_started() {
+async fn partitions_have_a_replica_that_open_has_started() {
     let cluster = planned(1);
     let (host, _syncing) =
         host_among(&cluster.mesh, 1, &SimDisk::new(), HostOptions::new(), &cluster.addresses).await;
     let partitions = Partitions::start(&host, 100.., |_| Journal::default()).await.unwrap();
-    let _joined = host.join(100, Journal::default()).await.unwrap();
+    let _joined = host.open(100, Journal::default()).await.unwrap();
     assert!(partitions.get(100).is_some() && partitions.watch().borrow().contains_key(&100));
     host.delete_group(100).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert!(partitions.get(100).is_none());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_running_cluster_adopts_the_option_and_can_drop_it() {
-    let mut cluster = Cluster::of_three(2).await;
-    cluster.settle().await;
-    for (round, is_on) in [(0, true), (10, false)] {
-        cluster.options = Box::new(move |_| HostOptions::new().require_init(is_on));
-        for id in 1..=3 {
-            cluster.restart(id).await;
-            cluster.replica(id).within(LONG).transfer_leader(id).await.unwrap();
-            once(cluster.replica(id).clone(), round + id).await.unwrap();
-        }
-    }
-    assert_eq!(cluster.journal().await, [1, 2, 3, 11, 12, 13]);
 }

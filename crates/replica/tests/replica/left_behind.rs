@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::lost_quorum::NewMembers;
-use seawall_replica::{Error, FailureReason, HostOptions, TroubleReason};
+use seawall_replica::{Error, FailureReason, TroubleReason};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GROUP, How, Note, address, once, status_with};
+use crate::cluster::{Cluster, GROUP, Note, address, once, status_with};
 use crate::init::{LONG, assert_waits, founded, grow, planned};
-use crate::restores::{backup_of, partitioned, recover, summary_of};
+use crate::restores::{backup_of, partitioned, recover};
 
 /// Starts `Partitions` on a directory twice, and asserts that it keeps the failed replica.
 async fn assert_is_kept(cluster: &Cluster, id: u64, mut disk: SimDisk) {
@@ -26,28 +26,22 @@ async fn assert_is_kept(cluster: &Cluster, id: u64, mut disk: SimDisk) {
 
 async fn recover_alone(cluster: &mut Cluster, id: u64, disk: SimDisk) {
     recover(Arc::new(disk.clone()), id, &NewMembers::voters([id]));
-    cluster.start(id, disk, How::Open).await;
+    cluster.start(id, disk).await;
     once(cluster.replica(id).clone(), 100 + id).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_only_copy_is_kept_whatever_the_hosts_know_of_each_other() {
-    for [recovered_has_option, old_has_option] in [[true, true], [false, true], [true, false], [false, false]]
-    {
-        let mut cluster = founded(3).await;
-        cluster.settle().await;
-        let lagging = cluster.kill(1, CrashStyle::KeepAll);
-        once(cluster.replica(2).clone(), 2).await.unwrap();
-        let [only_copy, _] = [2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    let mut cluster = founded(3).await;
+    cluster.settle().await;
+    let lagging = cluster.kill(1, CrashStyle::KeepAll);
+    once(cluster.replica(2).clone(), 2).await.unwrap();
+    let [only_copy, _] = [2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
 
-        cluster.options = Box::new(move |id| {
-            HostOptions::new().require_init(if id == 1 { recovered_has_option } else { old_has_option })
-        });
-        cluster.addresses = vec![(1, address(1))];
-        recover_alone(&mut cluster, 1, lagging).await;
-        cluster.addresses = planned(3).addresses;
-        assert_is_kept(&cluster, 2, only_copy).await;
-    }
+    cluster.addresses = vec![(1, address(1))];
+    recover_alone(&mut cluster, 1, lagging).await;
+    cluster.addresses = planned(3).addresses;
+    assert_is_kept(&cluster, 2, only_copy).await;
 }
 
 /// Both histories have then been recovered once.
@@ -58,7 +52,7 @@ async fn an_only_copy_is_kept_after_a_second_recovery_from_an_older_directory() 
     let [first, second, _] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     cluster.addresses = planned(4).addresses;
     recover_alone(&mut cluster, 1, first).await;
-    cluster.start(4, SimDisk::new(), How::Open).await;
+    cluster.start(4, SimDisk::new()).await;
     cluster.replica(1).within(LONG).add_learner(4).await.unwrap();
     cluster.replica(1).within(LONG).promote(4).await.unwrap();
     once(cluster.replica(4).clone(), 2).await.unwrap();
@@ -75,7 +69,7 @@ async fn a_member_that_a_recovered_group_removes_later_is_deleted() {
     let [first, ..] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     cluster.addresses = planned(4).addresses;
     recover_alone(&mut cluster, 1, first).await;
-    cluster.start(4, SimDisk::new(), How::Open).await;
+    cluster.start(4, SimDisk::new()).await;
     cluster.replica(1).within(LONG).add_learner(4).await.unwrap();
     cluster.journal().await;
     let removed = cluster.kill(4, CrashStyle::KeepAll);
@@ -99,13 +93,13 @@ async fn a_member_that_is_recovered_by_mistake_does_not_harm_the_others() {
         }
         let disk = if is_backup { backup } else { original };
         recover(Arc::new(disk.clone()), 1, &NewMembers::voters(1..=3).restored());
-        cluster.start(1, disk, How::Open).await;
+        cluster.start(1, disk).await;
         if do_all_restart {
             // Member 2 then has no leader, and only the recovered member asks for its vote.
             let third = cluster.kill(3, CrashStyle::KeepAll);
             cluster.restart(2).await;
             sleep(LONG).await;
-            cluster.start(3, third, How::Open).await;
+            cluster.start(3, third).await;
         }
         sleep(LONG).await;
 
@@ -115,7 +109,7 @@ async fn a_member_that_is_recovered_by_mistake_does_not_harm_the_others() {
         assert!(status.to_string().contains("If that recovery was a mistake"), "{status}");
 
         cluster.kill(1, CrashStyle::KeepAll);
-        cluster.start(1, SimDisk::new(), How::Open).await;
+        cluster.start(1, SimDisk::new()).await;
         once(cluster.replica(1).clone(), 6).await.unwrap();
     }
 }
@@ -133,11 +127,11 @@ async fn a_lagging_voter_does_not_elect_a_member_that_is_recovered_by_mistake() 
         for _ in 0..recoveries {
             recover(Arc::new(original.clone()), 1, &NewMembers::voters(1..=3).restored());
         }
-        cluster.start(1, original, How::Open).await;
-        cluster.start(3, third, How::Open).await;
+        cluster.start(1, original).await;
+        cluster.start(3, third).await;
         assert_waits(&cluster, 1).await;
 
-        cluster.start(2, second, How::Open).await;
+        cluster.start(2, second).await;
         once(cluster.replica(3).clone(), 3).await.unwrap();
         assert_eq!(cluster.replica(2).read(|journal| journal.0.clone()).await.unwrap(), [1, 2, 3]);
     }
@@ -151,8 +145,8 @@ async fn an_original_that_is_recovered_needlessly_is_elected_if_it_lacks_nothing
     for _ in 0..2 {
         recover(Arc::new(first.clone()), 1, &NewMembers::voters(1..=3).restored());
     }
-    cluster.start(1, first, How::Open).await;
-    cluster.start(2, second, How::Open).await;
+    cluster.start(1, first).await;
+    cluster.start(2, second).await;
     once(cluster.replica(2).clone(), 2).await.unwrap();
     assert_eq!(cluster.journal().await, [1, 2]);
 }
@@ -171,41 +165,10 @@ async fn an_original_that_starts_first_does_not_keep_a_restored_majority_from_el
     let mut cluster = founded(3).await;
     let [first, second] = restore_two(&mut cluster).await;
     cluster.restart(3).await;
-    cluster.start(2, second, How::Open).await;
+    cluster.start(2, second).await;
     sleep(LONG).await;
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     cluster.replica(2).within(LONG).propose(Note(2, 0)).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_restored_host_without_the_option_is_named_and_not_elected() {
-    for was_restored_before in [false, true] {
-        let mut cluster = founded(3).await;
-        if was_restored_before {
-            let backups = restore_two(&mut cluster).await;
-            cluster.servers.clear();
-            for (id, backup) in (1..).zip(backups) {
-                cluster.start(id, backup, How::Open).await;
-            }
-            once(cluster.replica(1).clone(), 2).await.unwrap();
-        }
-        cluster.settle().await;
-        let backups = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
-        cluster.servers.clear();
-        cluster.options = Box::new(|id| HostOptions::new().require_init(id != 2));
-        for (id, backup) in (1..).zip(backups) {
-            cluster.start(id, backup, How::Open).await;
-        }
-        assert_waits(&cluster, 2).await;
-        let text = serde_json::to_string(&summary_of(&cluster).await).unwrap();
-        assert!(text.contains("host 2 runs without `HostOptions::require_init`"), "{text}");
-        assert!(!text.contains("host 1 runs without"), "{text}");
-
-        let disk = cluster.kill(2, CrashStyle::KeepAll);
-        recover(Arc::new(disk.clone()), 2, &NewMembers::voters(1..=3).restored());
-        cluster.start(2, disk, How::Open).await;
-        cluster.replica(1).within(LONG).propose(Note(3, 0)).await.unwrap();
-    }
 }
 
 /// Starts `Partitions` on a directory, and returns whether they delete its replica.
@@ -226,7 +189,7 @@ async fn an_only_copy_is_kept_beside_an_image_from_before_its_member_was_added()
         once(cluster.replica(2).clone(), 2).await.unwrap();
         let [_, only_copy, _] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
 
-        cluster.start(1, image, How::Open).await;
+        cluster.start(1, image).await;
         for command in 0..commands_on_image {
             once(cluster.replica(1).clone(), 100 + command).await.unwrap();
         }
@@ -234,22 +197,17 @@ async fn an_only_copy_is_kept_beside_an_image_from_before_its_member_was_added()
     }
 }
 
-/// The first group has no cluster id, because its third founder has never started.
 #[tokio::test(start_paused = true)]
-async fn an_only_copy_is_kept_beside_a_group_that_was_created_again() {
-    let mut cluster = Cluster::new(1, |_| HostOptions::new());
-    for id in 1..=2 {
-        cluster.start(id, SimDisk::new(), How::Create(3)).await;
-    }
-    once(cluster.replica(2).clone(), 1).await.unwrap();
-    assert_eq!(cluster.replica(2).status().await.unwrap().cluster_id, None);
-    let [_, only_copy] = [1, 2].map(|id| cluster.kill(id, CrashStyle::KeepAll));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+async fn an_only_copy_is_kept_beside_a_group_that_was_founded_again() {
+    let mut cluster = founded(3).await;
+    cluster.journal().await;
+    let [_, only_copy, _] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    cluster.found(1).await;
     once(cluster.replica(1).clone(), 2).await.unwrap();
     assert!(!is_deleted(&cluster, 2, &only_copy).await);
 }
 
-/// A replica outside `Partitions`, on a host without the option, records any removal.
+/// The replica first runs outside `Partitions`.
 #[tokio::test(start_paused = true)]
 async fn a_recorded_removal_deletes_a_replica_only_with_proof() {
     for is_left_behind in [false, true] {
@@ -264,35 +222,14 @@ async fn a_recorded_removal_deletes_a_replica_only_with_proof() {
             once(cluster.replica(1).clone(), 2).await.unwrap();
             cluster.replica(1).within(LONG).remove(2).await.unwrap();
         }
-        cluster.start(2, second, How::Open).await;
+        cluster.start(2, second).await;
         let ended = timeout(LONG, cluster.replica(2).ended()).await.unwrap();
-        assert!(matches!(ended, Error::Removed { .. }), "{ended}");
+        match is_left_behind {
+            true => assert_eq!(cluster.replica(2).failure(), Some(FailureReason::OtherHistory), "{ended}"),
+            false => assert!(matches!(ended, Error::Removed { .. }), "{ended}"),
+        }
         sleep(LONG).await;
         let second = cluster.kill(2, CrashStyle::KeepAll);
         assert_eq!(is_deleted(&cluster, 2, &second).await, !is_left_behind);
     }
-}
-
-/// The backup is older than the group's registry, so the restored voter skips no terms.
-#[tokio::test(start_paused = true)]
-async fn a_sole_voter_that_has_led_after_its_removal_is_kept_when_its_host_gets_the_option() {
-    let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(2));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
-    cluster.settle().await;
-    let backup = backup_of(&cluster.servers[&1].host);
-    cluster.options = Box::new(|_| HostOptions::new());
-    cluster.restart(1).await;
-    grow(&mut cluster, 3).await;
-    cluster.replica(2).within(LONG).set_members([2, 3], []).await.unwrap();
-    cluster.kill(1, CrashStyle::KeepAll);
-
-    cluster.mesh.cut(&address(1));
-    cluster.start(1, backup, How::Open).await;
-    once(cluster.replica(1).clone(), 1).await.unwrap();
-    cluster.mesh.heal();
-    timeout(2 * LONG, cluster.replica(1).ended()).await.unwrap();
-    assert_eq!(cluster.replica(1).failure(), Some(FailureReason::LedAfterRemoval));
-    let only_copy = cluster.kill(1, CrashStyle::KeepAll);
-    cluster.options = planned(3).options;
-    assert!(!is_deleted(&cluster, 1, &only_copy).await);
 }

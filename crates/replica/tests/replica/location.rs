@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall_replica::{Error, HostOptions};
+use seawall_replica::Error;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, GROUP, How, address, host, others};
+use crate::cluster::{Cluster, GROUP, address, host, others};
 
 #[tokio::test(start_paused = true)]
 async fn a_host_without_a_replica_finds_a_group_and_follows_its_changes() {
@@ -21,7 +21,7 @@ async fn a_host_without_a_replica_finds_a_group_and_follows_its_changes() {
     assert_eq!(cluster.servers[&1].host.locate(GROUP).await.unwrap(), found);
 
     // A replica that waits to be added knows no members, and asks too.
-    cluster.start(4, SimDisk::new(), How::Join).await;
+    cluster.start(4, SimDisk::new()).await;
     assert_eq!(cluster.servers[&4].host.locate(GROUP).await.unwrap(), found);
     cluster.replica(1).add_learner(4).await.unwrap();
     assert_eq!(outsider.locate(GROUP).await.unwrap().learners, [4]);
@@ -45,30 +45,4 @@ async fn a_group_without_a_leader_is_found_and_one_that_does_not_exist_is_not() 
     let found = outsider.locate(GROUP).await.unwrap();
     assert_eq!((found.leader, found.voters), (None, vec![1, 2, 3]));
     assert!(began.elapsed() < Duration::from_secs(2));
-}
-
-#[tokio::test(start_paused = true)]
-async fn hosts_of_protocol_3_are_not_asked_and_keep_working() {
-    let options = |id| HostOptions::new().max_protocol(if id == 3 { 4 } else { 3 });
-    let mut cluster = Cluster::new(3, options).with_three().await;
-    cluster.settle().await;
-    let (outsider, _syncing) = host(&cluster.mesh, 5, &SimDisk::new()).await;
-    assert_eq!(outsider.locate(GROUP).await.unwrap().voters, [1, 2, 3]);
-    for id in 1..=3 {
-        assert_eq!(cluster.replica(id).status().await.unwrap().troubles, [""; 0]);
-    }
-    cluster.kill(3, CrashStyle::KeepAll);
-    assert!(outsider.locate(GROUP).await.is_err());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_group_can_return_from_protocol_4_to_protocol_3() {
-    let mut cluster = Cluster::of_three(4).await;
-    cluster.settle().await;
-    cluster.options = Box::new(|_| HostOptions::new().max_protocol(3));
-    for id in 1..=3 {
-        cluster.restart(id).await;
-        crate::cluster::once(cluster.replica(id).clone(), id).await.unwrap();
-        assert_eq!(cluster.replica(id).status().await.unwrap().required_protocol, 3);
-    }
 }

@@ -7,8 +7,8 @@ use seawall_replica::{Error, HostOptions};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    Cluster, FILL, GROUP, How, Journal, Note, Server, address, fill, host, once, others, status_says,
-    status_when,
+    Cluster, FILL, GROUP, Journal, Note, Server, address, fill, found, found_on, host, once, others,
+    status_says, status_when,
 };
 
 #[tokio::test(start_paused = true)]
@@ -17,9 +17,9 @@ async fn a_member_is_added_promoted_and_removed() {
     for command in 0..10 {
         once(cluster.replica(2).clone(), command).await.unwrap();
     }
-    cluster.start(4, SimDisk::new(), How::Join).await;
+    cluster.start(4, SimDisk::new()).await;
     let waiting = cluster.replica(4).status().await.unwrap();
-    assert!(waiting.to_string().contains("waits to be added"), "{waiting}");
+    assert!(waiting.to_string().contains("add this one if it is new"), "{waiting}");
 
     let asked = cluster.replica(3).clone();
     let mut view = cluster.replica(4).watch();
@@ -56,7 +56,7 @@ async fn a_removed_member_is_added_again() {
         let server = cluster.servers.get_mut(&other).unwrap();
         let why = timeout(Duration::from_secs(60), server.replica.ended()).await.unwrap();
         assert!(matches!(why, Error::Removed { .. }), "{why}");
-        server.replica = server.host.join(GROUP, Journal::default()).await.unwrap();
+        server.replica = server.host.open(GROUP, Journal::default()).await.unwrap();
         asked.add_learner(other).await.unwrap();
         asked.promote(other).await.unwrap();
         once(server.replica.clone(), round).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_member_that_was_away_for_long_gets_a_snapshot() {
     let disk = cluster.kill(away, CrashStyle::LoseAll);
     let leader = cluster.replica(cluster.leader().await).clone();
     fill(&leader, 10).await;
-    cluster.start(away, disk, How::Open).await;
+    cluster.start(away, disk).await;
     assert_eq!(cluster.journal().await.len() as u64, FILL + 1);
     once(cluster.replica(away).clone(), 1).await.unwrap();
 }
@@ -114,18 +114,14 @@ async fn many_groups_share_a_host() {
         hosts.push(host(&mesh, id, &SimDisk::new()).await);
     }
     for group in 1..=40 {
-        for (host, _) in &hosts {
-            let replica = host.create(group, [1, 2, 3], Journal::default()).await.unwrap();
-            // A new replica responds at once.
-            replica.status().await.unwrap();
-            replicas.push(replica);
-        }
+        replicas
+            .extend(found_on(hosts.iter().map(|(host, _)| host), group, 1..=3, |_| Journal::default()).await);
     }
     for (n, replica) in replicas.iter().enumerate() {
         once(replica.clone(), n as u64).await.unwrap();
     }
     let (first, _) = &hosts[0];
-    assert!(first.create(GROUP, [1, 2, 3], Journal::default()).await.is_err(), "it runs already");
+    assert!(first.open(GROUP, Journal::default()).await.is_err(), "it runs already");
 }
 
 #[tokio::test(start_paused = true)]
@@ -139,7 +135,7 @@ async fn a_change_that_leaves_no_live_majority_is_refused_unless_forced() {
         let e = cluster.replica(caller).remove(removed).await.unwrap_err();
         assert!(matches!(e, Error::Refused { .. }) && e.to_string().contains("no live majority"), "{e}");
     }
-    cluster.start(4, SimDisk::new(), How::Join).await;
+    cluster.start(4, SimDisk::new()).await;
     cluster.replica(live).add_learner(4).await.unwrap();
     once(cluster.replica(4).clone(), 1).await.unwrap();
     cluster.kill(4, CrashStyle::LoseAll);
@@ -149,7 +145,7 @@ async fn a_change_that_leaves_no_live_majority_is_refused_unless_forced() {
 
     cluster.replica(live).forced().remove(live).await.unwrap();
     assert!(cluster.replica(leader).propose(Note(3, 0)).await.is_err());
-    cluster.start(dead, disk, How::Open).await;
+    cluster.start(dead, disk).await;
     once(cluster.replica(leader).clone(), 4).await.unwrap();
 }
 
@@ -203,7 +199,7 @@ async fn addresses_are_replicated_in_the_log_and_in_snapshots() {
         let (caller, away) = others(cluster.settle().await);
         let disk = cluster.kill(away, CrashStyle::KeepAll);
         let first_three = std::mem::replace(&mut cluster.addresses, all);
-        cluster.start(4, SimDisk::new(), How::Join).await;
+        cluster.start(4, SimDisk::new()).await;
         cluster.addresses = first_three;
         cluster.servers[&caller].host.set_address(4, address(4));
         cluster.replica(caller).add_learner(4).await.unwrap();
@@ -213,7 +209,7 @@ async fn addresses_are_replicated_in_the_log_and_in_snapshots() {
             once(cluster.replica(4).clone(), command).await.unwrap();
         }
         // This member's leader is now a host that it has never heard of.
-        cluster.start(away, disk, How::Open).await;
+        cluster.start(away, disk).await;
         once(cluster.replica(away).clone(), 20).await.unwrap();
         for id in 1..=3 {
             cluster.restart(id).await;
@@ -234,7 +230,7 @@ async fn a_member_whose_machine_vanished_returns_at_another_address() {
         let disk = cluster.kill(moved, CrashStyle::KeepAll);
         let original = cluster.addresses.clone();
         cluster.addresses[moved as usize - 1].1 = "elsewhere".to_owned();
-        cluster.start(moved, disk, How::Open).await;
+        cluster.start(moved, disk).await;
         if is_told_to_hosts {
             [leader, other].iter().for_each(|id| cluster.servers[id].host.set_address(moved, "elsewhere"));
         } else {
@@ -279,7 +275,7 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
     let mut cluster = Cluster::of_three(19).await;
     let leader = cluster.settle().await;
     let host = cluster.servers[&leader].host.clone();
-    let bystander = host.create(GROUP + 1, [leader], Journal::default()).await.unwrap();
+    let bystander = found(&host, GROUP + 1, [leader], Journal::default()).await;
     once(cluster.replica(leader).clone(), 1).await.unwrap();
 
     host.stop_group(GROUP).await;
@@ -295,12 +291,9 @@ async fn a_group_is_stopped_restarted_and_deleted_on_a_running_host() {
 
     for server in cluster.servers.values() {
         server.host.delete_group(GROUP).await.unwrap();
-        assert!(matches!(server.host.open(GROUP, Journal::default()).await, Err(Error::Invalid { .. })));
     }
     assert!(matches!(host.delete_group(GROUP).await, Err(Error::Invalid { .. })));
-    for server in cluster.servers.values_mut() {
-        server.replica = server.host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
-    }
+    cluster.found_again(1..=3).await;
     once(cluster.replica(1).clone(), 3).await.unwrap();
     assert_eq!(cluster.journal().await, [3]);
     once(bystander, 4).await.unwrap();
@@ -322,27 +315,8 @@ async fn a_snapshot_from_the_absence_of_a_member_is_replaced_for_it() {
         once(leader.clone(), commands).await.unwrap();
     }
     leader.add_learner(absent).await.unwrap();
-    cluster.start(absent, disk, How::Open).await;
+    cluster.start(absent, disk).await;
     assert_eq!(cluster.journal().await.len() as u64, commands);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_of_an_older_protocol_that_was_added_again_survives_its_old_removal() {
-    let mut cluster = Cluster::new(11, |_| HostOptions::new().max_protocol(2)).with_three().await;
-    let leader = cluster.settle().await;
-    let other = 1 + leader % 3;
-    let asked = cluster.replica(leader).within(Duration::from_secs(60));
-    asked.remove(other).await.unwrap();
-    // The log takes several appends, so the removal is applied long before the addition arrives.
-    for command in 0..40 {
-        asked.propose(Note(command, 100 << 10)).await.unwrap();
-    }
-    let server = cluster.servers.get_mut(&other).unwrap();
-    server.host.delete_group(GROUP).await.unwrap();
-    server.replica = server.host.create(GROUP, 1..=3, Journal::default()).await.unwrap();
-    asked.add_learner(other).await.unwrap();
-    assert_eq!(cluster.journal().await.len(), 40);
-    assert!(timeout(Duration::from_secs(20), cluster.replica(other).ended()).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -363,30 +337,4 @@ async fn a_snapshot_file_that_a_received_one_replaces_is_removed_without_a_purge
     sleep(Duration::from_secs(10)).await;
     let files = cluster.servers[&away].disk.files();
     assert_eq!(files.iter().filter(|name| name.ends_with(".snap")).count(), 1, "{files:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_that_is_added_again_gets_no_snapshot_of_its_earlier_membership() {
-    for restarts_leader in [false, true] {
-        // Without a registry, the new replica would take itself for the only voter.
-        let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(1));
-        cluster.start(1, SimDisk::new(), How::Create(1)).await;
-        cluster.start(2, SimDisk::new(), How::Join).await;
-        cluster.replica(1).add_learner(2).await.unwrap();
-        cluster.replica(1).promote(2).await.unwrap();
-        cluster.replica(2).remove(1).await.unwrap();
-        once(cluster.replica(2).clone(), 1).await.unwrap();
-        let removed_by = cluster.replica(2).status().await.unwrap().node.commit;
-        cluster.servers[&1].host.delete_group(GROUP).await.unwrap();
-        let disk = cluster.kill(1, CrashStyle::KeepAll);
-        cluster.replica(2).add_learner(1).await.unwrap();
-        if restarts_leader {
-            cluster.restart(2).await;
-        }
-
-        cluster.start(1, disk, How::Join).await;
-        let status = status_when(cluster.replica(1), |status| status.snapshots_received > 0).await;
-        assert!(status.node.first > removed_by, "{status}");
-        assert_eq!(cluster.journal().await, [1]);
-    }
 }

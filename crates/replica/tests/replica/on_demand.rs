@@ -13,7 +13,7 @@ use seawall_replica::admin::{AdminCall, AdminClient, call_directly, check_restor
 use seawall_replica::{Durable, Error, HostOptions, SnapshotView, StateMachine, TroubleReason};
 use tokio::time::sleep;
 
-use crate::cluster::{How, Journal, Note, address, status_when, status_with};
+use crate::cluster::{Journal, Note, address, status_when, status_with};
 
 /// Makes a snapshot longer than the chunks that a transfer buffers.
 const BALLAST: usize = 3 << 20;
@@ -103,10 +103,7 @@ impl Databases {
     /// A group that has applied 55 commands.
     async fn of(databases: &[Database], is_on_demand: bool) -> Databases {
         let mut cluster = Databases::empty(3, move |_| options(is_on_demand));
-        for (id, database) in (1..).zip(databases) {
-            let how = How::Create(databases.len() as u64);
-            cluster.start_with(id, SimDisk::new(), how, database.clone()).await.unwrap();
-        }
+        cluster.found_with(databases.iter().cloned()).await;
         cluster.elect_first().await;
         cluster.propose(0..55).await;
         cluster
@@ -150,8 +147,8 @@ async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
     let databases = three();
     let mut cluster = Databases::of(&databases, true).await;
     let disk = cluster.kill(2, CrashStyle::KeepAll);
-    cluster.start_with(2, disk, How::Open, databases[1].after_power_failure()).await.unwrap();
-    cluster.start_with(4, SimDisk::new(), How::Join, Database::default()).await.unwrap();
+    cluster.start_with(2, disk, databases[1].after_power_failure()).await.unwrap();
+    cluster.start_with(4, SimDisk::new(), Database::default()).await.unwrap();
     cluster.replica(1).add_learner(4).await.unwrap();
     cluster.propose(55..60).await;
     for id in 1..=4 {
@@ -167,11 +164,11 @@ async fn the_log_is_compacted_behind_a_sync_and_a_new_member_gets_a_view() {
 #[tokio::test]
 async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
     let mut cluster = Databases::empty(3, |_| options(true).tick(Duration::from_millis(1)));
-    cluster.start_with(1, SimDisk::new(), How::Create(1), Database::default()).await.unwrap();
+    cluster.found_with([Database::default()]).await;
     cluster.propose(0..55).await;
     let slow = Database::default();
     let gate = Arc::clone(&slow.load_gate).lock_owned().await;
-    cluster.start_with(2, SimDisk::new(), How::Join, slow).await.unwrap();
+    cluster.start_with(2, SimDisk::new(), slow).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_when(cluster.replica(2), |_| cluster.file_bytes(2, ".snap") > BALLAST).await;
     for round in 0..5 {
@@ -188,9 +185,9 @@ async fn the_log_is_kept_for_a_member_that_loads_for_thousands_of_ticks() {
 async fn a_snapshot_that_becomes_corrupt_before_it_is_loaded_is_sent_again() {
     for is_on_demand in [false, true] {
         let mut cluster = Databases::empty(3, move |_| options(is_on_demand).tick(Duration::from_millis(10)));
-        cluster.start_with(1, SimDisk::new(), How::Create(1), Database::default()).await.unwrap();
+        cluster.found_with([Database::default()]).await;
         cluster.propose(0..55).await;
-        cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
+        cluster.start_with(2, SimDisk::new(), Database::default()).await.unwrap();
         let (begun, has_begun) = tokio::sync::oneshot::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();
         let learner = cluster.replica(2).clone();
@@ -229,10 +226,10 @@ async fn a_receiver_that_has_stalled_does_not_keep_the_view_from_another() {
     let hasty = move |_| options(true).tick(Duration::from_millis(10)).timeout(patience);
     let database = Database::default();
     let mut cluster = Databases::empty(3, hasty);
-    cluster.start_with(1, SimDisk::new(), How::Create(1), database.clone()).await.unwrap();
+    cluster.found_with([database.clone()]).await;
     cluster.propose(0..55).await;
     for id in [2, 3] {
-        cluster.start_with(id, SimDisk::new(), How::Join, Database::default()).await.unwrap();
+        cluster.start_with(id, SimDisk::new(), Database::default()).await.unwrap();
     }
     let saving = database.save_gate.lock().await;
     cluster.replica(1).add_learner(2).await.unwrap();
@@ -258,7 +255,7 @@ async fn members_switch_one_at_a_time_and_back() {
         cluster.options = Box::new(move |_| options(is_on_demand));
         for (id, database) in (1..).zip(&databases) {
             let disk = cluster.kill(id, CrashStyle::KeepAll);
-            cluster.start_with(id, disk, How::Open, database.after_power_failure()).await.unwrap();
+            cluster.start_with(id, disk, database.after_power_failure()).await.unwrap();
             cluster.assert_has(id, commands).await;
             sleep(Duration::from_secs(5)).await;
             assert_eq!(cluster.file_bytes(id, ".snap") == 0, is_on_demand);
@@ -273,12 +270,12 @@ async fn members_switch_one_at_a_time_and_back() {
 async fn a_lost_database_is_fetched_from_a_peer_or_else_refused() {
     let mut cluster = Databases::of(&three(), true).await;
     let disk = cluster.kill(3, CrashStyle::KeepAll);
-    cluster.start_with(3, disk, How::Open, Database::default()).await.unwrap();
+    cluster.start_with(3, disk, Database::default()).await.unwrap();
     cluster.assert_has(3, 55).await;
 
     let mut alone = Databases::of(&[Database::default()], true).await;
     let disk = alone.kill(1, CrashStyle::KeepAll);
-    let refused = alone.start_with(1, disk, How::Open, Database::default()).await.unwrap_err();
+    let refused = alone.start_with(1, disk, Database::default()).await.unwrap_err();
     assert!(refused.to_string().contains("Is it the right database?"), "{refused}");
 }
 
@@ -290,7 +287,7 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
     cluster.propose(55..150).await;
     for (id, disk) in (1..).zip([1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll))) {
         let database = Database { open: old.clone(), ..Database::default() };
-        cluster.start_with(id, disk, How::Open, database).await.unwrap();
+        cluster.start_with(id, disk, database).await.unwrap();
     }
     let mut led_samples = 0;
     for _ in 0..10 {
@@ -302,7 +299,7 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
     assert!(led_samples > 0);
 
     let disk = cluster.kill(2, CrashStyle::KeepAll);
-    cluster.start_with(2, disk, How::Open, databases[1].after_power_failure()).await.unwrap();
+    cluster.start_with(2, disk, databases[1].after_power_failure()).await.unwrap();
     for id in 1..=3 {
         cluster.assert_has(id, 150).await;
     }
@@ -312,7 +309,7 @@ async fn a_group_whose_databases_are_all_old_is_unavailable_until_one_is_restore
 #[tokio::test(start_paused = true)]
 async fn a_view_that_fails_installs_nothing() {
     let mut cluster = Databases::of(&[Database { has_broken_view: true, ..Database::default() }], true).await;
-    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
+    cluster.start_with(2, SimDisk::new(), Database::default()).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_with(cluster.replica(1), TroubleReason::SnapshotNotSaved).await;
     cluster.propose(55..100).await;
@@ -325,7 +322,7 @@ async fn a_member_that_is_removed_from_an_idle_group_before_its_snapshot_forgets
     let mut cluster =
         Databases::of(&[Database { has_broken_view: true, ..Database::default() }], false).await;
     cluster.options = Box::new(|_| options(true));
-    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
+    cluster.start_with(2, SimDisk::new(), Database::default()).await.unwrap();
     cluster.replica(1).add_learner(2).await.unwrap();
     status_when(cluster.replica(2), |status| status.leader == Some(1)).await;
     sleep(Duration::from_secs(1)).await;
@@ -334,15 +331,9 @@ async fn a_member_that_is_removed_from_an_idle_group_before_its_snapshot_forgets
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_work_is_refused() {
+async fn a_database_without_a_view_is_refused() {
     let database = Database { lacks_view: true, ..Database::default() };
     let mut alone = Databases::empty(3, |_| options(true));
-    let refused = alone.start_with(1, SimDisk::new(), How::Create(1), database).await;
+    let refused = alone.start_with(1, SimDisk::new(), database).await;
     assert!(matches!(refused, Err(Error::Failed { .. })), "{refused:?}");
-
-    let mut cluster = Databases::of(&[Database::default()], true).await;
-    cluster.options = Box::new(|_| options(false).max_protocol(3));
-    cluster.start_with(2, SimDisk::new(), How::Join, Database::default()).await.unwrap();
-    cluster.replica(1).add_learner(2).await.unwrap();
-    status_with(cluster.replica(1), TroubleReason::OldProtocol).await;
 }

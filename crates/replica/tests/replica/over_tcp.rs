@@ -29,9 +29,10 @@ async fn a_group_over_tcp_survives_a_restart() {
     let mut replicas = Vec::new();
     for id in 1..=3 {
         let host = start(id).await;
-        replicas.push(host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap());
+        replicas.push(host.open(GROUP, Journal::default()).await.unwrap());
         hosts.push(host);
     }
+    hosts[0].init(GROUP, 1..=3).await.unwrap();
     let mut clients = JoinSet::new();
     for command in 0..300 {
         clients.spawn(once(replicas[command as usize % 3].clone(), command));

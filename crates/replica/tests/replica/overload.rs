@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, address, host_with, once, others, outcome, status_says, status_when,
+    Cluster, GROUP, Journal, Note, address, found, host_with, once, others, outcome, status_says, status_when,
 };
 use crate::mesh::Mesh;
 
@@ -88,12 +88,9 @@ const COST: Duration = Duration::from_millis(2);
 async fn start(machines: [Slow; 3], timeout: Duration) -> (Cluster<Slow>, Vec<Replica<Slow>>) {
     let options = move |_| HostOptions::new().timeout(timeout).max_backlog(Duration::from_secs(1));
     let mut cluster = Cluster::empty(0, options);
-    for (id, machine) in (1..).zip(machines) {
-        cluster.start_with(id, SimDisk::new(), How::Create(3), machine).await.unwrap();
-    }
+    cluster.found_with(machines).await;
     let replicas = Vec::from_iter((1..=3).map(|id| cluster.replica(id).clone()));
     for replica in &replicas {
-        status_when(replica, |status| status.cluster_id.is_some()).await;
         replica.propose(Note(0, 0)).await.unwrap();
     }
     (cluster, replicas)
@@ -149,7 +146,7 @@ async fn clients_that_wait_for_their_answers_within_the_timeout_are_not_refused(
     let options = HostOptions::new().timeout(Duration::from_secs(60));
     let (host, _syncing) = host_with(&Mesh::default(), 1, &SimDisk::new(), options).await;
     let machine = Slow { cost: Duration::from_millis(40), ..Slow::default() };
-    let replica = host.create(GROUP, [1], machine).await.unwrap();
+    let replica = found(&host, GROUP, [1], machine).await;
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..32 {
         let replica = replica.clone();
@@ -230,7 +227,7 @@ async fn pending_commands_are_limited_in_bytes_and_one_group_gets_half() {
         (0..100).map(|n| replica.submit(Note(n, 50_000))).partition(Result::is_ok);
     assert_eq!(accepted.len(), 10);
     assert!(refused.iter().all(|e| e.as_ref().is_err_and(|e| e.had_no_effect() && e.is_transient())));
-    let other = host.create(GROUP + 1, [follower], Journal::default()).await.unwrap();
+    let other = found(&host, GROUP + 1, [follower], Journal::default()).await;
     other.propose(Note(0, 50_000)).await.unwrap();
 
     cluster.mesh.heal();
@@ -275,10 +272,12 @@ async fn large_commands_stay_within_the_memory_bound() {
         let log =
             seawall::raft::RaftOptions::new().node_id(id).open(dir.path().join(id.to_string())).unwrap();
         let host = Host::start(log, addresses.clone()).await.unwrap();
-        replicas
-            .push(host.create(GROUP, [1, 2, 3], Slow { cost: 10 * COST, ..Slow::default() }).await.unwrap());
+        replicas.push(host.open(GROUP, Slow { cost: 10 * COST, ..Slow::default() }).await.unwrap());
+        if id == 3 {
+            host.init(GROUP, 1..=3).await.unwrap();
+        }
     }
-    status_when(&replicas[0], |status| status.cluster_id.is_some()).await;
+
     let mut clock = interval(2 * COST);
     let mut peak_kib = 0;
     for replica in replicas.iter().cycle().take(5000) {

@@ -12,7 +12,7 @@ use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall_replica::{Error, Factory, Host, HostOptions, InMemory, Partitions, Replica, TroubleReason};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, host, log, once, status_says};
+use crate::cluster::{Cluster, Journal, Note, POISON, Syncing, address, found, host, log, once, status_says};
 use crate::mesh::Mesh;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -58,14 +58,12 @@ impl Service {
             service.start(id, SimDisk::new()).await;
         }
         for group in groups.clone() {
-            for (id, node) in &service.nodes {
-                assert_eq!(node.partitions.create(group, 1..=3).await.unwrap().is_some(), *id <= 3);
-            }
+            assert!(service.nodes[&1].host.init(group, 1..=3).await.unwrap());
         }
         for group in groups {
             once(service.replica(1, group).await, group).await.unwrap();
         }
-        // The groups register their replicas.
+        // The groups become idle.
         sleep(Duration::from_secs(3)).await;
         service
     }
@@ -130,7 +128,7 @@ async fn a_replica_follows_its_membership_away_and_back() {
     assert_eq!([service.groups(1), service.groups(2), service.groups(4)], [[2], [2], [1]]);
 
     service.restart(1).await;
-    assert!(service.nodes[&1].partitions.create(1, 1..=3).await.unwrap().is_none());
+    assert!(!service.nodes[&1].partitions.init_new(1, 1..=3).await.unwrap());
     for _ in 0..2 {
         service.replica(4, 1).await.set_members([1, 4, 5], [2]).await.unwrap();
     }
@@ -148,7 +146,7 @@ async fn a_deleted_group_returns_only_with_a_new_membership() {
             once(service.replica(1, group).await, 100 + service.journal(1, group).await.len() as u64)
                 .await
                 .unwrap();
-            assert!(service.nodes[&3].partitions.create(group, 1..=3).await.unwrap().is_none());
+            assert!(!service.nodes[&3].partitions.init_new(group, 1..=3).await.unwrap());
         }
         sleep(Duration::from_secs(20)).await;
         assert!(service.groups(3).is_empty());
@@ -165,10 +163,8 @@ async fn a_wiped_host_and_a_late_founder_join_by_themselves() {
     let mut service = Service::with(1..=3).await;
     sleep(Duration::from_secs(20)).await;
     service.kill(3);
+    service.nodes[&1].partitions.init_new(4, 1..=3).await.unwrap();
     service.start(3, SimDisk::new()).await;
-    for id in 1..=2 {
-        service.nodes[&id].partitions.create(4, 1..=3).await.unwrap();
-    }
     once(service.replica(1, 4).await, 4).await.unwrap();
     for group in 1..=4 {
         assert_eq!(service.journal(3, group).await, [group]);
@@ -209,7 +205,7 @@ async fn a_late_notice_of_a_removal_does_not_start_the_replica_again() {
 async fn an_empty_replica_that_no_leader_wants_is_deleted() {
     let mut service = Service::with(1..=1).await;
     // As if the member had been removed before it received anything.
-    service.nodes[&4].host.join(1, Journal::default()).await.unwrap();
+    service.nodes[&4].host.open(1, Journal::default()).await.unwrap();
     service.restart(4).await;
     assert_eq!(service.groups(4), [1]);
     sleep(Duration::from_secs(40)).await;
@@ -326,7 +322,7 @@ async fn replicas_that_do_not_run_are_listed_with_the_reason() {
     service.restart(1).await;
     let Node { host, partitions, .. } = &service.nodes[&1];
     for group in [14, 15] {
-        partitions.create(group, [1]).await.unwrap();
+        partitions.init_new(group, [1]).await.unwrap();
     }
     service.replica(1, 14).await.propose(Note(POISON, 0)).await.unwrap_err();
     host.stop_group(15).await;
@@ -338,8 +334,8 @@ async fn replicas_that_do_not_run_are_listed_with_the_reason() {
     partitions.delete(13).await.unwrap();
     assert_eq!(service.groups(1), [12, 14, 15]);
 
-    assert!(matches!(partitions.create(100, [1]).await, Err(Error::Invalid { .. })));
-    host.create(200, [1], Journal::default()).await.unwrap();
+    assert!(matches!(partitions.init_new(100, [1]).await, Err(Error::Invalid { .. })));
+    found(&host, 200, [1], Journal::default()).await;
     for groups in [99..101, 150..250, 300..300] {
         let started = Partitions::start(host, groups, |_| Journal::default()).await;
         assert!(matches!(started, Err(Error::Invalid { .. })));
@@ -369,18 +365,6 @@ async fn a_wait_ends_with_the_change_or_with_the_replica() {
     let (first, checks, second) = waiting.await.unwrap();
     assert!(first.unwrap() == 42 && checks < 20, "{checks}");
     assert!(matches!(second, Err(Error::Stopped { .. })));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_founder_that_is_invited_before_it_creates_the_group_needs_no_snapshot() {
-    let mut service = Service::with(1..=1).await;
-    for id in 1..=3 {
-        service.nodes[&id].partitions.create(2, 1..=3).await.unwrap();
-        sleep(Duration::from_millis(700)).await;
-    }
-    service.kill(1);
-    once(service.replica(3, 2).await, 2).await.unwrap();
-    assert_eq!(service.replica(3, 2).await.status().await.unwrap().snapshots_received, 0);
 }
 
 /// Leaves host 3 as a crash does between applying its removal from group 1 and recording that.
@@ -435,9 +419,9 @@ async fn a_failed_replica_is_deleted_once_it_has_been_moved_away() {
             false => InMemory::new(0_u64, |sum: &mut u64, add: u64| *sum += add),
         };
         let partitions = Partitions::start(&node.host, 200.., counter).await.unwrap();
-        partitions.create(200, 1..=3).await.unwrap();
         counters.insert(id, partitions);
     }
+    counters[&1].init_new(200, 1..=3).await.unwrap();
     sleep(Duration::from_secs(5)).await;
     let counter = counters[&1].get(200).unwrap().within(PATIENCE);
     counter.propose(5).await.unwrap();
@@ -474,7 +458,7 @@ async fn a_listed_host_vouches_for_the_leaders_that_a_wiped_host_does_not_list()
 async fn a_caller_that_no_listed_host_knows_stays_a_stranger() {
     let mut service = Service::with(1..=1).await;
     service.start_listing(9, &[4, 9]).await;
-    service.nodes[&9].partitions.create(2, [9]).await.unwrap();
+    service.nodes[&9].partitions.init_new(2, [9]).await.unwrap();
     let replica = service.replica(9, 2).await.within(Duration::from_secs(20));
     replica.set_members([4, 9], []).await.unwrap_err();
     assert!(service.groups(4).is_empty());
@@ -487,7 +471,7 @@ async fn a_host_joins_once_it_or_a_listed_host_is_given_the_address_of_a_connect
     for told in [1, 2] {
         let mut service = Service::with(1..=1).await;
         service.start_listing(9, &[1, 9]).await;
-        service.nodes[&9].partitions.create(2, [9]).await.unwrap();
+        service.nodes[&9].partitions.init_new(2, [9]).await.unwrap();
         once(service.replica(9, 2).await, 7).await.unwrap();
         service.replica(9, 2).await.add_learner(1).await.unwrap();
         sleep(Duration::from_secs(20)).await;
@@ -503,7 +487,8 @@ async fn a_host_joins_once_it_or_a_listed_host_is_given_the_address_of_a_connect
 async fn a_host_says_why_it_declines_a_group_that_was_deleted_there() {
     let service = Service::with(1..=1).await;
     service.nodes[&4].partitions.delete(1).await.unwrap();
-    let other = service.nodes[&4].partitions.create(2, [4]).await.unwrap().unwrap();
+    service.nodes[&4].partitions.init_new(2, [4]).await.unwrap();
+    let other = service.replica(4, 2).await;
     service.replica(1, 1).await.add_learner(4).await.unwrap();
     crate::cluster::status_with(&other, TroubleReason::DeletedHere { group: 1 }).await;
 }
@@ -519,21 +504,20 @@ async fn a_replica_that_was_restarted_by_hand_is_deleted_after_its_removal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_empty_replica_that_was_joined_by_hand_is_deleted_if_no_leader_wants_it() {
+async fn an_empty_replica_that_was_opened_by_hand_is_deleted_if_no_leader_wants_it() {
     let service = Service::with(1..=1).await;
-    let _replica = service.nodes[&4].host.join(1, Journal::default()).await.unwrap();
+    let _replica = service.nodes[&4].host.open(1, Journal::default()).await.unwrap();
     sleep(PATIENCE).await;
     assert!(service.groups(4).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_empty_replica_that_has_heard_a_leader_is_deleted_after_its_removal() {
-    // Without member 3, the group gets no registry.
     let mut service = Service::default();
     for id in [1, 2, 4] {
         service.start(id, SimDisk::new()).await;
-        service.nodes[&id].partitions.create(1, 1..=3).await.unwrap();
     }
+    service.nodes[&1].partitions.init_new(1, 1..=3).await.unwrap();
     service.mesh.set_latency(&address(4), Duration::from_millis(100));
     let member = service.replica(1, 1).await;
     member.add_learner(4).await.unwrap();

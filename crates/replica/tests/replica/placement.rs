@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Error, Host, HostOptions, Replica};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{self, Journal, Note, Syncing, address, once, status_when};
+use crate::cluster::{self, Journal, Note, Syncing, address, found, once, status_when};
 use crate::mesh::Mesh;
 
 const HALF_A_MINUTE: Duration = Duration::from_secs(30);
 
+const CONCURRENT_FOUNDINGS: usize = 100;
+
 pub struct Server {
     host: Host,
     pub replicas: BTreeMap<u64, Replica<Journal>>,
-    disk: SimDisk,
+    pub disk: SimDisk,
     _syncing: Syncing,
 }
 
@@ -30,18 +33,35 @@ pub struct Hosts {
 impl Hosts {
     async fn new(groups: u64, options: fn() -> HostOptions) -> Hosts {
         let mut hosts = Hosts { mesh: Mesh::seeded(1), groups, options, servers: BTreeMap::new() };
-        for id in 1..=3 {
-            hosts.start(id, SimDisk::new()).await;
-        }
+        hosts.found().await;
         sleep(Duration::from_secs(6)).await;
         hosts
+    }
+
+    /// Starts the three hosts on empty disks, and founds the groups.
+    pub async fn found(&mut self) {
+        for id in 1..=2 {
+            self.start(id, SimDisk::new()).await;
+        }
+        let disk = SimDisk::new();
+        let (host, syncing) = cluster::host_with(&self.mesh, 3, &disk, (self.options)()).await;
+        let mut replicas = BTreeMap::new();
+        for batch in Vec::from_iter(1..=self.groups).chunks(CONCURRENT_FOUNDINGS) {
+            let mut foundings = JoinSet::new();
+            for &group in batch {
+                let host = host.clone();
+                foundings.spawn(async move { (group, found(&host, group, 1..=3, Journal::default()).await) });
+            }
+            replicas.extend(foundings.join_all().await);
+        }
+        self.servers.insert(3, Server { host, replicas, disk, _syncing: syncing });
     }
 
     pub async fn start(&mut self, id: u64, disk: SimDisk) {
         let (host, syncing) = cluster::host_with(&self.mesh, id, &disk, (self.options)()).await;
         let mut replicas = BTreeMap::new();
         for group in 1..=self.groups {
-            replicas.insert(group, host.create(group, [1, 2, 3], Journal::default()).await.unwrap());
+            replicas.insert(group, host.open(group, Journal::default()).await.unwrap());
         }
         self.servers.insert(id, Server { host, replicas, disk, _syncing: syncing });
     }
@@ -250,18 +270,6 @@ async fn a_host_keeps_its_log_within_the_limit_and_lets_one_busy_group_use_it() 
         let live = server.host.log().unwrap().space().unwrap().live_bytes;
         assert!(live < 2_100_000, "{live}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn two_drained_hosts_of_an_older_protocol_do_not_pass_a_group_back_and_forth() {
-    let hosts = Hosts::new(3, || HostOptions::new().max_protocol(2)).await;
-    for id in [1, 2] {
-        hosts.host(id).drain().await.unwrap();
-    }
-    sleep(Duration::from_secs(1)).await;
-    let terms = hosts.terms(3).await;
-    sleep(HALF_A_MINUTE).await;
-    assert_eq!(hosts.terms(3).await, terms);
 }
 
 #[tokio::test(start_paused = true)]

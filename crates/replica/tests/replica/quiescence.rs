@@ -11,7 +11,7 @@ use seawall_replica::{Error, HostOptions, Replica, StateMachine};
 use seawall_test_support::gated_disk::HangingDisk;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, GROUP, How, Journal, Note, address, once, others, status_when};
+use crate::cluster::{Cluster, GROUP, Journal, Note, address, found_on, once, others, status_when};
 use crate::mesh::Mesh;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -31,13 +31,12 @@ async fn quiescent(cluster: &Cluster) -> u64 {
 
 /// Starts more groups on all hosts than one tick checks. Returns their replicas by member.
 async fn add_groups(cluster: &Cluster) -> Vec<Vec<Replica<Journal>>> {
-    let mut members = Vec::new();
-    for server in cluster.servers.values() {
-        let mut replicas = Vec::new();
-        for group in 100..200 {
-            replicas.push(server.host.create(group, [1, 2, 3], Journal::default()).await.unwrap());
+    let mut members = vec![Vec::new(); 3];
+    for group in 100..200 {
+        let replicas = found_on(cluster.hosts(), group, 1..=3, |_| Journal::default()).await;
+        for (member, replica) in members.iter_mut().zip(replicas) {
+            member.push(replica);
         }
-        members.push(replicas);
     }
     await_quiescence(members.iter().flatten()).await;
     members
@@ -107,7 +106,7 @@ async fn a_dead_host_is_replaced_without_delay_and_catches_up_when_it_returns() 
     await_quiescence(members.iter().flatten()).await;
     once(cluster.replica(others(leader).0).clone(), 1).await.unwrap();
     quiescent(&cluster).await;
-    cluster.start(leader, disk, How::Open).await;
+    cluster.start(leader, disk).await;
     sleep(8 * TICK).await;
     let local = cluster.replica(leader).read_within(Duration::MAX, Clone::clone).await.unwrap();
     assert_eq!(local, Journal(vec![1]), "the leader did not wait for a request of the member");
@@ -160,11 +159,8 @@ impl StateMachine for FailsOnOne {
 /// The leader's replica fails while its host lives on. With `is_cut`, its `Wake` is lost too.
 async fn fail_the_leader_alone(is_cut: bool) {
     let cluster = Cluster::of_three(4).await;
-    let mut replicas = Vec::new();
-    for (id, server) in &cluster.servers {
-        let machine = FailsOnOne { id: *id, cuts: is_cut.then(|| cluster.mesh.clone()) };
-        replicas.push(server.host.create(GROUP + 1, [1, 2, 3], machine).await.unwrap());
-    }
+    let machine = |id| FailsOnOne { id, cuts: is_cut.then(|| cluster.mesh.clone()) };
+    let replicas = found_on(cluster.hosts(), GROUP + 1, 1..=3, machine).await;
     replicas[0].transfer_leader(1).await.unwrap();
     await_quiescence(&replicas).await;
     assert!(replicas[0].propose(1).await.is_err());
@@ -177,19 +173,6 @@ async fn fail_the_leader_alone(is_cut: bool) {
 async fn followers_notice_a_leader_that_fails_on_a_live_host() {
     fail_the_leader_alone(false).await;
     fail_the_leader_alone(true).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_group_with_a_member_of_protocol_1_keeps_ticking() {
-    let cluster =
-        Cluster::new(5, |id| HostOptions::new().max_protocol(if id == 3 { 1 } else { 2 })).with_three().await;
-    once(cluster.replica(1).clone(), 1).await.unwrap();
-    let term = cluster.replica(1).status().await.unwrap().node.term;
-    sleep(50 * TICK).await;
-    for id in 1..=3 {
-        let status = cluster.replica(id).status().await.unwrap();
-        assert!(!status.is_quiescent && status.leader.is_some() && status.node.term == term, "{status}");
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -226,7 +209,10 @@ async fn a_disk_that_hangs_in_one_group_ends_the_leadership_of_all() {
         let host = options.transport(mesh.listen(&address(id))).start(log, addresses.clone()).await.unwrap();
         let mut replicas = Vec::new();
         for group in 1..=4 {
-            replicas.push(host.create(group, [1, 2, 3], Journal::default()).await.unwrap());
+            replicas.push(host.open(group, Journal::default()).await.unwrap());
+            if id == 3 {
+                host.init(group, 1..=3).await.unwrap();
+            }
         }
         members.push(replicas);
         gates.push(gate);
@@ -259,7 +245,11 @@ async fn a_disk_that_hangs_while_a_snapshot_is_sent_ends_the_leadership() {
         let options = HostOptions::new().tick(TICK / 4).snapshot_every(5).retained_bytes(0);
         let options = options.timeout(Duration::from_secs(60)).transport(mesh.listen(&address(id)));
         let host = options.start(log, [1, 2, 3].map(|id| (id, address(id)))).await.unwrap();
-        (host.create(1, [1, 2, 3], Journal::default()).await.unwrap(), gate)
+        let replica = host.open(1, Journal::default()).await.unwrap();
+        if id == 3 {
+            host.init(1, 1..=3).await.unwrap();
+        }
+        (replica, gate)
     };
     let (leader, gate) = start(1).await;
     let (follower, _) = start(2).await;

@@ -13,7 +13,7 @@ use seawall_replica::{Error, HostOptions, Status, TroubleReason};
 use tokio::time::sleep;
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, Server, fill, log_options, once, start_syncing, status_says,
+    Cluster, GROUP, Journal, Note, Server, fill, found, log_options, once, start_syncing, status_says,
     status_when, status_with,
 };
 
@@ -108,8 +108,8 @@ async fn sweep_sectors(harm: fn(&SimDisk, &str, usize), sampled: usize) {
         let mut cluster = Cluster::new(2, |_| HostOptions::new());
         let [first, second, third] = disks.each_ref().map(|disk| disk.crash(CrashStyle::KeepAll));
         harm(&third, name, *sector);
-        cluster.start(1, first, How::Open).await;
-        cluster.start(2, second, How::Open).await;
+        cluster.start(1, first).await;
+        cluster.start(2, second).await;
         start(&mut cluster, 3, third.clone(), HostOptions::new()).await.unwrap();
         assert_is_whole(&mut cluster).await;
         rebuilt += usize::from(third.open_dir("corrupt-1").is_ok());
@@ -125,7 +125,7 @@ async fn a_running_member_stays_whole_whichever_sector_becomes_corrupt() {
     let running = async |leader| {
         let mut cluster = Cluster::new(2, |_| HostOptions::new());
         for (id, disk) in (1..).zip(&disks) {
-            cluster.start(id, disk.crash(CrashStyle::KeepAll), How::Open).await;
+            cluster.start(id, disk.crash(CrashStyle::KeepAll)).await;
         }
         cluster.settle().await;
         cluster.replica(1).transfer_leader(leader).await.unwrap();
@@ -173,8 +173,8 @@ async fn a_rebuild_keeps_every_file_and_resumes_after_a_crash_at_any_call() {
         let is_complete = start(&mut cluster, 3, third.clone(), HostOptions::new()).await.is_ok();
         cluster.servers.clear();
         let third = third.crash(CrashStyle::Chaos(call));
-        cluster.start(1, first, How::Open).await;
-        cluster.start(2, second, How::Open).await;
+        cluster.start(1, first).await;
+        cluster.start(2, second).await;
         start(&mut cluster, 3, third.clone(), HostOptions::new()).await.unwrap();
         assert_is_whole(&mut cluster).await;
         assert!(
@@ -201,10 +201,10 @@ async fn a_rebuilt_member_says_so_and_elects_no_stale_leader() {
     let first = cluster.kill(1, CrashStyle::KeepAll);
     let third = lose_superblock(cluster.kill(3, CrashStyle::KeepAll));
     start(&mut cluster, 3, third, HostOptions::new()).await.unwrap();
-    cluster.start(2, stale, How::Open).await;
+    cluster.start(2, stale).await;
     status_says(cluster.replica(3), "sim/corrupt-1").await;
     cluster.replica(2).read(Journal::clone).await.unwrap_err();
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     cluster.settle().await;
     assert_eq!(cluster.journal().await.last(), Some(&100));
 }
@@ -213,7 +213,7 @@ async fn a_rebuilt_member_says_so_and_elects_no_stale_leader() {
 async fn a_log_stays_where_it_is_if_it_is_needed_or_too_large() {
     let mut three = cluster().await;
     let of_three = three.kill(3, CrashStyle::KeepAll);
-    three.start(3, of_three.crash(CrashStyle::KeepAll), How::Open).await;
+    three.start(3, of_three.crash(CrashStyle::KeepAll)).await;
     three.replica(3).within(Duration::from_secs(20)).remove(2).await.unwrap();
     three.servers.remove(&2);
     three.settle().await;
@@ -252,8 +252,8 @@ async fn a_shutdown_records_that_the_log_has_become_indispensable() {
 #[tokio::test]
 async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
     let mut cluster = Cluster::new(4, |_| HostOptions::new());
-    cluster.start(1, SimDisk::new(), How::Create(3)).await;
-    cluster.start(2, SimDisk::new(), How::Create(3)).await;
+    cluster.start(1, SimDisk::new()).await;
+    cluster.start(2, SimDisk::new()).await;
     let dir = tempfile::tempdir().unwrap();
     let start = async |is_first| {
         let wal = seawall::Options::new().segment_size(256 << 10).create_if_missing(is_first);
@@ -262,7 +262,7 @@ async fn a_log_on_a_real_disk_is_rebuilt_although_it_must_not_be_created() {
         options.start_in(dir.path(), log_options(Some(3)).wal(wal), cluster.addresses.clone()).await.unwrap()
     };
     let host = start(true).await;
-    let replica = host.create(GROUP, [1, 2, 3], Journal::default()).await.unwrap();
+    let replica = found(&host, GROUP, [1, 2, 3], Journal::default()).await;
     cluster.settle().await;
     once(replica, 1).await.unwrap();
     host.shutdown().await;
@@ -306,8 +306,8 @@ async fn a_member_returns_whichever_header_byte_has_a_flipped_bit() {
             let mut bytes = third.take(name).unwrap();
             bytes[at] ^= 1 << ((at + 2) % 8);
             third.put(name, bytes);
-            cluster.start(1, first, How::Open).await;
-            cluster.start(2, second, How::Open).await;
+            cluster.start(1, first).await;
+            cluster.start(2, second).await;
             start(&mut cluster, 3, third, HostOptions::new()).await.unwrap();
             assert_is_whole(&mut cluster).await;
         }
@@ -350,7 +350,7 @@ async fn members_without_a_snapshot_say_that_they_cannot_lead() {
     let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     for (id, disk) in (1..=2).zip(disks) {
         change_snapshots(&disk, Vec::clear);
-        cluster.start(id, disk, How::Open).await;
+        cluster.start(id, disk).await;
     }
     no_leader_because(&cluster, 1, "cannot lead until a peer has sent one").await;
 }
@@ -423,10 +423,10 @@ async fn a_log_that_is_put_back_after_its_successor_was_registered_elects_no_sta
     once(cluster.replica(1).clone(), 100).await.unwrap();
     let first = cluster.kill(1, CrashStyle::KeepAll);
     put_back(&mut cluster, 3).await;
-    cluster.start(2, stale, How::Open).await;
+    cluster.start(2, stale).await;
     sleep(Duration::from_secs(20)).await;
     cluster.replica(2).read(Journal::clone).await.unwrap_err();
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     cluster.settle().await;
     assert_eq!(cluster.journal().await.last(), Some(&100));
 }
@@ -435,19 +435,19 @@ async fn a_log_that_is_put_back_after_its_successor_was_registered_elects_no_sta
 async fn a_rebuild_does_not_hide_that_the_log_was_rolled_back() {
     let mut cluster = cluster().await;
     let image = cluster.kill(3, CrashStyle::KeepAll);
-    cluster.start(3, image.crash(CrashStyle::KeepAll), How::Open).await;
+    cluster.start(3, image.crash(CrashStyle::KeepAll)).await;
     cluster.settle().await;
     let stale = cluster.kill(2, CrashStyle::KeepAll);
     once(cluster.replica(1).clone(), 100).await.unwrap();
     let first = cluster.kill(1, CrashStyle::KeepAll);
     cluster.kill(3, CrashStyle::KeepAll);
     rebuild(&mut cluster, 3, image).await;
-    cluster.start(2, stale, How::Open).await;
+    cluster.start(2, stale).await;
     sleep(Duration::from_secs(10)).await;
     put_back(&mut cluster, 3).await;
     sleep(Duration::from_secs(20)).await;
     cluster.replica(2).read(Journal::clone).await.unwrap_err();
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     cluster.settle().await;
     assert_eq!(cluster.journal().await.last(), Some(&100));
 }
@@ -495,7 +495,7 @@ async fn truncated_logs_do_not_vote_until_the_repair_is_undone() {
     cluster.restart(3).await;
     sleep(Duration::from_secs(10)).await;
     cluster.replica(2).read(|_| ()).await.unwrap_err();
-    no_leader_because(&cluster, 2, "If a majority has lost data, use `seawall recover`").await;
+    no_leader_because(&cluster, 2, "run `seawall recover --restored`").await;
 
     for (id, disk) in [2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
         undo(&shared(&disk), &disk.open_dir("repair-1").unwrap()).unwrap();
@@ -561,15 +561,6 @@ async fn a_truncated_member_is_registered_anew_by_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_group_was_dropped_joins_again_and_elects_no_stale_leader() {
-    start_a_dropped_group_again(How::Join).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_whose_group_was_dropped_creates_it_again_and_elects_no_stale_leader() {
-    start_a_dropped_group_again(How::Create(3)).await;
-}
-
-async fn start_a_dropped_group_again(how: How) {
     let mut cluster = cluster().await;
     let stale = cluster.kill(2, CrashStyle::KeepAll);
     once(cluster.replica(1).clone(), 100).await.unwrap();
@@ -580,12 +571,12 @@ async fn start_a_dropped_group_again(how: How) {
     assert_eq!(plan.dropped().len(), 1);
     plan.apply(None).unwrap();
 
-    cluster.start(3, third, how).await;
-    cluster.start(2, stale, How::Open).await;
+    cluster.start(3, third).await;
+    cluster.start(2, stale).await;
     sleep(Duration::from_secs(10)).await;
     cluster.replica(2).read(Journal::clone).await.unwrap_err();
 
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     once(cluster.replica(3).clone(), 101).await.unwrap();
     cluster.settle().await;
     cluster.kill(1, CrashStyle::LoseAll);
@@ -643,7 +634,7 @@ async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up
     let options = options.transport(cluster.mesh.listen(&cluster.addresses[0].1));
     let log = log_options(Some(1)).wal(seawall::Options::new().segment_size(256 << 10));
     let host = options.start_in(dir.path(), log, cluster.addresses.clone()).await.unwrap();
-    let leader = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    let leader = found(&host, GROUP, [1], Journal::default()).await;
     for command in 0..4 {
         once(leader.clone(), command).await.unwrap();
     }
@@ -651,7 +642,7 @@ async fn a_leader_whose_snapshot_directory_is_removed_still_brings_a_follower_up
     sleep(Duration::from_millis(200)).await;
     std::fs::remove_dir_all(dir.path().join("snapshots")).unwrap();
 
-    cluster.start(2, SimDisk::new(), How::Join).await;
+    cluster.start(2, SimDisk::new()).await;
     leader.add_learner(2).await.unwrap();
     assert_eq!(
         cluster.replica(2).within(Duration::from_secs(60)).read(Journal::clone).await.unwrap().0,

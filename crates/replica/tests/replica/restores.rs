@@ -1,4 +1,4 @@
-//! Backups, copies and forced recoveries, with and without `HostOptions::require_init`.
+//! Backups, copies and forced recoveries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use seawall_replica::{Error, FailureReason, Host, HostOptions, Partitions, Repli
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, Syncing, host_among, log_options, once, start_syncing, status_says,
+    Cluster, GROUP, Journal, Note, Syncing, host_among, log_options, once, start_syncing, status_says,
     status_when, status_with,
 };
 use crate::init::{LONG, assert_waits, founded, grow, planned};
@@ -33,7 +33,7 @@ pub fn recover(disk: Arc<dyn Disk>, member: u64, members: &NewMembers) {
 
 /// The result of `seawall cluster status`.
 pub async fn summary_of(cluster: &Cluster) -> Summary {
-    summary_of_hosts(cluster.servers.values().map(|server| &server.host)).await
+    summary_of_hosts(cluster.hosts()).await
 }
 
 async fn summary_of_hosts(running: impl Iterator<Item = &Host>) -> Summary {
@@ -59,14 +59,14 @@ async fn a_backup_of_a_former_only_voter_waits_until_it_is_registered() {
     cluster.journal().await;
     let disks = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
 
-    cluster.start(1, backup, How::Open).await;
+    cluster.start(1, backup).await;
     assert_waits(&cluster, 1).await;
     cluster.restart(1).await;
     assert_waits(&cluster, 1).await;
     assert!(status_says(cluster.replica(1), "`seawall recover --restored`").await.awaits_recovery);
 
-    cluster.start(2, disks[1].clone(), How::Open).await;
-    cluster.start(3, disks[2].clone(), How::Open).await;
+    cluster.start(2, disks[1].clone()).await;
+    cluster.start(3, disks[2].clone()).await;
     once(cluster.replica(1).clone(), 3).await.unwrap();
     assert_eq!(cluster.journal().await, [1, 2, 3]);
     cluster.replica(1).within(LONG).transfer_leader(1).await.unwrap();
@@ -79,13 +79,13 @@ async fn restored_members_elect_only_the_one_that_an_operator_has_recovered() {
     let backups = [1, 2, 3].map(|id| backup_of(&cluster.servers[&id].host));
     cluster.servers.clear();
     for (id, backup) in (1..).zip(backups) {
-        cluster.start(id, backup, How::Open).await;
+        cluster.start(id, backup).await;
     }
     assert_waits(&cluster, 1).await;
 
     let disk = cluster.kill(2, CrashStyle::KeepAll);
     recover(Arc::new(disk.clone()), 2, &NewMembers::voters(1..=3).restored());
-    cluster.start(2, disk, How::Open).await;
+    cluster.start(2, disk).await;
     once(cluster.replica(1).clone(), 2).await.unwrap();
     assert_eq!(cluster.journal().await, [1, 2]);
     for id in 1..=3 {
@@ -97,15 +97,11 @@ async fn restored_members_elect_only_the_one_that_an_operator_has_recovered() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restored_member_votes_although_it_is_reported_before_it_has_replayed_its_registry() {
-    // Unlike `init`, `create` saves no snapshot, so only an entry has the registry.
     let mut cluster = Cluster::of_three(1).await;
     once(cluster.replica(1).clone(), 1).await.unwrap();
     cluster.settle().await;
-    cluster.options = planned(4).options;
-    for id in 1..=3 {
-        cluster.restart(id).await;
-    }
-    cluster.start(4, SimDisk::new(), How::Open).await;
+
+    cluster.start(4, SimDisk::new()).await;
     assert!(!cluster.servers[&4].host.init(GROUP, 1..=3).await.unwrap());
     sleep(LONG).await;
     let [reported, recovered] = [1, 2].map(|id| backup_of(&cluster.servers[&id].host));
@@ -113,7 +109,7 @@ async fn a_restored_member_votes_although_it_is_reported_before_it_has_replayed_
 
     // Host 4 tells host 2 of host 1's former directory.
     recover(Arc::new(recovered.clone()), 2, &NewMembers::voters(1..=3).restored());
-    cluster.start(2, recovered, How::Open).await;
+    cluster.start(2, recovered).await;
     sleep(LONG).await;
     let (host, _syncing) =
         host_among(&cluster.mesh, 1, &reported, (cluster.options)(1), &cluster.addresses).await;
@@ -190,6 +186,30 @@ async fn a_copy_of_the_files_waits_and_a_recovery_is_bound_to_its_directory() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn files_that_are_put_back_serve_no_stale_read() {
+    let parent = tempfile::tempdir().unwrap();
+    let [dir, saved] = ["log", "saved"].map(|name| parent.path().join(name));
+    let single = Single::start(&dir).await;
+    assert!(single.host.init(GROUP, [1]).await.unwrap());
+    single.replica.propose(Note(1, 0)).await.unwrap();
+    single.stop().await;
+    copy_files(&dir, &saved);
+
+    let single = Single::start(&dir).await;
+    single.replica.propose(Note(101, 0)).await.unwrap();
+    assert_eq!(single.replica.read(Journal::clone).await.unwrap().0, [1, 101]);
+    single.stop().await;
+    std::fs::remove_dir_all(&dir).unwrap();
+    copy_files(&saved, &dir);
+
+    let single = Single::start(&dir).await;
+    let read = single.replica.within(LONG).read(Journal::clone).await;
+    assert!(matches!(read, Err(Error::Unavailable { .. })), "{read:?}");
+    assert!(single.replica.status().await.unwrap().awaits_recovery);
+    single.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_undone_recovery_leaves_the_original_directory_unless_a_host_has_run_on_it() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("log");
@@ -214,18 +234,18 @@ async fn restore_to_one_voter(cluster: &mut Cluster) -> [SimDisk; 2] {
     let backup = backup_of(&cluster.servers[&1].host);
     let [_, second, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     recover(Arc::new(backup.clone()), 1, &NewMembers::voters([1]));
-    cluster.start(1, backup, How::Open).await;
+    cluster.start(1, backup).await;
     once(cluster.replica(1).clone(), 11).await.unwrap();
     [second, third]
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_members_end_as_removed_after_a_restore_to_one_voter() {
+async fn old_members_fail_after_a_restore_to_one_voter() {
     let mut cluster = Cluster::of_three(3).await;
     for (id, disk) in (2..).zip(restore_to_one_voter(&mut cluster).await) {
-        cluster.start(id, disk, How::Open).await;
+        cluster.start(id, disk).await;
         let ended = timeout(Duration::from_secs(10), cluster.replica(id).ended()).await.unwrap();
-        assert!(matches!(ended, Error::Removed { .. }), "{ended}");
+        assert_eq!(cluster.replica(id).failure(), Some(FailureReason::OtherHistory), "{ended}");
         cluster.restart(1).await;
     }
     once(cluster.replica(1).clone(), 12).await.unwrap();
@@ -237,7 +257,7 @@ async fn old_members_that_start_together_fail_for_good_before_they_elect_a_leade
     let mut disks = restore_to_one_voter(&mut cluster).await;
     for _ in 0..2 {
         for (id, disk) in (2..).zip(disks) {
-            cluster.start(id, disk, How::Open).await;
+            cluster.start(id, disk).await;
         }
         for id in 2..=3 {
             let ended = timeout(LONG, cluster.replica(id).ended()).await.unwrap();
@@ -285,7 +305,7 @@ async fn an_old_member_that_has_learned_the_new_term_is_kept_too() {
     batch.set_hard_state(GROUP, &raised).unwrap();
     log.commit(batch).unwrap();
     drop(log);
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     let (host, _partitions, _syncing) = partitioned(&cluster, 2, &second).await;
     sleep(LONG).await;
     assert!(host.log().unwrap().group(GROUP).is_some() && host.failure(GROUP).is_some());
@@ -298,14 +318,14 @@ async fn a_majority_returns_to_its_own_directories_one_at_a_time() {
         cluster.replica(1).transfer_leader(1).await.unwrap();
         cluster.settle().await;
         let second = cluster.kill(2, CrashStyle::KeepAll);
-        cluster.start(2, SimDisk::new(), How::Open).await;
+        cluster.start(2, SimDisk::new()).await;
         let third = cluster.kill(3, CrashStyle::KeepAll);
         sleep(Duration::from_millis(pause)).await;
-        cluster.start(3, SimDisk::new(), How::Open).await;
+        cluster.start(3, SimDisk::new()).await;
         for (id, disk) in [(2, second), (3, third)] {
             sleep(LONG).await;
             cluster.kill(id, CrashStyle::KeepAll);
-            cluster.start(id, disk, How::Open).await;
+            cluster.start(id, disk).await;
         }
         cluster.replica(1).within(LONG).propose(Note(2, 0)).await.unwrap();
     }
@@ -318,7 +338,7 @@ async fn a_recovery_that_is_repeated_in_a_copy_keeps_the_intended_voters() {
     for _ in 0..2 {
         recover(Arc::new(first.clone()), 1, &NewMembers::voters([1]).restored());
     }
-    cluster.start(1, first, How::Open).await;
+    cluster.start(1, first).await;
     once(cluster.replica(1).clone(), 2).await.unwrap();
     let text = problems_of(&cluster).await;
     assert!(text.contains("only 1 of 3 intended voters"), "{text}");
@@ -347,7 +367,7 @@ async fn a_recovered_voter_does_not_yield_to_a_majority_of_old_members() {
     let old = restore_to_one_voter(&mut cluster).await;
     cluster.mesh.cut(&crate::cluster::address(1));
     for (id, disk) in (2..).zip(old) {
-        cluster.start(id, disk, How::Open).await;
+        cluster.start(id, disk).await;
     }
     once(cluster.replica(2).clone(), 20).await.unwrap();
     cluster.mesh.heal();
@@ -356,15 +376,16 @@ async fn a_recovered_voter_does_not_yield_to_a_majority_of_old_members() {
     once(cluster.replica(1).clone(), 12).await.unwrap();
 }
 
-/// Without `require_init`, member 1 repeats its `create` on an empty directory and leads beside
-/// the group of three that it has founded. The hosts are still apart.
+/// Host 1 has founded a group of three, and founds it again on an empty directory, with a list of
+/// only itself. The hosts are still apart.
 async fn with_second_leader() -> Cluster {
-    let mut cluster = Cluster::new(5, |_| HostOptions::new());
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    let mut cluster = founded(1).await;
     grow(&mut cluster, 3).await;
     cluster.kill(1, CrashStyle::KeepAll);
     cluster.mesh.cut(&crate::cluster::address(1));
-    cluster.start(1, SimDisk::new(), How::Create(1)).await;
+    cluster.addresses.truncate(1);
+    cluster.start(1, SimDisk::new()).await;
+    assert!(cluster.servers[&1].host.init(GROUP, [1]).await.unwrap());
     once(cluster.replica(1).clone(), 1).await.unwrap();
     once(cluster.replica(2).clone(), 2).await.unwrap();
     cluster
@@ -390,7 +411,7 @@ async fn the_status_lists_each_of_three_groups_with_one_id() {
     let mut cluster = planned(0);
     for id in 1..=3 {
         cluster.addresses = vec![(id, crate::cluster::address(id))];
-        cluster.start(id, SimDisk::new(), How::Open).await;
+        cluster.start(id, SimDisk::new()).await;
         assert!(cluster.servers[&id].host.init(GROUP, [id]).await.unwrap());
     }
     cluster.settle().await;
@@ -412,7 +433,7 @@ async fn the_status_advises_deleting_a_removed_replica_only_while_its_group_work
     cluster.kill(2, CrashStyle::KeepAll);
     for is_emptied in [false, true] {
         if is_emptied {
-            cluster.start(2, SimDisk::new(), How::Open).await;
+            cluster.start(2, SimDisk::new()).await;
         }
         let text = problems_of(&cluster).await;
         assert!(text.contains("may be the only copy") && !text.contains("delete_group"), "{text}");
@@ -426,10 +447,10 @@ async fn the_status_advises_keeping_a_replica_that_a_recovery_has_removed() {
     once(cluster.replica(2).clone(), 2).await.unwrap();
     let [second, _] = [2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     recover(Arc::new(lagging.clone()), 1, &NewMembers::voters([1]));
-    cluster.start(1, lagging, How::Open).await;
+    cluster.start(1, lagging).await;
     once(cluster.replica(1).clone(), 3).await.unwrap();
 
-    cluster.start(2, second, How::Open).await;
+    cluster.start(2, second).await;
     timeout(LONG, cluster.replica(2).ended()).await.unwrap();
     let text = problems_of(&cluster).await;
     assert!(text.contains("only copy of acknowledged commands") && !text.contains("delete_group"), "{text}");
@@ -442,15 +463,15 @@ async fn empty_hosts_keep_their_ids_after_a_restore_that_names_only_the_backup()
     let backup = backup_of(&cluster.servers[&1].host);
     cluster.servers.clear();
     recover(Arc::new(backup.clone()), 1, &NewMembers::voters(1..=3).restored());
-    cluster.start(1, backup, How::Open).await;
+    cluster.start(1, backup).await;
     for id in [2, 3] {
-        cluster.start(id, SimDisk::new(), How::Open).await;
+        cluster.start(id, SimDisk::new()).await;
     }
     status_says(cluster.replica(1), "run `seawall recover` without them in `--voters`").await;
 
     let disk = cluster.kill(1, CrashStyle::KeepAll);
     recover(Arc::new(disk.clone()), 1, &NewMembers::voters([1]).restored());
-    cluster.start(1, disk, How::Open).await;
+    cluster.start(1, disk).await;
     for id in [2, 3] {
         cluster.replica(1).within(LONG).add_learner(id).await.unwrap();
         cluster.replica(1).within(LONG).promote(id).await.unwrap();
@@ -463,42 +484,22 @@ async fn empty_hosts_keep_their_ids_after_a_restore_that_names_only_the_backup()
 async fn a_learner_beside_an_emptied_voter_advises_a_recovery_that_works() {
     let mut cluster = founded(1).await;
     cluster.addresses = planned(2).addresses;
-    cluster.start(2, SimDisk::new(), How::Open).await;
+    cluster.start(2, SimDisk::new()).await;
     cluster.servers[&1].host.set_address(2, crate::cluster::address(2));
     cluster.replica(1).within(LONG).add_learner(2).await.unwrap();
     cluster.settle().await;
     cluster.journal().await;
     let [_, learner] = [1, 2].map(|id| cluster.kill(id, CrashStyle::KeepAll));
-    cluster.start(1, SimDisk::new(), How::Open).await;
-    cluster.start(2, learner, How::Open).await;
+    cluster.start(1, SimDisk::new()).await;
+    cluster.start(2, learner).await;
     status_says(cluster.replica(2), "no leader has contacted this learner").await;
     let text = problems_of(&cluster).await;
     assert!(text.contains("`seawall recover`"), "{text}");
 
     let disk = cluster.kill(2, CrashStyle::KeepAll);
     recover(Arc::new(disk.clone()), 2, &NewMembers::voters([2]));
-    cluster.start(2, disk, How::Open).await;
+    cluster.start(2, disk).await;
     once(cluster.replica(2).clone(), 2).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_second_leader_that_has_failed_never_leads_again() {
-    let mut cluster = with_second_leader().await;
-    cluster.mesh.heal();
-    timeout(LONG, cluster.replica(1).ended()).await.unwrap();
-    cluster.mesh.cut(&crate::cluster::address(1));
-    for _ in 0..2 {
-        let disk = cluster.kill(1, CrashStyle::LoseAll);
-        cluster.start(1, disk, How::Open).await;
-        assert!(cluster.replica(1).propose(Note(3, 0)).await.is_err());
-        assert_eq!(cluster.replica(1).failure(), Some(FailureReason::OtherHistory));
-    }
-
-    cluster.mesh.heal();
-    let server = cluster.servers.get_mut(&1).unwrap();
-    server.host.delete_group(GROUP).await.unwrap();
-    server.replica = server.host.join(GROUP, Journal::default()).await.unwrap();
-    assert_eq!(cluster.journal().await, [2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -515,7 +516,7 @@ async fn a_restored_copy_of_a_cluster_never_calls_the_original() {
     copy.addresses = vec![(1, "test-1".to_owned()), (2, "test-2".to_owned())];
     recover(Arc::new(backups[0].clone()), 1, &NewMembers::voters(1..=3).restored());
     for (id, backup) in (1..).zip(backups) {
-        copy.start(id, backup, How::Open).await;
+        copy.start(id, backup).await;
     }
     for command in [2, 3] {
         once(copy.replica(2).clone(), command).await.unwrap();
@@ -539,8 +540,7 @@ async fn a_host_with_an_archive_purges_nothing_until_it_starts_a_group() {
         batch.push(vec![1; 100_000]);
         log.wal().commit(batch).unwrap();
     }
-    let options =
-        HostOptions::new().require_init(true).transport(cluster.mesh.listen(&cluster.addresses[0].1));
+    let options = HostOptions::new().transport(cluster.mesh.listen(&cluster.addresses[0].1));
     let host = options.start(log.clone(), cluster.addresses.clone()).await.unwrap();
     sleep(LONG).await;
     assert_eq!(log.wal().segments().len(), 4);

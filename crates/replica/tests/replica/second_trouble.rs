@@ -11,7 +11,7 @@ use seawall::raft::lost_quorum::NewMembers;
 use seawall_replica::{Factory, HostOptions, Partitions, TroubleReason};
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, GROUP, How, Journal, address, host_among, log_options, once, start_syncing};
+use crate::cluster::{Cluster, GROUP, Journal, address, host_among, log_options, once, start_syncing};
 use crate::init::{LONG, founded, grow, planned};
 use crate::restores::recover;
 
@@ -69,7 +69,7 @@ async fn beside_image(style: CrashStyle) -> (Cluster, SimDisk) {
     grow(&mut cluster, 3).await;
     once(cluster.replica(2).clone(), 2).await.unwrap();
     let [_, only_copy, _] = [1, 2, 3].map(|id| cluster.kill(id, style));
-    cluster.start(1, image, How::Open).await;
+    cluster.start(1, image).await;
     propose(&cluster, 1, 50).await;
     (cluster, only_copy)
 }
@@ -94,7 +94,7 @@ async fn an_only_copy_that_does_not_start_is_kept_beside_an_image() {
 #[tokio::test(start_paused = true)]
 async fn the_status_of_an_only_copy_names_the_image() {
     let (mut cluster, disk) = beside_image(CrashStyle::KeepAll).await;
-    cluster.start(2, disk, How::Open).await;
+    cluster.start(2, disk).await;
     sleep(LONG).await;
     let status = cluster.replica(2).status().await.unwrap();
     assert!(status.trouble_reasons.contains(&TroubleReason::OtherHistory), "{status}");
@@ -111,7 +111,7 @@ async fn the_state_machine_of_a_rebuilt_replica_is_kept_after_a_recovery() {
     sleep(Duration::from_secs(2)).await;
     let [disk, _] = [2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     recover(Arc::new(lagging.clone()), 1, &NewMembers::voters([1]));
-    cluster.start(1, lagging, How::Open).await;
+    cluster.start(1, lagging).await;
     propose(&cluster, 1, 1).await;
 
     disk.take("superblock").unwrap();
@@ -138,7 +138,7 @@ async fn an_only_copy_that_does_not_start_is_kept_after_a_recovery() {
     once(cluster.replica(2).clone(), 2).await.unwrap();
     let [disk, _] = [2, 3].map(|id| cluster.kill(id, CrashStyle::LoseAll));
     recover(Arc::new(lagging.clone()), 1, &NewMembers::voters([1]));
-    cluster.start(1, lagging, How::Open).await;
+    cluster.start(1, lagging).await;
     propose(&cluster, 1, 50).await;
     assert!(!is_deleted(&cluster, 2, &disk, flaky(1, EACCES)).await);
 }
@@ -147,8 +147,8 @@ async fn an_only_copy_that_does_not_start_is_kept_after_a_recovery() {
 #[tokio::test(start_paused = true)]
 async fn a_removed_replica_is_deleted_although_its_group_is_idle() {
     let mut kept = Vec::new();
-    for (protocol, failures) in [(3, 0), (3, 1), (4, 0), (4, 1)] {
-        let options = move |_| HostOptions::new().max_protocol(protocol).snapshot_every(5);
+    for failures in [0, 1] {
+        let options = |_| HostOptions::new().snapshot_every(5);
         let mut cluster = Cluster::new(1, options).with_three().await;
         cluster.settle().await;
         propose(&cluster, 3, 12).await;
@@ -157,13 +157,13 @@ async fn a_removed_replica_is_deleted_although_its_group_is_idle() {
         cluster.replica(1).within(LONG).remove(3).await.unwrap();
         let disks = [1, 2].map(|id| cluster.kill(id, CrashStyle::LoseAll));
         for (id, disk) in (1..).zip(disks) {
-            cluster.start(id, disk, How::Open).await;
+            cluster.start(id, disk).await;
         }
         if !is_deleted(&cluster, 3, &removed, flaky(failures, EACCES)).await {
-            kept.push((protocol, failures));
+            kept.push(failures);
         }
     }
-    assert_eq!(kept, []);
+    assert_eq!(kept, [0; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use seawall::io::sim::SimDisk;
 use seawall_replica::{Error, Host, HostOptions, Replica};
 use tokio::time::timeout;
 
-use crate::cluster::{GROUP, Journal, Note, Syncing, log};
+use crate::cluster::{GROUP, Journal, Note, Syncing, found, log};
 use crate::mesh::Mesh;
 
 const ADDRESSES: [(u64, &str); 2] = [(1, "a"), (2, "b")];
@@ -26,7 +26,7 @@ async fn propose(replica: &Replica<Journal>, commands: std::ops::Range<u64>) {
 #[tokio::test(start_paused = true)]
 async fn the_size_limit_of_a_command_is_exact() {
     let (host, _syncing) = host(&Mesh::default(), 1, HostOptions::new().largest_command(10_000)).await;
-    let replica = host.create(GROUP, [1], Journal::default()).await.unwrap();
+    let replica = found(&host, GROUP, [1], Journal::default()).await;
     assert_eq!(replica.propose(Note(1, 10_000 - 8)).await.unwrap(), 1);
     let e = replica.propose(Note(2, 10_000 - 7)).await.unwrap_err();
     assert!(e.to_string().contains("has 10001 bytes, and may have 10000"), "{e}");
@@ -39,7 +39,7 @@ async fn snapshots_are_saved_at_the_configured_interval() {
     let often = || HostOptions::new().snapshot_every(20);
     let first = host(&mesh, 1, often()).await;
     let second = host(&mesh, 2, often()).await;
-    let replica = first.0.create(GROUP, [1], Journal::default()).await.unwrap();
+    let replica = found(&first.0, GROUP, [1], Journal::default()).await;
     for round in 1..10 {
         propose(&replica, round * 30..round * 30 + 30).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -49,7 +49,7 @@ async fn snapshots_are_saved_at_the_configured_interval() {
         assert!((20..60).contains(&entries), "{entries} entries in round {round}: {status}");
     }
     // The entries that the new member needs have been compacted.
-    let joining = second.0.join(GROUP, Journal::default()).await.unwrap();
+    let joining = second.0.open(GROUP, Journal::default()).await.unwrap();
     replica.add_learner(2).await.unwrap();
     let learned = joining.read(|journal| journal.0.len());
     assert_eq!(timeout(Duration::from_secs(60), learned).await.unwrap().unwrap(), 270);
@@ -63,7 +63,6 @@ async fn invalid_options_are_refused() {
         HostOptions::new().snapshot_every(0),
         HostOptions::new().largest_command(1 << 30),
         HostOptions::new().drivers(0),
-        HostOptions::new().max_protocol(5),
         HostOptions::new().max_pending_bytes(0),
         HostOptions::new().cluster_name("x".repeat(256)),
         HostOptions::new().tick(Duration::ZERO),

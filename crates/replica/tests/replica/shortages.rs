@@ -16,7 +16,7 @@ use seawall_replica::{
 };
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, How, Note, Syncing, host, host_with, once, status_with};
+use crate::cluster::{Cluster, Note, Syncing, found, found_on, host, host_with, once, status_with};
 use crate::mesh::Mesh;
 
 const DISK: u64 = 24 << 20;
@@ -42,15 +42,20 @@ struct Broker {
     _syncing: Syncing,
 }
 
-async fn brokers(spaces: [Option<u64>; 3], options: fn() -> HostOptions) -> Vec<Broker> {
+async fn brokers(spaces: impl AsRef<[Option<u64>]>, options: fn() -> HostOptions) -> Vec<Broker> {
+    let spaces = spaces.as_ref();
+    let last = spaces.len() as u64;
     let mesh = Mesh::default();
     let mut brokers = Vec::new();
     for (id, space) in (1..).zip(spaces) {
         let disk = SimDisk::new();
-        disk.set_space(space);
+        disk.set_space(*space);
         let (host, syncing) = host_with(&mesh, id, &disk, options()).await;
-        let metadata = host.create(0, 1..=3, topic()).await.unwrap();
-        let topic = host.create(1, 1..=3, topic()).await.unwrap();
+        let start = async |group| match id == last {
+            true => found(&host, group, 1..=last, topic()).await,
+            false => host.open(group, topic()).await.unwrap(),
+        };
+        let (metadata, topic) = (start(0).await, start(1).await);
         brokers.push(Broker { host, disk, metadata, topic, _syncing: syncing });
     }
     sleep(Duration::from_secs(5)).await;
@@ -97,11 +102,10 @@ async fn a_large_group_is_refused_before_the_disks_are_full_and_a_small_one_is_n
     }
     assert!(has_number, "no member says how much space it needs");
 
-    let mut next = Vec::new();
     for broker in &brokers {
         broker.host.delete_group(1).await.unwrap();
-        next.push(broker.host.create(2, 1..=3, topic()).await.unwrap());
     }
+    let next = found_on(brokers.iter().map(|broker| &broker.host), 2, 1..=3, |_| topic()).await;
     sleep(Duration::from_secs(10)).await;
     for _ in 0..100 {
         next[0].propose(vec![1; MESSAGE]).await.unwrap();
@@ -139,9 +143,10 @@ async fn a_member_with_space_refuses_only_if_it_has_no_majority_with_space() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_whose_state_is_smaller_than_it_seems_accepts_commands_again() {
-    // With 50 messages the group has no snapshot yet, and with 150 an outdated one.
-    for messages in [50, 150] {
-        let brokers = brokers([None; 3], HostOptions::new).await;
+    // With 50 messages the group has no snapshot yet, and with 150 an outdated one. The first needs
+    // a sole voter, because a founder saves a snapshot for the other voters.
+    for (messages, voters) in [(50, 1), (150, 3)] {
+        let brokers = brokers(vec![None; voters], HostOptions::new).await;
         for _ in 0..messages {
             brokers[0].topic.propose(vec![1; MESSAGE]).await.unwrap();
         }
@@ -155,7 +160,7 @@ async fn a_group_whose_state_is_smaller_than_it_seems_accepts_commands_again() {
     }
 }
 
-/// Releases before `min_free_bytes` wrote until the last byte, and a program may rely on that.
+/// Other files may have filled the disk.
 #[tokio::test(start_paused = true)]
 async fn only_an_explicit_minimum_refuses_a_group_that_does_not_grow() {
     for (options, accepts) in
@@ -164,7 +169,8 @@ async fn only_an_explicit_minimum_refuses_a_group_that_does_not_grow() {
         let brokers = brokers([None; 3], options).await;
         let topic = &brokers[0].topic;
         topic.propose(vec![1; 100_000]).await.unwrap();
-        for _ in 0..40 {
+        // Enough for a snapshot, which shows the size of the group.
+        for _ in 0..140 {
             topic.propose(vec![1; MESSAGE]).await.unwrap();
         }
         brokers.iter().for_each(|broker| broker.disk.set_space(Some(DISK)));
@@ -294,7 +300,8 @@ async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
     let disk = SimDisk::new();
     let (first, syncing) = host(&Mesh::default(), 1, &disk).await;
     let partitions = Partitions::start(&first, .., database.clone()).await.unwrap();
-    let replica = partitions.create(7, [1]).await.unwrap().unwrap();
+    partitions.init_new(7, [1]).await.unwrap();
+    let replica = partitions.get(7).unwrap();
     replica.propose(1).await.unwrap();
 
     database.lacks_memory.store(true, Ordering::Relaxed);
@@ -320,9 +327,9 @@ async fn a_partition_whose_database_has_met_a_shortage_is_started_again() {
 #[tokio::test(start_paused = true)]
 async fn the_status_of_a_full_disk_names_enough_space() {
     let mut cluster = Cluster::new(1, |_| HostOptions::new().min_free_bytes(100 << 10));
-    let disk = SimDisk::new();
+    cluster.found(1).await;
+    let disk = &cluster.servers[&1].disk;
     disk.set_space(Some(DISK));
-    cluster.start(1, disk.clone(), How::Create(1)).await;
     once(cluster.replica(1).clone(), 0).await.unwrap();
     let used = DISK - disk.free_space().unwrap();
     disk.set_space(Some(used));

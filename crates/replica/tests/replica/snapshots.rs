@@ -15,7 +15,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::{Error, Host, HostOptions, Replica, SnapshotView, StateMachine};
 use tokio::time::sleep;
 
-use crate::cluster::{GROUP, Journal, Note, Syncing, address, host_with, status_says, status_when};
+use crate::cluster::{GROUP, Journal, Note, Syncing, address, found, host_with, status_says, status_when};
 use crate::mesh::Mesh;
 
 const TICK: Duration = Duration::from_millis(10);
@@ -108,10 +108,10 @@ impl Member {
         let machine = Gated { journal: Journal::default(), gate: Arc::clone(&gate), has_view };
         let (host, _syncing) = host_with(mesh, id, &disk, options(snapshot_every)).await;
         let replica = match id {
-            1 => host.create(GROUP, [1], machine).await,
-            _ => host.join(GROUP, machine).await,
+            1 => found(&host, GROUP, [1], machine).await,
+            _ => host.open(GROUP, machine).await.unwrap(),
         };
-        Member { orders, gate, replica: replica.unwrap(), host, disk, _syncing }
+        Member { orders, gate, replica, host, disk, _syncing }
     }
 
     /// A voter that has applied the commands below 10, and whose first view is blocked.

@@ -50,15 +50,18 @@ async fn settle(hosts: &Hosts, after: &str) {
 #[tokio::test(start_paused = true)]
 async fn more_groups_than_the_hosts_can_keep_awake_settle_after_each_storm() {
     let mesh = Mesh::default();
-    mesh.throttle(BYTES_PER_SECOND);
-    let disks = [SimDisk::new(), SimDisk::new(), SimDisk::new()];
-    let mut hosts = Hosts { mesh, groups: GROUPS, options: HostOptions::new, servers: BTreeMap::new() };
-    for (id, disk) in (1..).zip(&disks) {
-        start(&mut hosts, id, disk.clone()).await;
-    }
-    settle(&hosts, "their creation").await;
 
-    let image = disks[2].crash(CrashStyle::LoseAll);
+    let mut hosts = Hosts { mesh, groups: GROUPS, options: HostOptions::new, servers: BTreeMap::new() };
+    hosts.found().await;
+    let disks = Vec::from_iter(hosts.servers.values().map(|server| server.disk.crash(CrashStyle::KeepAll)));
+    hosts.servers.clear();
+    hosts.mesh.throttle(BYTES_PER_SECOND);
+    for (id, disk) in (1..).zip(disks) {
+        start(&mut hosts, id, disk).await;
+    }
+    settle(&hosts, "their start").await;
+
+    let image = hosts.servers[&3].disk.crash(CrashStyle::LoseAll);
     hosts.servers.remove(&3);
     settle(&hosts, "a crash").await;
 

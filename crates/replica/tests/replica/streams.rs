@@ -10,7 +10,7 @@ use seawall::streams::Keep;
 use seawall_replica::{BatchId, Error, FailureReason, HostOptions, Stream, StreamState};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::{Cluster, GROUP, How, Journal, Note, host, log_options, status_when};
+use crate::cluster::{Cluster, GROUP, Journal, Note, found, host, log_options, status_when};
 use crate::corruption::{FIRST, corrupt};
 use crate::mesh::Mesh;
 use crate::restores::{backup_of, recover};
@@ -20,15 +20,13 @@ type Streams = Cluster<StreamState>;
 const MESSAGE_BYTES: usize = 20 << 10;
 
 impl Streams {
-    async fn run(&mut self, id: u64, disk: SimDisk, how: How) {
-        self.start_with(id, disk, how, StreamState::new()).await.unwrap();
+    async fn run(&mut self, id: u64, disk: SimDisk) {
+        self.start_with(id, disk, StreamState::new()).await.unwrap();
     }
 
     async fn three() -> Streams {
         let mut cluster = Streams::empty(3, |_| HostOptions::new());
-        for id in 1..=3 {
-            cluster.run(id, SimDisk::new(), How::Create(3)).await;
-        }
+        cluster.found_with([(); 3].map(|()| StreamState::new())).await;
         cluster.elect_first().await;
         cluster
     }
@@ -141,14 +139,14 @@ async fn new_and_lagging_members_get_the_retained_entries_and_nothing_else() {
     append(&stream, 0..200).await;
     stream.trim_before(150).await.unwrap();
     sleep(Duration::from_secs(10)).await;
-    cluster.run(3, lagging, How::Open).await;
-    cluster.run(4, SimDisk::new(), How::Join).await;
+    cluster.run(3, lagging).await;
+    cluster.run(4, SimDisk::new()).await;
     cluster.replica(1).within(Duration::from_secs(60)).set_members([1, 2, 3, 4], []).await.unwrap();
     for id in [3, 4] {
         assert_has(&cluster.stream(id), 150..200).await;
         assert_eq!(cluster.stored(id).first_index, cluster.stored(1).first_index);
         let disk = cluster.kill(id, CrashStyle::KeepAll);
-        cluster.run(id, disk, How::Open).await;
+        cluster.run(id, disk).await;
         assert_has(&cluster.stream(id), 150..200).await;
     }
     cluster.replica(4).transfer_leader(4).await.unwrap();
@@ -163,7 +161,7 @@ async fn with_third_member_catching_up() -> Streams {
     cluster.stream(1).trim_before(10).await.unwrap();
     sleep(Duration::from_secs(10)).await;
     cluster.mesh.throttle(1 << 20);
-    cluster.run(3, lagging, How::Open).await;
+    cluster.run(3, lagging).await;
     status_when(cluster.replica(3), |status| status.snapshots_received == 1 && status.node.last > 30).await;
     cluster
 }
@@ -176,7 +174,7 @@ async fn a_member_that_is_catching_up_resumes_after_a_restart_and_cannot_be_reco
     let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([3]));
     assert!(matches!(recovery, Err(RecoverError::CatchingUp { .. })), "{recovery:?}");
     drop(survey);
-    cluster.run(3, disk, How::Open).await;
+    cluster.run(3, disk).await;
     assert_has(&cluster.stream(3), 10..200).await;
     assert_eq!(cluster.replica(3).status().await.unwrap().snapshots_received, 0);
 }
@@ -200,14 +198,14 @@ async fn a_corrupt_message_below_the_snapshot_is_kept_until_a_peer_repairs_it() 
     assert!(cluster.stored(3).snapshot.is_some());
     let [first, second, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     corrupt(&third, ".seg", FIRST + 20);
-    cluster.run(3, third, How::Open).await;
+    cluster.run(3, third).await;
     let stream = cluster.stream(3);
     assert_eq!(stream.read(0, u64::MAX).await.unwrap().len(), 20);
     assert!(matches!(stream.read(20, 1).await, Err(Error::Unavailable { .. })));
     sleep(Duration::from_secs(30)).await;
     assert_eq!(stream.read(21, 1).await.unwrap()[0].offset, 21);
-    cluster.run(1, first, How::Open).await;
-    cluster.run(2, second, How::Open).await;
+    cluster.run(1, first).await;
+    cluster.run(2, second).await;
     status_when(cluster.replica(3), |status| status.node.repaired == 1).await;
     assert_has(&stream, 0..250).await;
 }
@@ -219,14 +217,14 @@ async fn a_corrupt_message_above_the_snapshot_does_not_look_like_the_end() {
     sleep(Duration::from_secs(5)).await;
     let [first, _, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
     corrupt(&third, ".seg", FIRST + 20);
-    cluster.run(3, third, How::Open).await;
+    cluster.run(3, third).await;
     sleep(Duration::from_secs(5)).await;
     let stream = cluster.stream(3);
     assert_eq!(stream.read(0, u64::MAX).await.unwrap().len(), 20);
     for offset in [20, 40] {
         assert!(matches!(stream.read(offset, 1).await, Err(Error::Unavailable { .. })));
     }
-    cluster.run(1, first, How::Open).await;
+    cluster.run(1, first).await;
     status_when(cluster.replica(3), |status| status.node.repaired == 1).await;
     assert_has(&stream, 0..60).await;
     assert!(stream.read(60, 1).await.unwrap().is_empty());
@@ -240,7 +238,7 @@ async fn a_trim_just_past_a_corrupt_message_drops_it() {
     sleep(Duration::from_secs(5)).await;
     for (id, disk) in [1, 2, 3].map(|id| (id, cluster.kill(id, CrashStyle::KeepAll))) {
         corrupt(&disk, ".seg", FIRST + 20);
-        cluster.run(id, disk, How::Open).await;
+        cluster.run(id, disk).await;
     }
     cluster.elect_first().await;
     assert!(cluster.stream(1).read(20, 1).await.is_err());
@@ -261,14 +259,14 @@ async fn a_corrupt_snapshot_costs_no_message() {
     for name in disk.files().into_iter().filter(|name| name.ends_with(".snap")) {
         disk.take(&name);
     }
-    cluster.run(3, disk, How::Open).await;
+    cluster.run(3, disk).await;
     assert_has(&cluster.stream(3), 100..250).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_of_another_state_machine_does_not_run_as_a_stream() {
     let (host, _syncing) = host(&Mesh::default(), 1, &SimDisk::new()).await;
-    host.create(GROUP, [1], Journal::default()).await.unwrap().propose(Note(1, 0)).await.unwrap();
+    found(&host, GROUP, [1], Journal::default()).await.propose(Note(1, 0)).await.unwrap();
     host.stop_group(GROUP).await;
     let replica = host.open(GROUP, StreamState::new()).await.unwrap();
     replica.ended().await;
@@ -291,12 +289,12 @@ async fn the_id_changes_only_when_offsets_may_be_used_again() {
     for disk in backups.into_iter().chain([in_place]) {
         cluster.servers.clear();
         recover(Arc::new(disk.clone()), 1, &NewMembers::voters([1]));
-        cluster.run(1, disk.clone(), How::Open).await;
+        cluster.run(1, disk.clone()).await;
         let id = cluster.stream(1).id().await.unwrap();
         assert!(!ids.contains(&id), "{ids:?}");
         ids.push(id);
         cluster.servers.clear();
-        cluster.run(1, disk.kill(), How::Open).await;
+        cluster.run(1, disk.kill()).await;
         assert_eq!(cluster.stream(1).id().await.unwrap(), id);
     }
 }
@@ -305,18 +303,7 @@ async fn the_id_changes_only_when_offsets_may_be_used_again() {
 async fn a_follower_with_a_full_disk_recovers_after_a_trim() {
     // The leader compacts beyond the follower's last entry in one case, and not in the other.
     for (first, end) in [(290, 300), (120, 210)] {
-        let mut cluster = Streams::empty(3, |_| HostOptions::new().require_init(true));
-        for id in 1..=3 {
-            cluster.run(id, SimDisk::new(), How::Open).await;
-        }
-        // `init` needs every listed host.
-        let mut others = Vec::new();
-        for id in 4..=5 {
-            let options = HostOptions::new().require_init(true);
-            others.push(crate::cluster::host_with(&cluster.mesh, id, &SimDisk::new(), options).await);
-        }
-        cluster.servers[&1].host.init(GROUP, 1..=3).await.unwrap();
-        cluster.elect_first().await;
+        let cluster = Streams::three().await;
         let disk = &cluster.servers[&3].disk;
         disk.set_space(Some(cluster.file_bytes(3, "") as u64 + (3 << 20)));
         append(&cluster.stream(1), 0..end).await;

@@ -13,7 +13,7 @@ use seawall_replica::HostOptions;
 use tokio::time::sleep;
 use tracing::span;
 
-use crate::cluster::{Cluster, GROUP, Journal, Note, host, once, others};
+use crate::cluster::{Cluster, GROUP, Journal, Note, found, host, once, others};
 use crate::mesh::Mesh;
 
 /// Series by `name,label=value,...`. A histogram counts its samples.
@@ -112,9 +112,10 @@ async fn the_number_of_series_does_not_grow_with_the_groups() {
     let mut counts = Vec::new();
     for groups in [1..65, 65..100] {
         for group in groups {
-            host.create(group, [1], Journal::default()).await.unwrap();
+            found(&host, group, [1], Journal::default()).await;
         }
-        sleep(Duration::from_secs(2)).await;
+        // The log publishes the series of its ten largest groups less often.
+        sleep(Duration::from_secs(30)).await;
         counts.push(series.0.lock().len());
     }
     assert_eq!(["groups", "led_groups"].map(|name| series.gauge(&format!("{name},member=1"))), [99.0; 2]);

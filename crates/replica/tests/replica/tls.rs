@@ -73,10 +73,7 @@ async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
         let (log, syncing) = log(Some(id), &SimDisk::new());
         let host =
             tls.into_iter().fold(options, HostOptions::tls).start(log, addresses.clone()).await.unwrap();
-        let replica = match id {
-            ..=3 => host.create(GROUP, 1..=N.min(3) as u64, Journal::default()).await,
-            _ => host.join(GROUP, Journal::default()).await,
-        };
+        let replica = host.open(GROUP, Journal::default()).await;
         members.push(Member { replica: replica.unwrap(), address, host, _syncing: syncing });
     }
     members
@@ -86,6 +83,7 @@ async fn start<const N: usize>(tls: [Option<Tls>; N]) -> Vec<Member> {
 async fn commands_and_snapshots_cross_tls_despite_silent_connections() {
     let authority = Authority::new();
     let members = start([1, 2, 3, 4].map(|id| Some(authority.tls(id, &authority)))).await;
+    members[0].host.init(GROUP, 1..=3).await.unwrap();
     // More than there are acceptors.
     let mut silent = Vec::new();
     for _ in 0..100 {
@@ -113,6 +111,7 @@ async fn members_may_have_certificates_of_an_intermediate_authority() {
         Tls::from_pem(root.0.pem().as_bytes(), chain.as_bytes(), key.serialize_pem().as_bytes()).unwrap()
     };
     let members = start([1, 2].map(|id| Some(tls(id)))).await;
+    members[0].host.init(GROUP, [1, 2]).await.unwrap();
     members[0].replica.propose(Note(7, 0)).await.unwrap();
     assert_eq!(members[1].replica.read(|journal| journal.0.clone()).await.unwrap(), [7]);
 }
@@ -123,7 +122,10 @@ async fn a_peer_without_a_trusted_certificate_is_refused() {
     let stranger = Authority::new();
     for second in [None, Some(stranger.tls(2, &authority))] {
         let members = start([Some(authority.tls(1, &authority)), second]).await;
-        let status = status_says(&members[0].replica, "refused a connection: TLS handshake failed").await;
+        let status = tokio::select! {
+            result = members[1].host.init(GROUP, [1, 2]) => panic!("{result:?}"),
+            status = status_says(&members[0].replica, "refused a connection: TLS handshake failed") => status,
+        };
         assert!(status.leader.is_none() && status.to_string().contains(", from 127.0.0.1:"), "{status}");
     }
 }
@@ -190,6 +192,7 @@ async fn an_expired_certificate_is_reported_and_renewed_without_a_restart() {
     std::fs::write(&certificate, "half a file").unwrap();
     status_with(replica, TroubleReason::Certificate).await;
     issue(now + 60 * hour);
+    host.init(GROUP, [1, 2]).await.unwrap();
     replica.propose(Note(1, 0)).await.unwrap();
     status_says(replica, "certificate expires within 3 days").await;
 

@@ -10,7 +10,9 @@ use seawall::raft::raft::{GetEntriesContext, Storage as _};
 use seawall_replica::{Durable, Error, HostOptions, StateMachine, TroubleReason};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, GROUP, How, Note, address, host_with, once, status_when, status_with};
+use crate::cluster::{
+    Cluster, GROUP, Note, address, found, host_among, host_with, once, status_when, status_with,
+};
 use crate::mesh::Mesh;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -81,10 +83,7 @@ impl Durable for Sum {
 /// A member for each state machine. The first one leads.
 async fn start<const N: usize>(options: fn() -> HostOptions, machines: [Sum; N]) -> Cluster<Sum> {
     let mut cluster = Cluster::empty(0, move |_| options().timeout(SOON));
-    for (id, machine) in (1..).zip(machines) {
-        cluster.start_with(id, SimDisk::new(), How::Create(N as u64), machine).await.unwrap();
-    }
-    status_when(cluster.replica(1), |status| status.cluster_id.is_some()).await;
+    cluster.found_with(machines).await;
     sleep(Duration::from_millis(500)).await;
     cluster.replica(1).transfer_leader(1).await.unwrap();
     cluster
@@ -132,14 +131,19 @@ async fn other_group_is_handed_over() -> bool {
         let mesh = mesh.clone();
         let blocks = if id == 1 { Arc::clone(&blocks) } else { Arc::default() };
         let starting = async move {
-            let host = host_with(&mesh, id, &SimDisk::new(), HostOptions::new().timeout(SOON)).await;
-            let blocking = host.0.create(GROUP, [1, 2, 3], Sum { blocks, ..Sum::default() }).await.unwrap();
-            let other = host.0.create(OTHER, [1, 2, 3], Sum::default()).await.unwrap();
+            let options = HostOptions::new().timeout(SOON);
+            let host =
+                host_among(&mesh, id, &SimDisk::new(), options, &[1, 2, 3].map(|id| (id, address(id)))).await;
+            let blocking = host.0.open(GROUP, Sum { blocks, ..Sum::default() }).await.unwrap();
+            let other = host.0.open(OTHER, Sum::default()).await.unwrap();
             (host, blocking, other)
         };
         hosts.push(if id == 1 { threads.spawn(starting).await.unwrap() } else { starting.await });
     }
-    let (_, blocking, other) = &hosts[1];
+    let ((host, _), blocking, other) = &hosts[1];
+    for group in [GROUP, OTHER] {
+        host.init(group, 1..=3).await.unwrap();
+    }
     status_when(other, |status| status.is_quiescent).await;
     // The driver itself applies only the commands of a state machine that has been fast so far.
     for _ in 0..40 {
@@ -169,7 +173,7 @@ async fn a_diverged_leader_hands_over_and_does_not_spread_its_state() {
     for _ in 0..10 {
         cluster.replica(2).propose(0).await.unwrap();
     }
-    cluster.start_with(3, SimDisk::new(), How::Join, Sum::default()).await.unwrap();
+    cluster.start_with(3, SimDisk::new(), Sum::default()).await.unwrap();
     let rebuilt = cluster.replica(3);
     assert_eq!(rebuilt.read(|state| state.sum).await.unwrap(), UNLUCKY);
     assert!(matches!(rebuilt.transfer_leader(1).await, Err(Error::Refused { .. })));
@@ -195,6 +199,7 @@ async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
     let mut cluster = start(options, [faulty, Sum::default(), Sum::default()]).await;
     cluster.replica(2).propose(UNLUCKY).await.unwrap();
     status_with(cluster.replica(1), TroubleReason::Diverged { member: 1 }).await;
+    let received = cluster.replica(3).status().await.unwrap().snapshots_received;
     cluster.mesh.cut(&address(3));
     cluster.replica(2).transfer_leader(2).await.unwrap();
     for _ in 0..20 {
@@ -203,7 +208,7 @@ async fn a_diverged_leader_says_that_it_withholds_its_snapshot() {
     cluster.servers.remove(&2);
     cluster.mesh.heal();
     status_with(cluster.replica(1), TroubleReason::SnapshotWithheld { member: 3 }).await;
-    assert_eq!(cluster.replica(3).status().await.unwrap().snapshots_received, 0);
+    assert_eq!(cluster.replica(3).status().await.unwrap().snapshots_received, received);
 }
 
 #[tokio::test(start_paused = true)]
@@ -276,7 +281,7 @@ async fn an_outdated_stored_address_costs_no_time_and_is_corrected() {
         cluster.addresses[2].1 = address.to_owned();
         let started = Instant::now();
         for (id, disk) in (1..).zip(disks) {
-            cluster.start(id, disk, How::Open).await;
+            cluster.start(id, disk).await;
         }
         once(cluster.replica(3).clone(), u64::from(is_stored)).await.unwrap();
         if is_stored {
@@ -301,9 +306,9 @@ async fn one_snapshot_is_enough_however_long_its_transfer_takes() {
     mesh.throttle(20_000);
     let options = || HostOptions::new().snapshot_every(20).timeout(SOON);
     let first = host_with(&mesh, 1, &SimDisk::new(), options()).await;
-    let leader = first.0.create(GROUP, [1], Sum { ballast: 3 << 20, ..Sum::default() }).await.unwrap();
+    let leader = found(&first.0, GROUP, [1], Sum { ballast: 3 << 20, ..Sum::default() }).await;
     let second = host_with(&mesh, 2, &SimDisk::new(), options()).await;
-    let learner = second.0.join(GROUP, Sum::default()).await.unwrap();
+    let learner = second.0.open(GROUP, Sum::default()).await.unwrap();
     leader.add_learner(2).await.unwrap();
     let started = Instant::now();
     let mut sum = 0;
@@ -323,10 +328,10 @@ async fn a_diverged_only_voter_quiesces() {
     let options = |_| HostOptions::new().digest_interval(Duration::from_secs(1)).timeout(SOON);
     let mut cluster = Cluster::empty(0, options);
     let faulty = Sum { is_faulty: true, ..Sum::default() };
-    cluster.start_with(1, SimDisk::new(), How::Create(1), faulty).await.unwrap();
+    cluster.found_with([faulty]).await;
     let voter = cluster.replica(1).clone();
     for id in [2, 3] {
-        cluster.start_with(id, SimDisk::new(), How::Join, Sum::default()).await.unwrap();
+        cluster.start_with(id, SimDisk::new(), Sum::default()).await.unwrap();
         voter.add_learner(id).await.unwrap();
         cluster.replica(id).read(|_| ()).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Mixed protocol and application versions, state digests, and commands that fail everywhere.
+//! Mixed application versions, state digests, and commands that fail everywhere.
 
 use std::io::{self, Read, Write};
 use std::time::Duration;
@@ -9,7 +9,8 @@ use seawall_replica::{Durable, Error, FailureReason, HostOptions, StateMachine, 
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
-    Cluster, GROUP, How, Journal, Note, POISON, VERSIONED, host_with, once, others, status_when, status_with,
+    Cluster, GROUP, Journal, Note, POISON, VERSIONED, address, host_among, once, others, status_when,
+    status_with,
 };
 use crate::mesh::Mesh;
 
@@ -17,21 +18,6 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 fn version(version: u32) -> HostOptions {
     HostOptions::new().application_version(version)
-}
-
-#[tokio::test(start_paused = true)]
-async fn protocol_2_is_used_only_once_every_member_speaks_it() {
-    let mut cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(1)).with_three().await;
-    cluster.options = Box::new(|_| HostOptions::new());
-    for id in 1..=3 {
-        cluster.replica(id).transfer_leader(1).await.unwrap();
-        once(cluster.replica(id).clone(), id).await.unwrap();
-        sleep(Duration::from_secs(5)).await;
-        assert_eq!(cluster.replica(1).status().await.unwrap().cluster_id, None);
-        cluster.restart(id).await;
-    }
-    cluster.settle().await;
-    assert_eq!(cluster.journal().await, [1, 2, 3]);
 }
 
 /// The peers to which a host reports a congested connection.
@@ -43,8 +29,8 @@ async fn congested_peers(cluster: &Cluster, id: u64) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_congested_connection_is_reported_in_protocol_4() {
-    let cluster = Cluster::new(1, |_| HostOptions::new().max_protocol(4).timeout(MINUTE));
+async fn a_congested_connection_is_reported() {
+    let cluster = Cluster::new(1, |_| HostOptions::new().timeout(MINUTE));
     cluster.mesh.throttle(20_000);
     let cluster = cluster.with_three().await;
     sleep(Duration::from_secs(10)).await;
@@ -61,26 +47,6 @@ async fn a_congested_connection_is_reported_in_protocol_4() {
     for id in 1..=3 {
         assert!(congested_peers(&cluster, id).await.is_empty(), "host {id}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_upgrade_does_not_become_final_while_a_member_is_down_for_its_rollback() {
-    let old = || HostOptions::new().max_protocol(1);
-    let options = move |id| if id == 3 { old() } else { HostOptions::new() };
-    let mut cluster = Cluster::new(7, options).with_three().await;
-    cluster.replica(1).transfer_leader(1).await.unwrap();
-    once(cluster.replica(2).clone(), 1).await.unwrap();
-    let disk = cluster.kill(2, CrashStyle::KeepAll);
-
-    cluster.options = Box::new(|_| HostOptions::new());
-    cluster.restart(3).await;
-    once(cluster.replica(3).clone(), 2).await.unwrap();
-    sleep(Duration::from_secs(10)).await;
-    assert_eq!(cluster.replica(1).status().await.unwrap().cluster_id, None);
-
-    cluster.options = Box::new(move |_| old());
-    cluster.start(2, disk, How::Open).await;
-    assert_eq!(cluster.journal().await, [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +81,7 @@ async fn a_member_refuses_a_snapshot_that_it_cannot_load_and_still_starts() {
     let mut cluster = Cluster::new(3, |id| version(if id == 4 { 1 } else { 2 })).with_three().await;
     let leader = cluster.settle().await;
     once(cluster.replica(leader).clone(), VERSIONED.start).await.unwrap();
-    cluster.start(4, SimDisk::new(), How::Join).await;
+    cluster.start(4, SimDisk::new()).await;
     cluster.replica(leader).add_learner(4).await.unwrap();
     status_with(cluster.replica(leader), TroubleReason::OldApplication).await;
     cluster.restart(4).await;
@@ -153,24 +119,17 @@ impl StateMachine for Sum {
         to.write_all(&self.sum.to_le_bytes())
     }
 
-    fn load(&mut self, _: &mut dyn Read) -> io::Result<()> {
-        Err(io::Error::other("this test sends no snapshots"))
+    fn load(&mut self, from: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        from.read_exact(&mut bytes).map(|()| self.sum = u64::from_le_bytes(bytes))
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn every_member_names_the_one_whose_state_has_diverged() {
-    let mesh = Mesh::default();
-    let mut hosts = Vec::new();
-    let mut replicas = Vec::new();
-    for id in 1..=3 {
-        let host =
-            host_with(&mesh, id, &SimDisk::new(), HostOptions::new().digest_interval(Duration::from_secs(1)))
-                .await;
-        replicas
-            .push(host.0.create(GROUP, [1, 2, 3], Sum { sum: 0, error: u64::from(id == 2) }).await.unwrap());
-        hosts.push(host);
-    }
+    let mut cluster = Cluster::empty(0, |_| HostOptions::new().digest_interval(Duration::from_secs(1)));
+    cluster.found_with([0, 1, 0].map(|error| Sum { sum: 0, error })).await;
+    let replicas = [1, 2, 3].map(|id| cluster.replica(id));
     let first = replicas[0].propose(1).await.unwrap();
     sleep(Duration::from_secs(10)).await;
     let quiet = replicas[0].status().await.unwrap();
@@ -182,7 +141,7 @@ async fn every_member_names_the_one_whose_state_has_diverged() {
         first < second && second == quiet.node.last + 1,
         "an idle group appends nothing: {second}, {quiet}"
     );
-    for replica in &replicas {
+    for replica in replicas {
         let status = status_with(replica, TroubleReason::Diverged { member: 2 }).await;
         let diverged: Vec<_> = status.members.iter().map(|member| member.diverged_at).collect();
         assert_eq!(diverged, [None, Some(second + 1), None]);
@@ -221,11 +180,10 @@ async fn a_command_that_panics_everywhere_can_be_skipped() {
     status_when(cluster.replica(1), |status| status.unapplied == 0).await;
 
     // A member with a new disk gets a snapshot instead of the command.
-    for how in [How::Join, How::Create(3)] {
-        cluster.kill(3, CrashStyle::LoseAll);
-        cluster.start(3, SimDisk::new(), how).await;
-        cluster.replica(3).within(MINUTE).propose(Note(6, 0)).await.unwrap();
-    }
+
+    cluster.kill(3, CrashStyle::LoseAll);
+    cluster.start(3, SimDisk::new()).await;
+    cluster.replica(3).within(MINUTE).propose(Note(6, 0)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,10 +241,11 @@ async fn a_failed_commit_is_narrowed_down_to_one_command() {
     let mut disk = SimDisk::new();
     let mut start = async |options| {
         disk = disk.crash(CrashStyle::KeepAll);
-        let host = host_with(&Mesh::default(), 1, &disk, options).await;
-        (host.0.create(GROUP, [1], Constrained::default()).await.unwrap(), host)
+        let host = host_among(&Mesh::default(), 1, &disk, options, &[(1, address(1))]).await;
+        (host.0.open(GROUP, Constrained::default()).await.unwrap(), host)
     };
     let (replica, host) = start(HostOptions::new()).await;
+    host.0.init(GROUP, [1]).await.unwrap();
     let proposals: Vec<_> = (10..20).map(|command| replica.submit(Note(command, 0)).unwrap()).collect();
     let why = replica.ended().await.to_string();
     assert_eq!(replica.failure(), Some(FailureReason::StateMachine), "{why}");
