@@ -111,9 +111,10 @@ async fn three_members(options: Options, clients: u64, time: Duration) -> Fallib
             RaftOptions::new().node_id(id).wal(options.clone()).open(dir.path().join(id.to_string()))?;
         let host = HostOptions::new().transport(listener).start(log, addresses.clone()).await?;
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        replicas.push(host.create(1, [1, 2, 3], counter).await?);
+        replicas.push(host.open(1, counter).await?);
         hosts.push(host);
     }
+    hosts[0].init(1, 1..=3).await?;
     replicas[0].propose(Vec::new()).await?;
     let leader = replicas.iter().find(|replica| replica.is_leader()).ok_or("there is no leader")?;
     let begun = Instant::now();

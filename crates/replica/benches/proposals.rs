@@ -115,7 +115,8 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
     let mut replicas = Vec::new();
     for group in 1..=groups {
         let count = |count: &mut u64, _: Vec<u8>| *count += 1;
-        replicas.push(host.create(group, [1], InMemory::new(0, count)).await?);
+        replicas.push(host.open(group, InMemory::new(0, count)).await?);
+        host.init(group, [1]).await?;
     }
     for replica in &replicas {
         replica.watch().wait_for(|view| view.leader == Some(1)).await?;

@@ -145,7 +145,7 @@ async fn main() -> Result<(), Failure> {
     let log = RaftOptions::new().node_id(id).open(format!("accounts-{id}"))?;
     let addresses = [(1, "127.0.0.1:7201"), (2, "127.0.0.1:7202"), (3, "127.0.0.1:7203")];
     // The database holds the state, so no snapshot file is kept beside the log.
-    let host = HostOptions::new().require_init(true).snapshots_on_demand(true).start(log, addresses).await?;
+    let host = HostOptions::new().snapshots_on_demand(true).start(log, addresses).await?;
     let database = Accounts::open(&format!("accounts-{id}.redb"))?;
     let accounts = host.open(1, database).await?;
     if !std::env::args().any(|arg| arg == "--restart") {

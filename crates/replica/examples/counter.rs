@@ -3,7 +3,7 @@
 //! Type a number to add it. Stop one member, and start it again.
 
 use seawall::raft::RaftOptions;
-use seawall_replica::{HostOptions, InMemory};
+use seawall_replica::{Host, InMemory};
 
 /// Applies a command. Every member runs this, and the proposer receives the result.
 fn add(sum: &mut u64, number: u64) -> u64 {
@@ -16,10 +16,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let id = std::env::args().nth(1).ok_or("which member is this: 1, 2 or 3?")?.parse()?;
     let log = RaftOptions::new().node_id(id).open(format!("counter-{id}"))?;
     let addresses = [(1, "127.0.0.1:7101"), (2, "127.0.0.1:7102"), (3, "127.0.0.1:7103")];
-    let host = HostOptions::new().require_init(true).start(log, addresses).await?;
+    let host = Host::start(log, addresses).await?;
     let counter = host.open(1, InMemory::new(0, add)).await?;
     // A new group is founded once, when all its hosts are up.
-    if std::env::args().any(|arg| arg == "--init" || arg == "--create") {
+    if std::env::args().any(|arg| arg == "--init") {
         while let Err(e) = host.init(1, [1, 2, 3]).await {
             if !e.is_transient() {
                 return Err(e.into());

@@ -1,6 +1,7 @@
 //! Many groups on three members: the time until all have a leader, and their cost while idle.
 //!
-//! Each member starts all its groups at once, and that time counts.
+//! Each member starts all its groups at once, and that time counts. At the first start, so does
+//! the founding of the groups.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};

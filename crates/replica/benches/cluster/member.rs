@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use seawall::raft::RaftOptions;
-use seawall_replica::{HostOptions, InMemory, Replica, Tcp};
+use seawall_replica::{Error, Host, HostOptions, InMemory, Replica, Tcp};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -17,6 +17,28 @@ use crate::{Failure, arguments, certificates, client_protocol};
 
 type Counter = Replica<InMemory<u64, Vec<u8>, ()>>;
 
+/// Keeps each founding well within the timeout of its call.
+const CONCURRENT_FOUNDINGS: u64 = 256;
+
+async fn found_groups(host: &Host, groups: u64) -> Result<(), Error> {
+    let mut founders = JoinSet::new();
+    for first in 1..=groups.min(CONCURRENT_FOUNDINGS) {
+        let host = host.clone();
+        founders.spawn(async move {
+            for group in (first..=groups).step_by(CONCURRENT_FOUNDINGS as usize) {
+                // The other members may not have started the group yet.
+                while let Err(e) = host.init(group, 1..=3).await {
+                    if !e.is_transient() {
+                        return Err(e);
+                    }
+                }
+            }
+            Ok(())
+        });
+    }
+    founders.join_all().await.into_iter().collect()
+}
+
 /// Answers every question with a digit for each started group: its leader, or 0 if none is known.
 #[tokio::main]
 pub(crate) async fn serve() -> Result<(), Failure> {
@@ -24,6 +46,7 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     let workload = Workload::of_this_server()?;
     let dir = PathBuf::from(arguments::text("--dir").ok_or("--dir is missing")?);
     let log = RaftOptions::new().node_id(id).open(&dir)?;
+    let is_first_start = log.groups().is_empty();
     let peers = Tcp::listen(arguments::text("--listen").as_deref().unwrap_or("127.0.0.1:0")).await?;
     let clients = TcpListener::bind("127.0.0.1:0").await?;
     let addresses = exchange_addresses(&peers.local_addr()?.to_string(), &clients.local_addr()?.to_string())?;
@@ -42,11 +65,14 @@ pub(crate) async fn serve() -> Result<(), Failure> {
     for group in 1..=workload.groups {
         let host = host.clone();
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        starts.spawn(async move { (group, host.create(group, [1, 2, 3], counter).await) });
+        starts.spawn(async move { (group, host.open(group, counter).await) });
     }
     while let Some(started) = starts.join_next().await {
         let (group, replica) = started?;
         replicas.lock().insert(group, replica?);
+    }
+    if id == 1 && is_first_start {
+        found_groups(&host, workload.groups).await?;
     }
     let replicas: Arc<[Counter]> = replicas.lock().values().cloned().collect();
     client_protocol::serve(clients, workload.command_bytes(), move |group, command| {

@@ -92,8 +92,9 @@ async fn start_groups(hosts: &[Host], groups: u32) -> Result<Vec<Counter>, Failu
                 apply_time::hide();
                 *count += 1;
             });
-            of_group.insert(id, host.create(group, MEMBERS, counter).await?);
+            of_group.insert(id, host.open(group, counter).await?);
         }
+        hosts[0].init(group, MEMBERS).await?;
         replicas.push(of_group);
     }
     let mut leaders = Vec::new();

@@ -157,7 +157,7 @@ pub(crate) async fn of_one_stream() -> Result<(), Failure> {
         load.finish(phase, true).await?;
         print_space(peak, bytes);
     }
-    let joiner = hosts.add().await?.join(1, StreamState::new()).await?;
+    let joiner = hosts.add().await?.open(1, StreamState::new()).await?;
     let load = Load::start(&streams, 100);
     replica.within(Duration::from_secs(1000)).set_members([1, 2, 3, 4], []).await?;
     load.finish("while a member is added", false).await?;

@@ -47,7 +47,12 @@ impl Hosts {
         let id = self.running.len() as u64 + 1;
         // All messages are equal, and compression would hide their cost.
         let log = RaftOptions::new().node_id(id).wal(Options::new().compression(Compression::Never));
-        let host = HostOptions::new().start_in(self.dir_of(id), log, self.addresses.clone()).await?;
+        // `init` needs every listed host, so the fourth is listed only once it runs.
+        let listed = &self.addresses[..id.max(3) as usize];
+        let host = HostOptions::new().start_in(self.dir_of(id), log, listed.to_vec()).await?;
+        for other in &self.running {
+            other.set_address(id, &listed[id as usize - 1].1);
+        }
         self.running.push(host);
         Ok(&self.running[id as usize - 1])
     }
@@ -59,12 +64,13 @@ impl Hosts {
         }
     }
 
-    /// Creates a stream on hosts 1 to 3, and returns its leader's replica.
+    /// Founds a stream on hosts 1 to 3, and returns its leader's replica.
     pub(crate) async fn create(&self, group: u64) -> Result<Replica<StreamState>, Failure> {
         let mut replicas = Vec::new();
         for host in self.running.iter().take(3) {
-            replicas.push(host.create(group, [1, 2, 3], StreamState::new()).await?);
+            replicas.push(host.open(group, StreamState::new()).await?);
         }
+        self.running[0].init(group, 1..=3).await?;
         let leader = (group - 1) % 3;
         let replica = replicas.swap_remove(leader as usize);
         replica.transfer_leader(leader + 1).await?;
