@@ -16,10 +16,11 @@ usage:
         --input DIR     the files to store (default: the directory it is run in)
         --data DIR      where the nodes keep their logs; kept afterwards (default: a temporary directory)
         --quick         fewer files
-  kv_cluster --id N --listen ADDR --peers 1=ADDR,2=ADDR,3=ADDR --data DIR [--members 1,2,3] [--snapshot-every N] [--fault FAULT]
-      one node; use the same arguments on every node, except for --id, --listen and --data
+  kv_cluster --id N --listen ADDR --peers 1=ADDR,2=ADDR,3=ADDR --data DIR [--members 1,2,3] [--init] [--snapshot-every N] [--fault FAULT]
+      one node; use the same arguments on every node, except for --id, --listen, --data and --init
         --peers         the address of every current or future member
         --members       the initial members (default: all of --peers); any other node waits to be added
+        --init          found the groups: only at the first start of the member with the lowest id
         --fault FAULT   inject a bug, to check that a test detects it: stale-reads or early-answers
   kv_cluster client ADDR,ADDR,... status | get KEY | put KEY VALUE | learner ID | voter ID | remove ID | lead ID
       a client; list the nodes in id order. The last four commands change the membership or the leader
@@ -65,7 +66,7 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
     while let Some(word) = words.next() {
         match word.as_str() {
             "--help" | "-h" => return Ok(Command::Help),
-            "--quick" | "--managed" => drop(options.insert(word, String::new())),
+            "--quick" | "--managed" | "--init" => drop(options.insert(word, String::new())),
             "--input" | "--data" | "--id" | "--listen" | "--peers" | "--members" | "--snapshot-every"
             | "--fault" => {
                 let value = words.next().ok_or_else(|| format!("{word} needs a value\n{USAGE}"))?;
@@ -100,6 +101,7 @@ pub(crate) fn parse(words: impl Iterator<Item = String>) -> Fallible<Command> {
         listen: address(need("--listen")?)?,
         peers,
         members,
+        init: options.contains_key("--init"),
         data: need("--data")?.into(),
         standby: None,
         compress: false,

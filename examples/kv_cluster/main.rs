@@ -16,8 +16,8 @@
 //! client protocol are in `examples/kv`. To build your own service, start from `examples/jobs`.
 //!
 //! The same binary runs a single node: `kv_cluster --id 1 --listen ADDR --peers
-//! 1=ADDR,2=ADDR,3=ADDR --data DIR`, and acts as a client of it: `kv_cluster client ADDR,...
-//! status | get KEY | put KEY VALUE`.
+//! 1=ADDR,2=ADDR,3=ADDR --data DIR`. Add `--init` at the first start of node 1, which founds the
+//! groups. It also acts as a client: `kv_cluster client ADDR,... status | get KEY | put KEY VALUE`.
 
 mod args;
 mod commands;

@@ -74,6 +74,13 @@ impl Scenario {
         self.cluster.start(id, self.args.get(&id).ok_or("no such node")?)
     }
 
+    /// Starts the node that founds the groups. Its later starts must not do that again.
+    pub(crate) fn start_founder(&mut self, id: u64) -> Fallible<()> {
+        let mut args = self.args.get(&id).ok_or("no such node")?.clone();
+        args.push("--init".to_owned());
+        self.cluster.start(id, &args)
+    }
+
     /// The ids of the running nodes.
     pub(crate) fn running(&self) -> Vec<u64> {
         self.cluster.running.keys().copied().collect()

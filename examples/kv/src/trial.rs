@@ -116,7 +116,9 @@ fn node_args(id: u64, fault: Option<Fault>, plan: &Plan) -> Vec<String> {
 }
 
 fn cold_start(scenario: &mut Scenario, max_terms: Option<u64>) -> Fallible<()> {
-    for id in FIRST {
+    let [founder, others @ ..] = FIRST;
+    scenario.start_founder(founder)?;
+    for id in others {
         scenario.start(id)?;
     }
     let reports = scenario.wait_for_leaders()?;

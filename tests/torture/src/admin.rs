@@ -44,7 +44,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Succeeds if every group has its cluster id on every member, so all of them use protocol 2.
+    /// Succeeds if every group has its cluster id on every member.
     pub(crate) fn check_cluster_ids(&mut self) -> Fallible<()> {
         for node in self.members.all() {
             let answer = self.client.ask(node, &Request::Status, ANSWER_WITHIN);

@@ -88,17 +88,9 @@ pub(crate) struct Cluster {
     has_standbys: bool,
     compresses: bool,
     uses_tls: bool,
-    /// The nodes that still start with protocol 1.
-    outdated: BTreeSet<u64>,
+    /// No node has been started yet.
+    is_new: bool,
     clocks: Clocks,
-}
-
-/// How nodes that are built on `seawall-replica` talk to each other.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Links {
-    pub(crate) use_tls: bool,
-    /// The nemesis then upgrades them one at a time.
-    pub(crate) begin_with_protocol_1: bool,
 }
 
 /// The only member of another cluster. Dropping it kills the process.
@@ -136,14 +128,14 @@ impl Cluster {
         dir: &Path,
         fault: Option<String>,
         disks: Disks,
-        links: Links,
+        uses_tls: bool,
     ) -> Fallible<Self> {
         fs::create_dir_all(dir)?;
         let ids = [FIRST.as_slice(), &SPARE].concat();
-        if links.use_tls {
+        if uses_tls {
             certificates::issue(&dir.join("tls"), &ids)?;
         }
-        let form = if links.use_tls { Form::Encrypted } else { kind.form() };
+        let form = if uses_tls { Form::Encrypted } else { kind.form() };
         let mut cluster = Cluster {
             kind,
             program,
@@ -159,8 +151,8 @@ impl Cluster {
             missing: BTreeSet::new(),
             has_standbys: disks.have_standbys,
             compresses: disks.compress,
-            uses_tls: links.use_tls,
-            outdated: FIRST.into_iter().filter(|_| links.begin_with_protocol_1).collect(),
+            uses_tls,
+            is_new: true,
             clocks: Clocks::find(),
         };
         for id in FIRST {
@@ -231,19 +223,8 @@ impl Cluster {
         let peers =
             [format!("{twin}={listen}"), format!("{victim}={}", self.network.seen_by(victim, victim)?)];
         let mut command = self.command(twin, listen, &peers, &self.dir.join("stranger.err"))?;
-        command.args(["--members", &twin.to_string()]).arg("--data").arg(data);
+        command.args(["--members", &twin.to_string(), "--init"]).arg("--data").arg(data);
         Ok(Stranger(command.spawn()?, listen))
-    }
-
-    pub(crate) fn has_outdated_nodes(&self) -> bool {
-        !self.outdated.is_empty()
-    }
-
-    /// Restarts an outdated node with the newest protocol. Returns its id, if there was one.
-    pub(crate) fn upgrade_one(&mut self) -> Fallible<Option<u64>> {
-        let Some(id) = self.outdated.pop_first() else { return Ok(None) };
-        self.kill(id)?;
-        self.start(id).map(|()| Some(id))
     }
 
     /// Starts a node, unless it is already running.
@@ -258,8 +239,9 @@ impl Cluster {
         let mut command = self.command(id, self.network.seen_by(id, id)?, &peers, &self.messages_of(id))?;
         command.arg("--data").arg(self.directory_of(id).join("data"));
         command.args(self.kind.arguments(FIRST.contains(&id)));
-        if self.outdated.contains(&id) {
-            command.args(["--max-protocol", "1"]);
+        // The first process is that of the lowest id.
+        if std::mem::take(&mut self.is_new) {
+            command.arg("--init");
         }
         if self.has_standbys {
             command.arg("--standby").arg(self.standby_of(id));
@@ -364,11 +346,6 @@ impl Cluster {
             fs::remove_dir_all(self.standby_of(id))?;
         }
         Ok(())
-    }
-
-    /// Whether the membership is still the initial one, which is the only one an empty node knows.
-    pub(crate) fn has_first_members(&self) -> bool {
-        self.members.all() == FIRST
     }
 
     /// Stops a node permanently and deletes its directory.

@@ -33,11 +33,10 @@
 //! delays, drops, duplicates and reorders messages. It makes syncs hang or fail, fails reads, fills
 //! disks, and moves clocks by up to a day (with libfaketime). It transfers leadership, replaces
 //! members and wipes a voter. Nodes built on `seawall-replica` also meet a leader of another
-//! cluster, an unsafe removal, a flood of writes, and an upgrade from protocol 1 under faults.
-//! Their quiescent groups must replace a leader that is killed, paused, cut off or on a hung disk,
-//! while no client uses them. With `--tls`, half of their rounds use mutual TLS. `--standbys` adds
-//! a standby disk and breaks the primary, and `--compress` compresses every block; `kv_cluster`
-//! supports neither.
+//! cluster, an unsafe removal, and a flood of writes. Their quiescent groups must replace a leader
+//! that is killed, paused, cut off or on a hung disk, while no client uses them. With `--tls`, half
+//! of their rounds use mutual TLS. `--standbys` adds a standby disk and breaks the primary, and
+//! `--compress` compresses every block; `kv_cluster` supports neither.
 
 #[cfg(not(unix))]
 compile_error!("this test needs Linux: it pauses nodes with signals and injects faults with strace");
@@ -74,7 +73,7 @@ use std::time::{Duration, Instant};
 use clap::Parser as _;
 
 use args::Args;
-use cluster::{Disks, Links};
+use cluster::Disks;
 use report::Report;
 use round::Round;
 use wire::Form;
@@ -118,10 +117,10 @@ fn rounds(args: &Args) -> Fallible<bool> {
         let dir = report::directory(args.data.as_deref(), *kind, seed)?;
         let disks =
             Disks { are_small: are_small(seed), have_standbys: args.standbys, compress: args.compress };
-        let links = if kind.form() == Form::Replica { links(seed, args.tls) } else { Links::default() };
+        let uses_tls = kind.form() == Form::Replica && args.tls && draws_tls(seed);
         let think_time = Duration::from_millis(args.think_time);
         let fault = args.fault.clone();
-        let round = Round { kind: *kind, program, seed, time, think_time, fault, disks, links };
+        let round = Round { kind: *kind, program, seed, time, think_time, fault, disks, uses_tls };
         let outcome = round.run(dir.path())?;
         if !report.add(&round, outcome, dir)? {
             return Ok(false);
@@ -141,10 +140,9 @@ fn are_small(seed: u64) -> bool {
     fastrand::Rng::with_seed(seed).bool()
 }
 
-/// Half of the rounds use TLS if it was asked for, and a quarter begin with protocol 1.
-fn links(seed: u64, may_use_tls: bool) -> Links {
-    let mut random = fastrand::Rng::with_seed(!seed);
-    Links { use_tls: random.bool() && may_use_tls, begin_with_protocol_1: random.u8(..4) == 0 }
+/// Half of the rounds use TLS if it was asked for.
+fn draws_tls(seed: u64) -> bool {
+    fastrand::Rng::with_seed(!seed).bool()
 }
 
 #[cfg(test)]

@@ -158,15 +158,6 @@ impl<'a> Nemesis<'a> {
         let kind = self.cluster.kind;
         let is_replica = kind.form() == Form::Replica;
         match step {
-            // These steps need protocol 2 on all members.
-            Some(
-                Step::ChangeMembers
-                | Step::Wiped
-                | Step::UnsafeRemoval
-                | Step::CrossedAddress
-                | Step::BitRot
-                | Step::IdleLeader,
-            ) if self.cluster.has_outdated_nodes() => self.upgrade(),
             Some(Step::ChangeMembers) => self.change_members(victim),
             Some(Step::SlowDisk) => match sequences::killed_with_a_slow_disk(self.cluster, victim) {
                 Err(e) => {
@@ -175,14 +166,14 @@ impl<'a> Nemesis<'a> {
                 }
                 done => done,
             },
-            Some(Step::Emptied) if kind.detects_data_loss() && self.cluster.has_first_members() => {
+            Some(Step::Emptied) if kind.detects_data_loss() => {
                 sequences::emptied(self.cluster, &mut self.operator, victim)
             }
             Some(Step::Candidates) => {
                 sequences::asked_by_two_candidates(self.cluster, &mut self.operator, victim, &mut self.random)
             }
             Some(Step::Behind) => sequences::killed_behind(self.cluster, victim, &mut self.random),
-            Some(Step::Wiped) if is_replica && self.cluster.has_first_members() => {
+            Some(Step::Wiped) if is_replica => {
                 self.wait_for_cluster_ids();
                 self.count("wiped directories", 1);
                 operator_errors::wiped_behind_the_leaders_back(self.cluster, &mut self.operator, victim)
@@ -206,22 +197,10 @@ impl<'a> Nemesis<'a> {
         *self.counts.entry(what).or_default() += times;
     }
 
-    /// Members are protected from operators' errors only once they have all met in protocol 2.
+    /// A member recognizes another cluster or a wiped peer only once it has received its groups.
     fn wait_for_cluster_ids(&mut self) {
         let done = self.change(|operator, _| operator.check_cluster_ids());
         self.wrong.extend(done.err().map(|e| e.to_string()));
-    }
-
-    /// Upgrades one or two nodes, with faults in between.
-    fn upgrade(&mut self) -> Fallible<String> {
-        let mut what = Vec::new();
-        for _ in 0..self.random.u8(1..=2) {
-            let Some(id) = self.cluster.upgrade_one()? else { break };
-            self.count("upgrades to protocol 2", 1);
-            what.extend([format!("{id} upgraded"), self.random_faults()?]);
-            self.restart_exited_nodes()?;
-        }
-        Ok(what.join("; "))
     }
 
     fn cross_address(&mut self, victim: u64) -> Fallible<String> {

@@ -13,7 +13,7 @@ use crate::Fallible;
 use crate::admin::Operator;
 use crate::args::Args;
 use crate::client::Client;
-use crate::cluster::{Cluster, Disks, Links};
+use crate::cluster::{Cluster, Disks};
 use crate::disk::DiskFault;
 use crate::kind::Kind;
 use crate::network::Network;
@@ -80,14 +80,8 @@ pub(crate) fn run(kind: Kind, times: usize, args: &Args) -> Fallible<()> {
         let disks = Disks { are_small, have_standbys: args.standbys, compress: args.compress };
         let place = dir.path().join(format!("{event:?}"));
         fs::create_dir(&place)?;
-        let cluster = Cluster::new(
-            kind,
-            kind.program(args.programs.as_deref())?,
-            &place,
-            None,
-            disks,
-            Links::default(),
-        )?;
+        let cluster =
+            Cluster::new(kind, kind.program(args.programs.as_deref())?, &place, None, disks, false)?;
         let mut pauses = Trials::new(cluster).run(event, times)?;
         pauses.sort_unstable();
         let at = |n: usize| pauses.get(n).copied().unwrap_or_default().as_millis();

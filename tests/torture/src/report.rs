@@ -108,7 +108,7 @@ impl Report {
             sums.elections,
             sums.without_leader.as_secs_f64()
         );
-        let tls = round.links.use_tls.then_some((&"rounds with TLS", &1));
+        let tls = round.uses_tls.then_some((&"rounds with TLS", &1));
         for (what, count) in outcome.counts.iter().chain(tls) {
             *self.counts.entry(what).or_default() += count;
         }
@@ -164,7 +164,7 @@ fn explain(round: &Round, outcome: &Outcome, dir: &Path) -> Fallible<()> {
     let fault = round.fault.as_ref().map_or_else(String::new, |fault| format!(" --fault {fault}"));
     let standbys = if round.disks.have_standbys { " --standbys" } else { "" };
     let compress = if round.disks.compress { " --compress" } else { "" };
-    let tls = if round.links.use_tls { " --tls" } else { "" };
+    let tls = if round.uses_tls { " --tls" } else { "" };
     println!(
         "again: torture --nodes {} --seed {} --round {} --minutes 0{fault}{standbys}{compress}{tls}",
         round.kind.name(),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::Fallible;
 use crate::check::{Verdict, check, smallest_failing};
 use crate::client::Client;
-use crate::cluster::{Cluster, Disks, ExitedNode, Links};
+use crate::cluster::{Cluster, Disks, ExitedNode};
 use crate::convergence::laggards;
 use crate::history::Operation;
 use crate::kind::Kind;
@@ -32,7 +32,7 @@ pub(crate) struct Round {
     pub(crate) think_time: Duration,
     pub(crate) fault: Option<String>,
     pub(crate) disks: Disks,
-    pub(crate) links: Links,
+    pub(crate) uses_tls: bool,
 }
 
 /// The result of a round.
@@ -58,8 +58,14 @@ pub(crate) struct Outcome {
 impl Round {
     /// Runs it in this directory.
     pub(crate) fn run(&self, dir: &Path) -> Fallible<Outcome> {
-        let mut cluster =
-            Cluster::new(self.kind, self.program.clone(), dir, self.fault.clone(), self.disks, self.links)?;
+        let mut cluster = Cluster::new(
+            self.kind,
+            self.program.clone(),
+            dir,
+            self.fault.clone(),
+            self.disks,
+            self.uses_tls,
+        )?;
         let begun = Instant::now();
         let watch = Watch::default();
         let load = Load::new(begun, &cluster.members);

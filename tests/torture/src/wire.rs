@@ -104,7 +104,7 @@ impl Form {
             (Form::Replica, greeting) if greeting == MEMBER && frame.get(PURPOSE) == Some(&1) => {
                 Part::Greeting
             }
-            // The caller's introduction, which completes the handshake of protocol 2.
+            // The caller's introduction, which completes the handshake.
             (Form::Replica, greeting) if greeting.len() > MEMBER.len() && frame.get(4) == Some(&9) => {
                 Part::Greeting
             }

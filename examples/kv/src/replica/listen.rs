@@ -57,20 +57,16 @@ pub async fn run<M: Pairs>(
 ) -> Fallible<()> {
     let listener = TcpListener::bind(args.listen).await.map_err(|e| format!("{}: {e}", args.listen))?;
     let (port, members) = SharedPort::new();
-    let peers = args.peers.iter().map(|(id, address)| (*id, address.to_string()));
+    // `init` waits for every listed host, so a founder lists the future members only afterwards.
+    let (future_members, peers): (Vec<_>, Vec<_>) = args
+        .peers
+        .iter()
+        .map(|(id, address)| (*id, address.to_string()))
+        .partition(|(id, _)| args.init && !args.members.contains(id));
     let host = options.transport(port).start(log.clone(), peers).await?;
     let mut replicas = BTreeMap::new();
     for &group in sharding.groups {
-        // The crash tests restart a node with the same arguments even after wiping it, so the log
-        // decides which start this is. A service uses `require_init`, as `examples/jobs` does.
-        let replica = if log.group(group).is_some() {
-            host.open(group, machine(group)).await?
-        } else if args.members.contains(&args.id) {
-            host.create(group, args.members.iter().copied(), machine(group)).await?
-        } else {
-            host.join(group, machine(group)).await?
-        };
-        replicas.insert(group, replica);
+        replicas.insert(group, host.open(group, machine(group)).await?);
     }
     let replicas = replicas.into();
     let machine = Box::new(machine);
@@ -80,6 +76,11 @@ pub async fn run<M: Pairs>(
     for &group in sharding.groups {
         let service = Arc::clone(&service);
         ends.spawn(async move { service.keep(group).await });
+    }
+    if args.init {
+        // The members' connections arrive in the loop below.
+        let (service, voters) = (Arc::clone(&service), args.members.clone());
+        ends.spawn(async move { service.found(&voters, future_members).await });
     }
     loop {
         tokio::select! {
@@ -99,13 +100,29 @@ impl<M: Pairs> Service<M> {
         Ok(self.replicas.read().await.get(&group).cloned().ok_or("no such group")?)
     }
 
+    /// Founds the groups once all their voters are up.
+    async fn found(&self, voters: &[u64], future_members: Vec<(u64, String)>) -> Fallible<()> {
+        for &group in self.sharding.groups {
+            while let Err(e) = self.host.init(group, voters.iter().copied()).await {
+                if !e.is_transient() {
+                    return Err(e.into());
+                }
+                eprintln!("trying again: {e}");
+            }
+        }
+        for (id, address) in future_members {
+            self.host.set_address(id, address);
+        }
+        Ok(())
+    }
+
     /// Supervises this node's replica of a group until the replica fails.
     async fn keep(&self, group: u64) -> Fallible<()> {
         loop {
             match self.replica(group).await?.ended().await {
                 // The node may be added to the group again later.
                 Error::Removed { .. } => {
-                    let replica = self.host.join(group, (self.machine)(group)).await?;
+                    let replica = self.host.open(group, (self.machine)(group)).await?;
                     self.replicas.write().await.insert(group, replica);
                 }
                 why => return Err(why.into()),
