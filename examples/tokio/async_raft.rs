@@ -51,7 +51,7 @@ impl Member {
     async fn start(dir: &Path, id: u64, addresses: &Addresses) -> Result<Member, Failure> {
         let log = RaftOptions::new().node_id(id).open(dir.join(id.to_string()))?;
         // Requests wait for a leader, and an election can take a while on a slow disk.
-        let options = HostOptions::new().require_init(true).tick(TICK).timeout(Duration::from_secs(60));
+        let options = HostOptions::new().tick(TICK).timeout(Duration::from_secs(60));
         let host = options.start(log, addresses.clone()).await?;
         let store = host.open(GROUP, InMemory::new(Pairs::default(), put)).await?;
         Ok(Member { host, store })

@@ -109,7 +109,7 @@ async fn start(args: &Args) -> Fallible<(Host, Replica<Database>)> {
     let dir = format!("jobs-{}", args.id);
     let wal = Options::new().create_if_missing(args.is_first_start != Some(false));
     let log = RaftOptions::new().node_id(id).wal(wal);
-    let mut options = HostOptions::new().require_init(true).cluster_name("jobs").snapshots_on_demand(true);
+    let mut options = HostOptions::new().cluster_name("jobs").snapshots_on_demand(true);
     if let Some(dir) = &args.tls {
         let read = |name: &str| {
             std::fs::read(dir.join(name)).map_err(|e| format!("{}: {e}", dir.join(name).display()))

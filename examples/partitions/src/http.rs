@@ -38,7 +38,7 @@ const CREATION_TIME: Duration = Duration::from_secs(20);
 
 pub(crate) struct Rejection(Box<Response>);
 
-pub(crate) fn reject(status: StatusCode, why: impl Display) -> Rejection {
+fn reject(status: StatusCode, why: impl Display) -> Rejection {
     Rejection(Box::new((status, format!("{why}\n")).into_response()))
 }
 
@@ -63,7 +63,7 @@ impl IntoResponse for Rejection {
     }
 }
 
-pub(crate) type Reply<T> = Result<T, Rejection>;
+type Reply<T> = Result<T, Rejection>;
 
 /// This host's replica of a partition, or else the way to one.
 async fn route(broker: &Broker, partition: u64, uri: &Uri) -> Reply<Stream> {

@@ -6,7 +6,6 @@
 mod broker;
 mod catalog;
 mod http;
-mod in_memory;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -46,9 +45,6 @@ struct Args {
     /// to N
     #[arg(long, value_name = "N", default_value_t = 0)]
     create: u64,
-    /// Join a cluster that release 4c428eef has founded. Its own directories need no flag
-    #[arg(long)]
-    in_memory: bool,
 }
 
 /// Installs the recorder, which must exist before the log is opened.
@@ -83,13 +79,11 @@ async fn stop_signal() -> std::io::Result<()> {
 }
 
 /// Ends only with an error. A retired host keeps running until it is stopped.
-async fn maintain(broker: Option<Broker>, args: &Args) -> Fallible<()> {
-    if let Some(broker) = broker {
-        if args.create > 0 {
-            broker.found_cluster(args.create).await?;
-        }
-        broker.follow_catalog(&args.http).await?;
+async fn maintain(broker: &Broker, args: &Args) -> Fallible<()> {
+    if args.create > 0 {
+        broker.found_cluster(args.create).await?;
     }
+    broker.follow_catalog(&args.http).await?;
     std::future::pending().await
 }
 
@@ -101,23 +95,17 @@ async fn main() -> Fallible<()> {
     let tls = Tls::from_files(args.certificates.join("ca.pem"), file("pem"), file("key"))?;
     // Small segments, so that the example runs on a small disk.
     let log = RaftOptions::new().node_id(args.id).wal(Options::new().segment_size(4 << 20));
-    let options =
-        HostOptions::new().require_init(true).cluster_name("broker").intended_voters(catalog::COPIES);
+    let options = HostOptions::new().cluster_name("broker").intended_voters(catalog::COPIES);
     let options = args.backups.iter().fold(options.tls(tls).admin(&args.admin), HostOptions::backup_dir);
     let host = options.start_in(&args.dir, log, (1..).zip(&args.hosts)).await?;
-    let (broker, routes) = if args.in_memory || in_memory::owns_directory(&host)? {
-        (None, in_memory::start(&host).await?)
-    } else {
-        let broker = Broker::start(&host).await?;
-        (Some(broker.clone()), http::routes(broker))
-    };
+    let broker = Broker::start(&host).await?;
 
     let scrape = axum::routing::get(move || std::future::ready(metrics.render()));
-    let routes = routes.route("/metrics", scrape);
+    let routes = http::routes(broker.clone()).route("/metrics", scrape);
     let listener = tokio::net::TcpListener::bind(&args.http).await?;
     let served = tokio::select! {
         served = axum::serve(listener, routes) => served.map_err(Into::into),
-        failed = maintain(broker, &args) => failed,
+        failed = maintain(&broker, &args) => failed,
         stopped = stop_signal() => stopped.map_err(Into::into),
     };
     host.shutdown().await;

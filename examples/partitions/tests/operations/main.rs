@@ -362,25 +362,6 @@ fn disks_that_a_topic_has_filled_are_freed() {
 }
 
 #[test]
-fn a_cluster_without_a_metadata_group_keeps_its_partitions_in_memory() {
-    let mut cluster = Cluster::new();
-    for id in 1..=3 {
-        let log = seawall::raft::RaftOptions::new().node_id(id).open(cluster.dir(id)).unwrap();
-        log.create_group(1, (vec![1, 2, 3], vec![]).into()).unwrap();
-        drop(log);
-        cluster.start(id, 0);
-    }
-    cluster.run("status --wait 120", 0);
-    assert_eq!(http(&cluster.http()[0], "POST /1", "hello"), Some((200, "0".to_owned())));
-    cluster.stop(2);
-    cluster.start(2, 1);
-    cluster.run("status --wait 120", 0);
-    assert_eq!(cluster.status()["groups"], 1);
-    assert_eq!(http(&cluster.http()[1], "GET /1", ""), Some((200, r#"["hello"]"#.to_owned())));
-    assert_eq!(http(&cluster.http()[1], "GET /2", "").unwrap().0, 404);
-}
-
-#[test]
 fn a_host_that_has_left_the_metadata_group_restarts_with_its_partitions() {
     let mut cluster = Cluster::new();
     start_three(&mut cluster, 2);
