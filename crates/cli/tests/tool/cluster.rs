@@ -87,12 +87,18 @@ impl Cluster {
         let listeners: Vec<_> = (1..=4).map(|id| cluster.listen(id)).collect();
         for (id, tcp) in (1..).zip(listeners) {
             cluster.start_host(id, configure(HostOptions::new().tick(TICK).transport(tcp)), wal(id));
-            for group in (1..=6).filter(|_| !voters.is_empty()) {
-                let creating = cluster.hosts[&id].1.create(group, voters.to_vec());
-                cluster.runtime_of(id).block_on(creating).unwrap();
-            }
+        }
+        if !voters.is_empty() {
+            (1..=6).for_each(|group| cluster.init(group, voters));
         }
         cluster
+    }
+
+    fn init(&self, group: u64, voters: &[u64]) {
+        let begun = std::time::Instant::now();
+        while let Err(e) = self.runtime.block_on(self.hosts[&1].0.init(group, voters.to_vec())) {
+            assert!(e.is_transient() && begun.elapsed() < Duration::from_secs(60), "{e}");
+        }
     }
 
     fn runtime_of(&self, id: u64) -> &Runtime {
@@ -129,10 +135,10 @@ impl Cluster {
         self.hosts.insert(id, started);
     }
 
-    /// Starts a stopped host, or the next new one, with `require_init`.
+    /// Starts a stopped host, or the next new one.
     #[cfg(unix)]
-    pub(crate) fn start_with_require_init(&mut self, id: u64) {
-        let options = HostOptions::new().tick(TICK).transport(self.listen(id)).require_init(true);
+    pub(crate) fn launch(&mut self, id: u64) {
+        let options = HostOptions::new().tick(TICK).transport(self.listen(id));
         self.start_host(id, options, Options::new());
     }
 
@@ -376,13 +382,13 @@ impl Cluster {
 fn a_cluster_with_a_metadata_group_grows_and_shrinks() {
     let cluster = Cluster::start();
     let host = |id: u64| &cluster.hosts[&id].0;
-    let mut metadata: Vec<_> = (1..=3)
-        .map(|id| cluster.runtime.block_on(host(id).create(METADATA, 1..=3, echo(0))).unwrap())
-        .collect();
+    let mut metadata: Vec<_> =
+        (1..=3).map(|id| cluster.runtime.block_on(host(id).open(METADATA, echo(0))).unwrap()).collect();
+    cluster.init(METADATA, &[1, 2, 3]);
     cluster.run("status --wait 60", 0);
     assert!(cluster.run("retire 3", 2).contains("no host is left to vote in group 0"));
 
-    metadata.push(cluster.runtime.block_on(host(4).join(METADATA, echo(0))).unwrap());
+    metadata.push(cluster.runtime.block_on(host(4).open(METADATA, echo(0))).unwrap());
     cluster.await_degraded("status", "run `seawall cluster add 0 4`");
     let additions = [cluster.json("add 0 4 --dry-run", 0), cluster.json("add 0 4", 0)];
     check("cluster add", additions, [(".error", json!(""))], &[".changes[].from"]);
@@ -397,7 +403,7 @@ fn a_cluster_with_a_metadata_group_grows_and_shrinks() {
     cluster.runtime.block_on(host(4).delete_group(METADATA)).unwrap();
     assert_eq!(cluster.replicas(), json!([7, 7, 7, 0]));
 
-    metadata.push(cluster.runtime.block_on(host(4).join(METADATA, echo(0))).unwrap());
+    metadata.push(cluster.runtime.block_on(host(4).open(METADATA, echo(0))).unwrap());
     cluster.run("retire 1", 0);
     assert!((METADATA..=6).all(|group| host(2).replicas()[&group].as_ref().unwrap().voters.len() >= 3));
     cluster.runtime.block_on(host(1).delete_group(METADATA)).unwrap();
@@ -439,7 +445,8 @@ fn a_replica_that_is_slow_to_apply_is_waited_for_and_is_not_healthy() {
 #[test]
 fn a_partition_is_deleted_on_all_hosts() {
     let mut cluster = Cluster::start();
-    let _metadata = cluster.runtime.block_on(cluster.hosts[&1].0.create(METADATA, [1], echo(0))).unwrap();
+    let _metadata = cluster.runtime.block_on(cluster.hosts[&1].0.open(METADATA, echo(0))).unwrap();
+    cluster.init(METADATA, &[1]);
     assert!(cluster.run("delete 0", 2).contains("only the program can delete it"));
     let mut deletions = vec![cluster.json("delete 5 --dry-run", 0)];
     assert!(cluster.hosts[&1].1.get(5).is_some());
@@ -536,7 +543,7 @@ fn the_status_names_a_nearly_full_disk_and_a_remedy() {
 
 #[test]
 fn init_founds_the_groups_that_wait_and_can_be_repeated() {
-    let mut cluster = Cluster::with(|options| options.require_init(true), &[]);
+    let mut cluster = Cluster::with(|options| options, &[]);
     assert!(cluster.run("init", 2).contains("no host has started a group"));
     let open = |id: u64| cluster.runtime.block_on(cluster.hosts[&id].0.open(METADATA, echo(0))).unwrap();
     let mut metadata = vec![open(1), open(2)];
@@ -562,7 +569,6 @@ fn init_founds_the_groups_that_wait_and_can_be_repeated() {
     cluster.stop(3);
     cluster.run("status --wait 2", 1);
     assert!(cluster.run("init 5 --timeout 1", 2).contains("group 5: founded, but without a leader"));
-    assert!(Cluster::start().run("init 7", 2).contains("runs without `HostOptions::require_init`"));
 }
 
 #[test]

@@ -14,7 +14,7 @@ const COMMAND: &str = "written before the failure";
 
 /// Hosts 1 to 3 with groups 1 to 6, and host 4 without any. Hosts 1 to 3 have `COMMAND`.
 fn found(configure: impl Fn(HostOptions) -> HostOptions) -> Cluster {
-    let cluster = Cluster::with(|options| configure(options).require_init(true), &[]);
+    let cluster = Cluster::with(configure, &[]);
     cluster.run("init 1 2 3 4 5 6 --voters 1,2,3", 0);
     cluster.run("status --wait 60", 0);
     cluster.propose(5, COMMAND);
@@ -43,7 +43,7 @@ impl Cluster {
     /// Restarts a host whose superblock is lost, so that it rebuilds its log.
     fn start_with_corrupt_log(&mut self, id: u64) {
         std::fs::write(self.log_dir(id).join("superblock"), [7; 8192]).unwrap();
-        self.start_with_require_init(id);
+        self.launch(id);
         assert!(self.log_dir(id).join("corrupt-1").exists());
     }
 
@@ -61,7 +61,7 @@ fn a_host_loses_its_disk_and_then_its_machine() {
     let mut page = cluster.page("lost-disk.md");
     cluster.destroy(3);
     page.poll(3);
-    cluster.start_with_require_init(3);
+    cluster.launch(3);
     page.run(0);
     cluster.assert_applied(3, index);
 
@@ -91,8 +91,8 @@ fn one_survivor_grows_back_to_three_hosts() {
     cluster.stop(1);
     page.run(0);
     page.run(0);
-    cluster.start_with_require_init(1);
-    cluster.start_with_require_init(5);
+    cluster.launch(1);
+    cluster.launch(5);
     cluster.select(&mut page, &[1, 4, 5]);
     page.poll(3);
     page.run(0);
@@ -110,9 +110,9 @@ fn a_cluster_is_restored_from_backups() {
     }
     (1..=3).for_each(|id| cluster.destroy(id));
     (0..3).for_each(|_| page.run(0));
-    cluster.start_with_require_init(1);
+    cluster.launch(1);
     (1..=6).for_each(|group| cluster.propose(group, "after the restore"));
-    cluster.start_with_require_init(5);
+    cluster.launch(5);
     cluster.select(&mut page, &[1, 4, 5]);
     page.run(0);
     page.run(0);
@@ -137,7 +137,7 @@ fn a_cluster_is_restored_from_an_archive() {
     (0..7).for_each(|_| page.run(0));
     for id in 1..=3 {
         std::fs::rename(page.path(&format!("/restore/node-{id}")), cluster.log_dir(id)).unwrap();
-        cluster.start_with_require_init(id);
+        cluster.launch(id);
         // Host 4 has survived, and tells this host of the others' former directories.
         std::thread::sleep(std::time::Duration::from_secs(1));
     }
@@ -169,7 +169,7 @@ fn a_majority_puts_its_logs_back() {
         page.run(0);
         page
     });
-    (1..=3).for_each(|id| cluster.start_with_require_init(id));
+    (1..=3).for_each(|id| cluster.launch(id));
     pages.iter_mut().for_each(|page| page.run(0));
     cluster.assert_applied(2, index);
 }

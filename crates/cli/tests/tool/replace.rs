@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, echo};
 
 #[test]
 fn a_replacement_does_not_wait_its_whole_timeout_for_an_abandoned_founding() {
-    let cluster = Cluster::with(|options| options.require_init(true), &[]);
+    let cluster = Cluster::with(|options| options, &[]);
     cluster.run("init 1 --voters 1,2,3", 0);
     let _unfounded = cluster.runtime.block_on(cluster.hosts[&2].0.open(2, echo(2))).unwrap();
     cluster.run("status --group 1 --wait 60", 0);
