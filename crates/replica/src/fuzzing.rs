@@ -12,7 +12,6 @@ use crate::wire::frame::Frame;
 use crate::wire::installed_members::StoredPosition;
 use crate::wire::introduction::{HandshakeVerdict, Hello, Introduction};
 use crate::wire::protobuf::decode_conf_change;
-use crate::wire::protocol::Protocol;
 use crate::wire::registry::RegistryChange;
 
 /// Fuzzes the decoders of the handshake's messages.
@@ -44,8 +43,7 @@ pub fn admin(input: &[u8]) {
     drop(serde_json::from_slice::<Result<HostOverview, String>>(input));
 }
 
-/// Decodes the input as a sequence of frames, in each protocol version. A length prefix may reach
-/// past the input's end.
+/// Decodes the input as a sequence of frames. A length prefix may reach past the input's end.
 pub fn frame(mut input: &[u8]) {
     while let Some((length, rest)) = input.split_first_chunk() {
         let body;
@@ -55,13 +53,11 @@ pub fn frame(mut input: &[u8]) {
 }
 
 fn frame_body(input: &[u8]) {
-    for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5, Protocol::V6] {
-        let mut bytes = Vec::new();
-        if let Ok(frame) = Frame::decode(protocol, input)
-            && frame.encode(protocol, &mut bytes).is_ok()
-        {
-            assert_eq!(Frame::decode(protocol, bytes.split_at(4).1).ok(), Some(frame));
-        }
+    let mut bytes = Vec::new();
+    if let Ok(frame) = Frame::decode(input)
+        && frame.encode(&mut bytes).is_ok()
+    {
+        assert_eq!(Frame::decode(bytes.split_at(4).1).ok(), Some(frame));
     }
 }
 
@@ -75,7 +71,7 @@ pub fn envelope(input: &[u8]) {
         assert_eq!(SystemState::from_position(&state.position(at)), Ok((at, state)));
     }
     if let Ok((state, version)) = SystemState::read_snapshot_header(&mut &*input) {
-        assert_eq!(check_snapshot(input, Protocol::NEWEST, version), Ok(()));
+        assert_eq!(check_snapshot(input, version), Ok(()));
         let again = SystemState::read_snapshot_header(&mut &*state.snapshot_header(version));
         assert_eq!(again.ok().map(|(state, _)| state), Some(state));
     }
@@ -115,8 +111,9 @@ mod tests {
     #[test]
     fn mutated_golden_files_do_not_break_the_parsers() {
         let mut inputs = 0;
-        for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden")).unwrap() {
-            let golden = std::fs::read(file.unwrap().path()).unwrap();
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden")).unwrap();
+        for path in files.map(|file| file.unwrap().path()).filter(|path| path.is_file()) {
+            let golden = std::fs::read(path).unwrap();
             for (at, byte) in (0..golden.len()).flat_map(|at| [0, 1, 2, 0x7f, 0xff].map(|byte| (at, byte))) {
                 let mut mutated = golden.clone();
                 mutated[at] = byte;

@@ -59,13 +59,6 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![warn(clippy::indexing_slicing, clippy::cast_possible_truncation, unreachable_pub)]
 
-/// Earlier releases showed a page of the manual here.
-#[doc(hidden)] // a released path
-pub mod cluster {}
-/// Earlier releases showed a page of the manual here.
-#[doc(hidden)] // a released path
-pub mod guide {}
-
 #[cfg(feature = "admin")]
 #[doc(hidden)]
 pub mod admin;

@@ -31,9 +31,6 @@ pub enum FailureReason {
     /// The replica has another history than its group, after a restore or on a replaced directory.
     /// Keep a copy of its directory, then delete the replica and join again.
     OtherHistory,
-    /// The replica has led a group of its own, although its member had been removed. Keep a copy of
-    /// its directory, then delete the replica.
-    LedAfterRemoval,
     /// A task has panicked, or Raft has met a state that it cannot handle.
     Internal,
 }
@@ -60,14 +57,14 @@ pub enum TroubleReason {
     LostData,
     /// Another member has returned with a new or an outdated directory.
     PeerLostData,
-    /// A peer runs another history of the group, from a backup or because it was created anew.
+    /// A peer runs another history of the group, from a backup or because it was founded again.
     OtherHistory,
     /// A peer belongs to another cluster, or has another group under the same id.
     OtherCluster,
     /// A caller has no address here, has called the wrong member, or shares its id with another
     /// process.
     WrongAddress,
-    /// A member needs a release with a later protocol.
+    /// Two hosts speak different protocols, so one of them needs an upgrade.
     OldProtocol,
     /// A member needs a later application version.
     OldApplication,

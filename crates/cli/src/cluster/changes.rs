@@ -144,7 +144,7 @@ pub(super) fn report(
 pub(super) async fn announce_retirement(cluster: &Cluster, leaving: u64, options: &PaceOptions) {
     for host in cluster.hosts.values().filter(|_| !options.change.dry_run) {
         let call = AdminCall::Retired { member: leaving };
-        // Earlier releases lack the call. Without it, `init` refuses, and names the host.
+        // If a host misses the call, a later `init` refuses, and names the retired host.
         host.client.call::<()>(call, options.change.timeout()).await.ok();
     }
 }
@@ -232,16 +232,15 @@ struct HostCall {
 }
 
 /// The calls of one change. A new member applies its log before it votes, because a voter that lags
-/// could not stand in for the one that leaves. Hosts of earlier releases cannot show that.
+/// could not stand in for the one that leaves.
 fn calls_of(cluster: &Cluster, state: &Group, change: Change) -> Option<Vec<HostCall>> {
     let Change { group, to, role } = change;
     let agent = cluster.agent(state, change.from())?;
     let on_agent = |call| HostCall { client: agent.clone(), call };
-    let can_agent_add =
-        cluster.hosts.values().any(|it| it.client.endpoint() == agent.endpoint() && it.overview.can_add);
-    let target = cluster.hosts.get(&to).filter(|host| host.overview.can_add && can_agent_add);
     let mut calls = Vec::new();
-    if let Some(target) = target.filter(|_| !state.view.voters.contains(&to)) {
+    if let Some(target) = cluster.hosts.get(&to)
+        && !state.view.voters.contains(&to)
+    {
         calls.push(on_agent(AdminCall::Add { group, member: to, votes: false }));
         calls.push(HostCall { client: target.client.clone(), call: AdminCall::CatchUp { group } });
     }

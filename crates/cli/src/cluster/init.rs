@@ -131,14 +131,15 @@ fn is_known(cluster: &Cluster, group: u64) -> bool {
         || replicas.any(|it| !it.voters.is_empty() || it.cluster_id.is_some())
 }
 
-/// Whether a host has deleted this partition. Earlier releases lack the call, and cannot tell.
-async fn is_deleted(cluster: &Cluster, group: u64, timeout: Duration) -> bool {
-    for host in cluster.hosts.values() {
-        if matches!(host.client.call(AdminCall::IsDeleted { group }, timeout).await, Ok(true)) {
-            return true;
+/// Whether a host has deleted this partition.
+async fn is_deleted(cluster: &Cluster, group: u64, timeout: Duration) -> Result<bool, String> {
+    for (id, host) in &cluster.hosts {
+        let answer = host.client.call(AdminCall::IsDeleted { group }, timeout).await;
+        if answer.map_err(|e| format!("group {group}: host {id}: {e}"))? {
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
 
 /// Returns whether this command founds the group.
@@ -154,7 +155,7 @@ async fn found(
     let agent =
         check(cluster, group, voters).map_err(|why| format!("group {group} is not founded: {why}"))?;
     if options.dry_run {
-        if !is_deleted(cluster, group, options.timeout()).await {
+        if !is_deleted(cluster, group, options.timeout()).await? {
             return Ok(true);
         }
         // As in a real run, the partition may live on with hosts that were not asked.
@@ -188,9 +189,6 @@ fn check<'a>(cluster: &'a Cluster, group: u64, voters: &[u64]) -> Result<&'a Ans
         ));
     }
     for (id, host) in &cluster.hosts {
-        if !host.overview.requires_init {
-            return Err(format!("host {id} runs without `HostOptions::require_init`"));
-        }
         let replica = replicas.and_then(|replicas| replicas.get(id));
         if let Some(why) = replica.and_then(|replica| replica.error.as_ref()) {
             return Err(format!("the replica on host {id} {why}"));

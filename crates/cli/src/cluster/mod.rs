@@ -60,7 +60,7 @@ enum Command {
         #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         wait: u32,
     },
-    /// Found the groups for which hosts with `HostOptions::require_init` wait
+    /// Found the groups for which the hosts wait
     ///
     /// A group that any host knows is left as it is, so the command can be repeated. It changes
     /// nothing unless all hosts answer.

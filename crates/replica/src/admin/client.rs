@@ -37,7 +37,7 @@ pub enum AdminError {
     TlsRequired,
     #[error("the host does not use TLS, but a certificate was given")]
     TlsMissing,
-    #[error("the reply cannot be decoded: {0}")]
+    #[error("the reply cannot be decoded ({0}): use the CLI of the host's release")]
     Encoding(#[from] serde_json::Error),
     #[error("{0}")]
     Refused(String),

@@ -13,10 +13,6 @@ use super::cluster::{Cluster, Group, have_other_ids, printable};
 use super::overview::ReplicaOverview;
 use crate::util::fork::fork_of;
 
-/// A member that lacks more entries than this could not take over at once. Hosts of earlier
-/// releases show no other sign of that.
-const MAX_HEALTHY_LAG: u64 = 1000;
-
 const LISTED_GROUPS: usize = 5;
 
 const NO_STATE: &str = "no member that is up has an intact snapshot or a recent database: start any member that is \
@@ -107,7 +103,6 @@ pub fn why_lacking(cluster: &Cluster, group: &Group, host: u64) -> Option<String
         None if replica.is_none() && cluster.hosts.contains_key(&host) => "is missing",
         None if cluster.why_down(host).is_some() => "is down",
         None if group.view.silent.contains(&host) => "does not answer its leader",
-        None if lag(group, host) > MAX_HEALTHY_LAG => "is far behind",
         None if group.view.behind.contains(&host) => "has not caught up with its leader",
         None if replica.is_some_and(|replica| replica.behind.contains(&host)) => "is slow to apply",
         // Without the leader, the other voters must be able to elect one, and to replicate.
@@ -201,21 +196,6 @@ fn find_in_hosts(cluster: &Cluster, problems: &mut Findings, troubles: &mut Find
             problems.add(&format!("host {id}: {problem}"), None);
         }
         host.troubles.iter().for_each(|trouble| troubles.add(&format!("host {id}: {trouble}"), None));
-    }
-}
-
-/// Names the hosts that lack `require_init`, if others have it. That is no reason for a verdict,
-/// because a cluster adopts the option by restarts that each wait for a healthy one.
-fn find_hosts_without_option(cluster: &Cluster, troubles: &mut Findings) {
-    if !cluster.hosts.values().any(|host| host.overview.requires_init) {
-        return;
-    }
-    for (id, _) in cluster.hosts.iter().filter(|(_, host)| !host.overview.requires_init) {
-        let text = format!(
-            "host {id} runs without `HostOptions::require_init`, which other hosts have. On an empty or \
-             restored directory it can lose acknowledged commands: turn the option on there too"
-        );
-        troubles.add(&text, None);
     }
 }
 
@@ -341,7 +321,6 @@ pub fn summarize(cluster: &Cluster, only: Option<u64>) -> Summary {
     let mut troubles = Findings::default();
     if only.is_none() {
         find_in_hosts(cluster, &mut problems, &mut troubles);
-        find_hosts_without_option(cluster, &mut troubles);
     }
     find_strays(cluster, only, &mut problems);
     let groups = || cluster.groups.iter().filter(|(id, _)| only.is_none_or(|only| only == **id));

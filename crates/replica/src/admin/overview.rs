@@ -22,9 +22,8 @@ const MAX_ERROR_CHARS: usize = 1000;
 /// A busy or stalled disk must not delay the rest of an overview for longer.
 const DISK_TIME: Duration = Duration::from_secs(1);
 
-/// One host, and some of its replicas. Hosts of earlier releases lack some fields.
+/// One host, and some of its replicas.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 #[allow(missing_docs)]
 pub struct HostOverview {
     pub id: u64,
@@ -41,10 +40,6 @@ pub struct HostOverview {
     pub missing_bytes: Option<u64>,
     /// Whether the host runs `Partitions`.
     pub has_partitions: bool,
-    /// Whether it knows the calls `Add`, `CatchUp` and `Delete`.
-    pub can_add: bool,
-    /// Whether it has `HostOptions::require_init`.
-    pub requires_init: bool,
     pub is_certificate_expiring: bool,
     /// Why the certificate files would not serve after a restart.
     pub certificate_problem: Option<String>,
@@ -64,19 +59,15 @@ pub struct PeerOverview {
     /// Why it cannot be reached.
     pub error: Option<String>,
     /// It votes in a group of this host, and none of its heartbeats has arrived during the call.
-    #[serde(default)]
     pub is_silent: bool,
     /// It votes in a group of this host, and an entry would not have reached it during the call.
-    #[serde(default)]
     pub is_congested: bool,
     /// It is retired or was never listed, and shares no group with this host.
-    #[serde(default)]
     pub is_former: bool,
 }
 
 /// One replica.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
 #[allow(missing_docs)]
 pub struct ReplicaOverview {
     pub group: u64,
@@ -176,8 +167,6 @@ pub(super) async fn of_host(host: &RunningHost, first_group: u64, timeout: Durat
         free_bytes: disk.free_bytes,
         missing_bytes: context.disk_space.missing_bytes(),
         has_partitions: context.invitations.has_subscriber(),
-        can_add: true,
-        requires_init: context.settings.requires_init,
         is_certificate_expiring,
         certificate_problem,
         troubles: context.troubles.recent().into_iter().map(|trouble| trouble.line).collect(),
@@ -275,6 +264,7 @@ fn defect(status: &Status) -> Option<&'static str> {
         (has_diverged, "has diverged: replace it"),
         (node.corrupt.iter().any(|entry| entry.is_lost), "has a corrupt entry that no member can replace"),
         (node.failed, "waits for disk space, or for another resource"),
+        (status.awaits_recovery && !status.is_protected, "waits for a leader to register it"),
         (status.awaits_recovery, "is restored or copied, and waits for a leader to register it"),
         (node.forgotten.is_some(), "has lost its data, and does not vote yet"),
         (node.awaits_snapshot, "is being repaired, if a peer has an intact snapshot or database"),

@@ -15,7 +15,6 @@ use crate::api::running_host::RunningHost;
 use crate::api::status::Status;
 use crate::error::Error;
 use crate::network::congested_hosts;
-use crate::wire::protocol::Protocol;
 
 /// One election timeout, but long enough to outlast a hiccup of the scheduler.
 const PROBE_TICKS: u64 = 10;
@@ -81,9 +80,7 @@ impl Laggards {
             if !members.is_empty() {
                 laggards.members.insert(status.group, Lagging { commit, members });
             }
-            // Only a group in protocol 2 makes its hosts exchange heartbeats.
-            let has_heartbeats = Protocol(status.required_protocol).includes(Protocol::V2);
-            let voters = status.members.iter().filter(|member| member.votes && has_heartbeats);
+            let voters = status.members.iter().filter(|member| member.votes);
             laggards.hosts.extend(voters.filter_map(|voter| Some((voter.id, *counts.get(&voter.id)?))));
         }
         laggards

@@ -168,10 +168,8 @@ impl Host {
         // A stop can take long, so only a concurrent start is stopped under the lock.
         self.runtime.stop_group(group).await;
         let lock = self.runtime.lock_group(group).await;
-        let route = self.runtime.stop_group(group).await;
-        let cluster_id = route.and_then(|route| route.stamp().cluster_id);
-        let has_registry = context.incarnations.has_met_registry(group);
-        context.directories.mark_deleted(group, cluster_id.filter(|_| !has_registry));
+        self.runtime.stop_group(group).await;
+        context.directories.forget_failed_batch(group);
         context.incarnations.mark_deleted(group);
         // A full disk must not prevent the deletion that frees it. The write is repeated later.
         context.sync_identity().await.ok();

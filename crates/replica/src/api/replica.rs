@@ -329,7 +329,7 @@ impl<M: StateMachine> Replica<M> {
     /// Changes the members to exactly these. New members are added as learners, each becomes a
     /// voter once it has caught up, and only then does an old one leave: unreachable ones first,
     /// and this member last. Their hosts must run [`Partitions`](crate::Partitions), or call
-    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`).
+    /// [`Host::open`](crate::Host::open).
     ///
     /// The timeout applies to each step. After an error some steps may have been done; repeat the
     /// call, on any member, to do the rest. Concurrent calls with different members may mix.
@@ -353,7 +353,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Adds a learner, which receives the log but does not vote. Start its host first, with
-    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`). Succeeds if `id` is
+    /// [`Host::open`](crate::Host::open). Succeeds if `id` is
     /// already a member.
     ///
     /// # Errors
@@ -394,8 +394,7 @@ impl<M: StateMachine> Replica<M> {
     /// any may. Leadership moves within a few seconds, and again after each restart of that member.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`], also until every member
-    /// speaks protocol 3.
+    /// [`Error::Refused`] if it is not a voter; [`Error::Undecided`].
     pub async fn prefer_leader(&self, id: Option<u64>) -> Result<(), Error> {
         self.administer(Request::new(Operation::PreferLeader, id.unwrap_or(0))).await
     }
@@ -405,7 +404,7 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// # Errors
     /// [`Error::Invalid`] if the address is empty or longer than 255 bytes; [`Error::Refused`] if
-    /// `id` is not a member; [`Error::Undecided`], also while a member speaks only protocol 1.
+    /// `id` is not a member; [`Error::Undecided`].
     pub async fn set_address(&self, id: u64, address: impl Into<String>) -> Result<(), Error> {
         let address = address.into();
         if !(1..=MAX_TEXT).contains(&address.len()) {
@@ -431,7 +430,7 @@ impl<M: StateMachine> Replica<M> {
     ///
     /// When it returns, the state machine has been dropped and the host can start the group again;
     /// after a removal, with [`Host::delete_group`](crate::Host::delete_group) and
-    /// [`Host::open`](crate::Host::open) (`Host::join` without `require_init`).
+    /// [`Host::open`](crate::Host::open).
     pub async fn ended(&self) -> Error {
         self.shared.mailbox.finished().await;
         self.shared.applier.close().await;

@@ -29,7 +29,6 @@ use crate::network::Network;
 use crate::reason::{FailureReason, TroubleReason};
 use crate::util::group_locks::{GroupLock, GroupLocks};
 use crate::wire::envelope::COMMAND_OVERHEAD;
-use crate::wire::protocol::Protocol;
 
 /// The interval at which the log is purged, if that may free something.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
@@ -97,9 +96,7 @@ impl RunningHost {
         context.tasks.spawn(purge(log.clone(), Arc::clone(context), may_purge.subscribe()));
         context.tasks.spawn(watch_space(log.clone(), Arc::clone(context)));
         let locks = Arc::<GroupLocks>::default();
-        if context.settings.requires_init {
-            init::serve(&network, log.clone(), Arc::clone(&locks));
-        }
+        init::serve(&network, log.clone(), Arc::clone(&locks));
         RunningHost {
             network,
             may_purge,
@@ -254,16 +251,15 @@ impl RunningHost {
         })
     }
 
-    /// Stops a group's replica and drops its state machine. Returns the group's route, or
-    /// `None` if the group has not been started on this host.
-    pub(crate) async fn stop_group(&self, group: u64) -> Option<Route> {
-        let HostedGroup { mailbox, route, applier } = self.groups.lock().get(&group).cloned()?;
+    /// Stops a group's replica and drops its state machine.
+    pub(crate) async fn stop_group(&self, group: u64) {
+        let hosted = self.groups.lock().get(&group).cloned();
+        let Some(HostedGroup { mailbox, route, applier }) = hosted else { return };
         route.send(EventKind::Stop).await;
         mailbox.finished().await;
         if let Some(applier) = applier.upgrade() {
             applier.close().await;
         }
-        Some(route)
     }
 
     /// Records why a group in the log cannot be started, and returns the error.
@@ -365,7 +361,7 @@ impl Drop for RunningHost {
 
 fn node_config(context: &Context) -> NodeConfig {
     NodeConfig::new(context.id)
-        .repair_from_peers(context.settings.max_protocol.includes(Protocol::V2))
+        .repair_from_peers(true)
         .hold_for_snapshots(TRANSFER_HOLD_TICKS, context.settings.transfer_hold_bytes())
         // The network reports the end of every transfer, and measures its progress more finely.
         .snapshot_deadline(u64::MAX)

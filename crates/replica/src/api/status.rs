@@ -12,7 +12,6 @@ use crate::mailbox::route::Report;
 use crate::network::Network;
 use crate::reason::TroubleReason;
 use crate::wire::cluster_id::ClusterId;
-use crate::wire::protocol::Protocol;
 
 /// After this time without a leader, the status no longer suggests that waiting is enough.
 const LONG_ELECTION: Duration = Duration::from_secs(10);
@@ -49,7 +48,7 @@ pub struct Status {
     pub trouble_reasons: Vec<TroubleReason>,
     /// The status of the Raft node.
     pub node: NodeStatus,
-    /// The group's cluster id in hexadecimal. It is assigned once all members speak protocol 2.
+    /// The group's cluster id in hexadecimal. An empty replica has none.
     pub cluster_id: Option<String>,
     /// The lowest application version among the members; see
     /// [`View::lowest_version`](crate::View::lowest_version).
@@ -57,19 +56,15 @@ pub struct Status {
     /// Whether the group is idle and this member has stopped its timers for it. One heartbeat for
     /// the whole host then replaces those of the group.
     pub is_quiescent: bool,
-    /// The protocol that the group requires, as far as this member has applied its log. The upgrade
-    /// to it is final: a release without that protocol can no longer take part.
-    pub required_protocol: u8,
-    /// Whether the group records which replica counts for each member, so that it notices every
-    /// replaced or restored directory. It begins to once a leader has heard from all members in
-    /// protocol 3. A group that [`Host::init`](crate::Host::init) has founded does from the start.
+    /// Whether this replica has its group's record of which replica counts for each member. An
+    /// empty replica lacks it, and so does a group that was stored without one and awaits its
+    /// migration.
     pub is_protected: bool,
     /// Whether the replica is empty and has never met its group, so that it waits for a leader or
     /// for [`Host::init`](crate::Host::init).
     pub awaits_init: bool,
-    /// Whether the replica is restored, copied or rolled back, so that it waits for a leader or for
-    /// `seawall recover`. This and `awaits_init` need
-    /// [`require_init`](crate::HostOptions::require_init).
+    /// Whether the replica waits for a leader or for `seawall recover`, because it is restored,
+    /// copied or rolled back, or because its group needs a migration.
     pub awaits_recovery: bool,
 }
 
@@ -92,8 +87,6 @@ pub struct MemberStatus {
     pub is_active: Option<bool>,
     /// Why this host cannot reach the member.
     pub trouble: Option<String>,
-    /// The protocol version of the last connection with the member, if there was one.
-    pub protocol: Option<u8>,
     /// The member's [application version](crate::HostOptions::application_version) at the last
     /// connection.
     pub application_version: Option<u32>,
@@ -112,11 +105,11 @@ impl Status {
         network: &Network,
         cluster_id: Option<ClusterId>,
     ) -> Status {
-        let Report { ref node, is_quiescent, awaited, protocol, since, ref lags, ref diverged, .. } = report;
+        let Report { ref node, is_quiescent, awaited, has_registry, since, ref lags, ref diverged, .. } =
+            report;
         let view = mailbox.view().borrow().clone();
         let members = view.members().map(|id| {
             let peer = node.peers.iter().find(|peer| peer.id == id);
-            let versions = network.versions(id);
             MemberStatus {
                 id,
                 address: network.address(id),
@@ -125,8 +118,7 @@ impl Status {
                 state: peer.map(|peer| peer.state).filter(|_| id != node.id),
                 is_active: peer.map(|peer| peer.recent_active),
                 trouble: network.error(id),
-                protocol: versions.map(|versions| versions.protocol.0),
-                application_version: versions.map(|versions| versions.application),
+                application_version: network.application_version(id),
                 apply_lag: lags.iter().find(|(member, _)| *member == id).map(|(_, lag)| *lag),
                 diverged_at: diverged.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
             }
@@ -158,10 +150,9 @@ impl Status {
             cluster_id: cluster_id.map(|id| id.to_string()),
             lowest_version: view.lowest_version,
             is_quiescent,
-            required_protocol: protocol.0,
-            is_protected: protocol.includes(Protocol::V3),
+            is_protected: has_registry,
             awaits_init: awaited == Some(Awaited::Init),
-            awaits_recovery: awaited == Some(Awaited::Recovery),
+            awaits_recovery: matches!(awaited, Some(Awaited::Recovery | Awaited::Migration)),
         };
         status.add_troubles(mailbox.troubles());
         status
@@ -185,6 +176,12 @@ fn why_replica_waits(awaited: Awaited) -> &'static str {
             "this replica is restored, copied or rolled back, and waits for the group's leader: start the other \
              members. Only if no majority has its own directory any more, stop all members, and run \
              `seawall recover --restored` on the most advanced one"
+        }
+        Awaited::Migration => {
+            "this replica was stored without a registry, and waits for the group's leader: start the other members. \
+             If the group has no leader, migrate it: stop all members, and run `seawall recover --restored` once, \
+             on the most advanced one, with all voters in `--voters`. See \"Groups without a registry\" in \
+             CHANGELOG.md"
         }
     }
 }
@@ -299,10 +296,6 @@ impl fmt::Display for Status {
         if let Some(id) = &self.cluster_id {
             write!(f, "\n  cluster id {id}, lowest application version {}", self.lowest_version)?;
         }
-        if !self.members.is_empty() {
-            let replicas = if self.is_protected { "registered" } else { "not registered yet" };
-            write!(f, "\n  requires protocol {}; replicas are {replicas}", self.required_protocol)?;
-        }
         write!(
             f,
             "\n  entries: {} in all, {} not committed, {} committed and not applied here",
@@ -329,7 +322,6 @@ fn write_member(f: &mut fmt::Formatter<'_>, member: &MemberStatus) -> fmt::Resul
             .map(|lacks| if lacks == 0 { "up to date".to_owned() } else { format!("lacks {lacks} entries") }),
         (member.state == Some(PeerState::Snapshot)).then(|| "gets a snapshot".to_owned()),
         (member.is_active == Some(false)).then(|| "silent".to_owned()),
-        (member.protocol == Some(1)).then(|| "protocol 1".to_owned()),
         member.apply_lag.map(|lag| format!("slow to apply: {} ms behind", lag.as_millis())),
         member.diverged_at.map(|index| format!("DIVERGED at index {index}")),
         member.trouble.as_ref().map(|trouble| format!("cannot be reached: {trouble}")),

@@ -130,7 +130,7 @@ impl<M: StateMachine> ReplicatedState<M> {
         if metadata.cluster_id.is_none() {
             return 0;
         }
-        // The first registry of a group changes nothing, and a recovery in place keeps its history.
+        // A recovery in place keeps the group's history, and shows only in the term.
         let fork = metadata.registry.as_ref().filter(|registry| registry.history() != registry.parent());
         let parts = [
             ClusterId::number(metadata.cluster_id),
@@ -181,15 +181,6 @@ impl<M: StateMachine> ReplicatedState<M> {
         metadata.term = self.applied.term;
         metadata.set_conf_state(self.installed_members.clone()?);
         Some(metadata)
-    }
-
-    /// Stores the position again without the snapshot's members, as earlier releases read it.
-    pub(crate) fn forget_installed_snapshot(&mut self) -> Result<(), ApplyError> {
-        if self.installed_members.take().is_none() {
-            return Ok(());
-        }
-        self.begin()?;
-        self.commit().map_err(ApplyError::CommitOfSnapshot)
     }
 
     /// Makes the state survive a power failure.

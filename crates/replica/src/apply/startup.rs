@@ -9,7 +9,6 @@ use super::error::ApplyError;
 use super::replicated_state::ReplicatedState;
 use crate::application::state_machine::StateMachine;
 use crate::context::Context;
-use crate::wire::protocol::Protocol;
 
 /// Why a replica cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -60,8 +59,6 @@ pub(crate) fn recover_state<M: StateMachine>(
     if state.is_on_demand() {
         state.view()?.map(drop).ok_or(ApplyError::NoView)?;
         state.sync()?;
-    } else {
-        state.forget_installed_snapshot()?;
     }
     set_policy(storage, if state.is_on_demand() { SnapshotPolicy::OnDemand } else { SnapshotPolicy::Kept })?;
     Ok(state)
@@ -80,7 +77,7 @@ fn later_snapshot(
 ) -> Result<Option<SnapshotSource>, StoreError> {
     // A failed load would leave the state machine half changed, so a snapshot that a peer could
     // replace is verified in full before it is loaded.
-    let can_fetch = has_peers(context, storage) && context.settings.max_protocol.includes(Protocol::V2);
+    let can_fetch = has_peers(context, storage);
     match storage.recovered().snapshot {
         Some((index, _)) if index <= applied => Ok(None),
         _ if can_fetch && storage.find_corrupt_snapshot()?.is_some() => Ok(None),

@@ -92,7 +92,7 @@ impl State {
         self.peers.values().any(|peer| self.is_due_to(peer))
     }
 
-    /// A peer without a report speaks an older protocol, or has just been met.
+    /// A peer without a report has just been met.
     fn availability(&self, peer: u64) -> Availability {
         self.peers.get(&peer).map_or(Availability::Unready, |peer| peer.availability(self.now))
     }
@@ -187,10 +187,6 @@ impl Balancer {
 
     pub(crate) fn availability(&self, peer: u64) -> Availability {
         self.state.lock().availability(peer)
-    }
-
-    pub(crate) fn has_report(&self, peer: u64) -> bool {
-        self.state.lock().peers.contains_key(&peer)
     }
 
     pub(crate) fn has_quota(&self) -> bool {

@@ -58,7 +58,7 @@ pub(crate) struct Context {
     pub(crate) id: u64,
     pub(crate) settings: Settings,
     pub(crate) tasks: Tasks,
-    /// `None` if this host does not tell its directory from a copy.
+    /// `None` if the disk's files have no identity.
     pub(crate) fingerprint: Option<DirectoryFingerprint>,
     pub(crate) directories: Directories,
     pub(crate) incarnations: Incarnations,
@@ -106,8 +106,7 @@ impl Context {
         let may_rebuild = settings.max_set_aside > 0 && inventory.has_majorities_elsewhere();
         let log = log.as_bytes().first_chunk().map_or(0, |half| u64::from_le_bytes(*half));
         let set_aside = SetAsideLogs::load(disk, id, log)?;
-        let CopyCheck { fingerprint, is_copy } =
-            if settings.requires_init { check_for_copy(&**disk)? } else { CopyCheck::default() };
+        let CopyCheck { fingerprint, is_copy } = check_for_copy(&**disk)?;
         if is_copy && inventory.unfinished_rebuild().is_none() {
             troubles.record(
                 TroubleReason::LostData,

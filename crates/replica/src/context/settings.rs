@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::limits::Limits;
-use crate::wire::protocol::Protocol;
 
 /// Entries kept in the log below a snapshot, so that a follower that lags a little needs no
 /// snapshot.
@@ -17,7 +16,6 @@ const TRANSFER_HOLD_BYTES: u64 = 1 << 30;
 /// [`HostOptions`](crate::HostOptions), usually under the same name.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    pub(crate) requires_init: bool,
     pub(crate) tick: Duration,
     pub(crate) timeout: Duration,
     pub(crate) drivers: usize,
@@ -35,7 +33,6 @@ pub(crate) struct Settings {
     pub(crate) intended_voters: Option<usize>,
     /// Empty if the cluster has no name.
     pub(crate) cluster_name: String,
-    pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
     pub(crate) max_pending_bytes: u64,
     pub(crate) max_backlog: Option<Duration>,
@@ -53,7 +50,6 @@ impl Default for Settings {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Settings {
-            requires_init: true,
             tick: Duration::from_millis(100),
             timeout: Duration::from_secs(5),
             // Each driver sends its own frames and writes its own batches, so more drivers make
@@ -72,7 +68,6 @@ impl Default for Settings {
             #[cfg(feature = "admin")]
             intended_voters: None,
             cluster_name: String::new(),
-            max_protocol: Protocol::NEWEST,
             application_version: 0,
             max_pending_bytes: 128 << 20,
             max_backlog: None,

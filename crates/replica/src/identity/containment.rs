@@ -8,7 +8,7 @@
 //! A recovery and a restore begin a fork. An image does not, but its group lacks the configuration
 //! change that has added the member, however many commands it has taken since.
 
-use crate::util::fork::{are_of_one_fork, fork_of};
+use crate::util::fork::are_of_one_fork;
 use crate::wire::registration::{ForkEvidence, HistoryPoint};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) enum Containment {
     /// The answer is of an earlier state of the group than the replica has seen. It is late, or its
     /// host runs on an image.
     Outdated,
-    /// A later answer may decide it, as after an upgrade of the host that has answered.
+    /// A later answer may decide it.
     Unknown,
 }
 
@@ -42,7 +42,6 @@ impl DisownedReplica {
         let Some(own) = self.fork_term else { return Containment::Unknown };
         match evidence {
             ForkEvidence::Term { term, .. } if !are_of_one_fork(term, own) => Containment::Refuted,
-            ForkEvidence::Count(forks) if forks != fork_of(own) => Containment::Refuted,
             ForkEvidence::Term { point, .. } if self.has_cluster_id => {
                 if point.committed < self.point.committed || point.members < self.point.members {
                     return Containment::Outdated;
@@ -88,8 +87,6 @@ mod tests {
             (Some(0), term(RECOVERED), Containment::Refuted),
             (Some(RECOVERED), term(0), Containment::Refuted),
             (Some(RECOVERED), term(RECOVERED_ELSEWHERE), Containment::Refuted),
-            (Some(0), ForkEvidence::Count(1), Containment::Refuted),
-            (Some(RECOVERED), ForkEvidence::Count(1), Containment::Unknown),
             (Some(0), ForkEvidence::None, Containment::Unknown),
             (None, term(0), Containment::Unknown),
         ] {

@@ -8,8 +8,6 @@ use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 /// The replicas whose votes count for this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Electorate {
-    /// Any, because the group has no registry yet.
-    Founders,
     /// Those that were restored from backups, as this one was.
     Restored,
     /// Those in the registry, which names this replica too.
@@ -49,30 +47,15 @@ pub(crate) struct Credentials {
     pub(crate) is_only_voter: bool,
     /// An operator has forced the present members on this replica.
     pub(crate) is_forced: bool,
-    /// `HostOptions::require_init`.
-    pub(crate) requires_init: bool,
 }
 
 impl Credentials {
     pub(crate) fn electorate(&self) -> Electorate {
-        if let Standing::Rivalled { .. } = self.standing {
-            return Electorate::None;
-        }
-        let Some(registry) = &self.registry else {
-            // A replica that was rolled back may have lost the entry that began the registry.
-            let has_lost_data = self.standing == Standing::RolledBack && !self.is_only_voter;
-            let is_joining = matches!(
-                self.standing,
-                Standing::Waiting | Standing::Joining | Standing::Rejoining | Standing::Founding { .. }
-            );
-            let is_waiting = (has_lost_data || is_joining) && !self.is_forced;
-            return if is_waiting { Electorate::None } else { Electorate::Founders };
-        };
         match self.standing {
-            _ if registry.replica_of(self.member) == Some(self.id) => Electorate::Registered,
+            Standing::Rivalled { .. } => Electorate::None,
+            _ if self.registered(self.member) == Some(self.id) => Electorate::Registered,
             _ if self.is_forced => Electorate::Restored,
             Standing::Restored => Electorate::Restored,
-            Standing::RolledBack if self.is_only_voter => Electorate::Restored,
             _ => Electorate::None,
         }
     }
@@ -81,15 +64,11 @@ impl Credentials {
     /// It still votes for a restored replica that an operator has recovered.
     pub(crate) fn needs_recovery(&self) -> bool {
         let may_be_outdated = matches!(self.standing, Standing::Restored | Standing::RolledBack);
-        self.requires_init
-            && may_be_outdated
-            && !self.is_forced
-            && self.electorate() != Electorate::Registered
+        may_be_outdated && !self.is_forced && self.electorate() != Electorate::Registered
     }
 
     pub(crate) fn addressee(&self, member: u64) -> Addressee {
         match self.electorate() {
-            Electorate::Founders => Addressee::Founder,
             Electorate::Restored => Addressee::Restored,
             Electorate::Registered | Electorate::None => {
                 self.registered(member).map_or(Addressee::Nobody, Addressee::Replica)
@@ -105,7 +84,6 @@ impl Credentials {
         let electorate = self.electorate();
         let is_addressed = stamp.to == Addressee::Replica(self.id);
         let counts = match electorate {
-            Electorate::Founders => is_addressed || stamp.to == Addressee::Founder,
             Electorate::Restored => is_addressed || stamp.to == Addressee::Restored,
             Electorate::Registered | Electorate::None => {
                 stamp.sender.is_some() && stamp.sender == self.registered(from)
@@ -116,10 +94,9 @@ impl Credentials {
             (MessageClass::Request, Addressee::Replica(_) | Addressee::Nobody) => {
                 return Judgement::Misaddressed;
             }
-            // The sender may not have applied the entry that began the registry yet.
-            (MessageClass::Request, Addressee::Founder | Addressee::Restored) => {
-                counts && electorate != Electorate::None
-            }
+            // The sender may not have applied the entry that began its history yet.
+            (MessageClass::Request, Addressee::Restored) => counts && electorate != Electorate::None,
+            (MessageClass::Request, Addressee::Unspecified) => false,
             (MessageClass::Response, _) => counts,
             (MessageClass::Other, _) => counts || is_addressed,
         };

@@ -1,32 +1,27 @@
 //! A host's record of its own directory and those of the other members.
 //!
 //! Every directory has a random id, and hosts exchange the ids that they know (their roster) in
-//! every handshake. That keeps hosts of different clusters from connecting, and protects the groups
-//! that have no registry.
+//! every handshake. That keeps hosts of different clusters from connecting.
 //!
 //! Invariants:
 //!
 //! 1. A host accepts frames from a member only from the directory that it has recorded for it.
 //! 2. It records a different directory only on a connection that it dialed itself, so a stranger
 //!    that calls in cannot take over a member id.
-//! 3. It does so only after the new directory has durably noted which groups without a registry it
-//!    has lost. The member then neither votes nor campaigns in those until it has caught up.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use seawall::io::Disk;
 
 use super::error::IdentityError;
-use super::identity_file::{IdentityFile, Loss};
+use super::identity_file::IdentityFile;
 use super::stored_file::{self, StoredFile};
 use crate::util::random::random_id;
-use crate::wire::cluster_id::ClusterId;
 use crate::wire::roster::{DirectoryId, Roster};
 
 /// The maximum number of roster entries (member ids with their directory ids) sent in one
-/// handshake. A caller of protocol 1 reads at most 4,096 bytes of the reply.
+/// handshake. A caller reads at most 4,096 bytes of the reply.
 const MAX_SHARED: usize = 128;
 
 /// The roster size beyond which a peer's entries about other members are ignored.
@@ -37,8 +32,6 @@ pub(crate) struct Directories {
     own: DirectoryId,
     file: StoredFile<IdentityFile>,
     is_new: bool,
-    /// A peer has remembered another directory of this member, since this host started.
-    is_known_as_another: AtomicBool,
 }
 
 impl Directories {
@@ -58,16 +51,11 @@ impl Directories {
         let own = own.unwrap_or_else(|| DirectoryId { log, nonce: random_id() });
         let file = StoredFile::new(disk, stored.unwrap_or_default());
         file.update(|contents| contents.roster.insert(id, own).is_none());
-        Ok(Directories { id, own, file, is_new, is_known_as_another: AtomicBool::new(false) })
+        Ok(Directories { id, own, file, is_new })
     }
 
     pub(crate) fn own(&self) -> DirectoryId {
         self.own
-    }
-
-    /// Whether the directory has got its id at this start.
-    pub(crate) fn is_new(&self) -> bool {
-        self.is_new
     }
 
     /// Whether the directory will have the same id after a crash.
@@ -75,23 +63,8 @@ impl Directories {
         !self.is_new || self.file.has_synced(1)
     }
 
-    pub(crate) fn is_known_as_another(&self) -> bool {
-        self.is_known_as_another.load(Ordering::Acquire)
-    }
-
-    /// Takes the roster of a peer of this cluster.
-    pub(crate) fn compare_own(&self, theirs: &Roster) {
-        let differs = theirs.get(&self.id).is_some_and(|known| *known != self.own);
-        self.is_known_as_another.fetch_or(differs, Ordering::AcqRel);
-    }
-
-    /// A counter that changes whenever the contents of the identity file change in memory.
-    pub(crate) fn generation(&self) -> u64 {
-        self.file.generation()
-    }
-
     pub(crate) fn is_synced(&self) -> bool {
-        self.file.has_synced(self.generation())
+        self.file.has_synced(self.file.generation())
     }
 
     /// Writes the identity file if its contents have changed. Blocks.
@@ -147,52 +120,12 @@ impl Directories {
         });
     }
 
-    /// Records that this member has lost its data for these groups, which its earlier directory
-    /// had.
-    pub(crate) fn mark_lost(&self, groups: &[u64]) {
-        self.file.update(|IdentityFile { losses, .. }| {
-            let before = losses.len();
-            for group in groups {
-                losses.entry(*group).or_insert(Loss::Pending);
-            }
-            losses.len() != before
-        });
-    }
-
-    pub(crate) fn is_lost(&self, group: u64) -> bool {
-        self.file.get(|contents| contents.losses.get(&group) == Some(&Loss::Pending))
-    }
-
-    pub(crate) fn mark_recovered(&self, group: u64) {
-        self.file.update(|contents| contents.losses.insert(group, Loss::Recovered) != Some(Loss::Recovered));
-    }
-
-    /// Notes that the group is about to be deleted. The cluster id is kept, because only it
-    /// distinguishes the deleted group from a new one with the same group id. A group with a
-    /// registry needs none.
-    pub(crate) fn mark_deleted(&self, group: u64, cluster_id: Option<ClusterId>) {
-        self.file.update(|contents| {
-            contents.failed_batches.remove(&group);
-            match cluster_id {
-                Some(cluster_id) => contents.losses.insert(group, Loss::Deleted(cluster_id)),
-                None => contents.losses.remove(&group),
-            };
-            true
-        });
-    }
-
-    /// Takes the cluster id of a peer's replica of the group. If this host deleted a group with
-    /// that cluster id, the group still exists on other hosts, so the replica that was created here
-    /// since is marked as having lost its data.
-    pub(crate) fn check_deleted(&self, group: u64, cluster_id: ClusterId) {
-        self.file.update(|IdentityFile { losses, .. }| {
-            losses.get(&group) == Some(&Loss::Deleted(cluster_id))
-                && losses.insert(group, Loss::Pending).is_some()
-        });
-    }
-
     pub(crate) fn failed_batch(&self, group: u64) -> Option<RangeInclusive<u64>> {
         self.file.get(|contents| contents.failed_batches.get(&group).cloned())
+    }
+
+    pub(crate) fn forget_failed_batch(&self, group: u64) {
+        self.file.update(|contents| contents.failed_batches.remove(&group).is_some());
     }
 
     pub(crate) fn set_failed_batch(&self, group: u64, batch: RangeInclusive<u64>) {

@@ -23,24 +23,18 @@
 //!
 //! A new replica is thus a new voter to Raft. It has made no promises, and may vote at once.
 //!
-//! **With `HostOptions::require_init`**, no replica leads on local evidence alone. A group begins
-//! with a registry, which [`init`](crate::init) writes. A replica that its registry does not name
-//! leads only if `seawall recover` has run in its own directory, and only until it has changed the
-//! registry. A copy of a directory counts as restored (`fingerprint_file`). The next two paragraphs
-//! describe what hosts without the option do besides.
+//! **No replica leads on local evidence alone.** A group begins with a registry, which
+//! [`init`](crate::init) writes. A replica that its registry does not name leads only if
+//! `seawall recover` has run in its own directory, and only until it has changed the registry.
 //!
-//! **The first registry.** Until a leader has heard from all members in protocol 3, a group has no
-//! registry, and any replica counts. [`Directories`] protects such groups with the weaker means of
-//! protocol 2. A member that lags behind the first registry has the group's cluster id by then, and
-//! an empty replica votes for no such candidate. Only a leader from before the registry, until it
-//! steps down, may still count a replica that has lost its data. The first leader of a new group
-//! holds commands back for the registry, unless a founder is missing (`leader/founding.rs`).
+//! **Restored groups.** Replicas that are restored from backups are not registered, and nor are
+//! those in a copy of a directory (`fingerprint_file`). Until they meet a registered leader, they
+//! vote for a replica that an operator has recovered, in a term that the old *history* cannot have
+//! used. That leader begins a new registry and a new history, with a random id. A replica of the
+//! old history is registered there only if it was restored from a backup that ends before the fork.
 //!
-//! **Restored groups.** Replicas that are restored from backups are not registered. If they are a
-//! majority, and have met no registered replica, they elect a leader among themselves, in a term
-//! that the old *history* cannot have used. That leader begins a new registry and a new history,
-//! with a random id. A replica of the old history is registered there only if it was restored from
-//! a backup that ends before the fork.
+//! **Groups that were stored without a registry** count as restored (`ReplicaRecord::at_start`), so
+//! one forced recovery migrates them.
 //!
 //! **Rolled-back directories.** A disk image keeps its replica ids. Hosts therefore remember each
 //! other's latest start, and a directory that has forgotten one takes new ids. So does one

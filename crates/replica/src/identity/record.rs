@@ -2,10 +2,9 @@
 //! runs. The [`machine`](super::machine) changes it while one does.
 //!
 //! ```text
-//!            ┌───────── the group that it waits for falls silent, and a new one calls ────────┐
-//!            v                                                                                │
-//!   ──────> New ── is empty, and meets a registry ─────────────────────────────────────> Waiting
-//!            │ └── has entries, and meets a registry ──> Joining <── a leader addresses it ───┘
+//!   ──────> New ── meets a registry ──> Waiting ── a leader addresses it ──> Joining
+//!            │                                                                  │
+//!        Founding  `Host::init` has reserved it             ┌───────────────────┘
 //!            │                                              │
 //!            └────────────> Registered <────────────────────┤  applies a registry that names it
 //!                               │                           ├───────────┬────────────┐
@@ -14,9 +13,7 @@
 //!                                         a log without its identity ───┘
 //! ```
 //!
-//! Two standings are left out above. `Host::init` takes a `New` replica to `Founding`, and from
-//! there to `Registered`. A replica that meets the real group, and cannot join it, becomes
-//! `Rivalled` for good.
+//! A replica that meets the real group, and cannot join it, becomes `Rivalled` for good.
 
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registry::HistoryId;
@@ -25,24 +22,23 @@ use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
 /// A replica's relation to its group's registry, which decides what it may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Standing {
-    /// The replica has never met a registry. It may take part in a group that has none.
+    /// The replica is empty, and has never met a registry.
     #[default]
     New,
     /// The replica is empty, and has met a registered one. It shows no cluster id, because the
-    /// group may be deleted and created anew before a leader addresses it. It is stored as
+    /// group may be deleted and founded again before a leader addresses it. It is stored as
     /// `Joining`.
     Waiting,
     /// The replica was new, belongs to the group that it has met, and is not registered yet.
     Joining,
     /// The replica has seen itself in a registry.
     Registered,
-    /// The data is older than the replica's id. The replica may begin a new history with others
-    /// like it.
+    /// The data is older than the replica's id. The replica may take part in the new history
+    /// that a forced recovery begins.
     Restored,
     /// The replica was restored, has met a registered one, and is not registered yet.
     Rejoining,
-    /// A peer has shown that the directory was rolled back, or a repair has truncated its log. Only
-    /// a sole voter continues by itself.
+    /// A peer has shown that the directory was rolled back, or a repair has truncated its log.
     RolledBack,
     /// The replica was empty when `Host::init` reserved it, and a group's first registry may name
     /// it. It therefore keeps its id at a restart. Only a founding whose `key` shares the replica
@@ -95,6 +91,20 @@ impl ReplicaRecord {
     /// The record of a replica whose log is older than its directory's identity.
     pub(super) fn restored() -> ReplicaRecord {
         ReplicaRecord { standing: Standing::Restored, ..ReplicaRecord::default() }
+    }
+
+    /// The record with which a replica starts. `nonce` is a random number.
+    pub(super) fn at_start(self, last_index: u64, has_members: bool, nonce: u64) -> ReplicaRecord {
+        let is_empty = last_index == 0;
+        match self.standing {
+            Standing::Joining if is_empty => ReplicaRecord { standing: Standing::Waiting, ..self },
+            // The group was stored before this replica had met a registry. If the log has one that
+            // names the replica, its replay makes the replica `Registered`.
+            Standing::New if !is_empty => ReplicaRecord { standing: Standing::Restored, ..self },
+            // Its id may be that of a predecessor, which was deleted before its record was durable.
+            Standing::New if has_members => ReplicaRecord { standing: Standing::Restored, nonce, ..self },
+            _ => self,
+        }
     }
 
     /// The replica's id in this incarnation of its directory.
@@ -160,10 +170,7 @@ impl JoinRule {
     /// registered it. The rule keeps a group that the application has deleted from coming back
     /// while its other hosts still have it.
     pub(crate) fn of(predecessor: Option<ReplicaRecord>, stamp: Stamp) -> JoinRule {
-        let Some(predecessor) = predecessor else {
-            // The application may be about to create a new group here too, which saves a snapshot.
-            return if stamp.cluster_id.is_none() { JoinRule::JoinIfRepeated } else { JoinRule::Join };
-        };
+        let Some(predecessor) = predecessor else { return JoinRule::Join };
         // A group forgets the replica of a member that it removes.
         let is_added_again = stamp.to == Addressee::Nobody;
         let is_created_again = stamp.cluster_id != predecessor.cluster_id;

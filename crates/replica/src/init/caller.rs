@@ -13,7 +13,6 @@ use crate::util::deadline::after;
 use crate::util::random::random_id;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::init::{InitAnswer, InitRequest, InitScope};
-use crate::wire::protocol::Protocol;
 
 pub(super) struct InitCaller<'a> {
     network: &'a Network,
@@ -23,8 +22,6 @@ pub(super) struct InitCaller<'a> {
     question: InitQuestion<'a>,
     /// The requests that may have founded the group.
     unanswered: u64,
-    /// Whether every coordinator that was asked marks the cluster id, as protocol 5 does not.
-    does_id_show_call: bool,
 }
 
 /// The call for which a coordinator has written the first entries.
@@ -38,8 +35,8 @@ enum Founder {
 #[derive(Clone, Copy)]
 struct Completion<'a> {
     founding: &'a InitCall,
-    /// `None` if the call must not rely on the cluster id.
-    call: Option<u64>,
+    /// The number that marks the cluster ids of this call.
+    call: u64,
     /// As the coordinator has reported it, whose founding a takeover may have superseded.
     reported: Founder,
 }
@@ -59,9 +56,9 @@ fn final_cluster_id(holders: &Holders) -> Option<ClusterId> {
 
 impl Completion<'_> {
     fn founder(self, holders: &Holders) -> Founder {
-        match (final_cluster_id(holders), self.call) {
-            (Some(id), Some(call)) => founder_of(id, call),
-            _ => self.reported,
+        match final_cluster_id(holders) {
+            Some(id) => founder_of(id, self.call),
+            None => self.reported,
         }
     }
 
@@ -74,7 +71,7 @@ impl Completion<'_> {
             return Err(Unfinished::NoFirstLeader { holders: holders.keys().copied().collect() });
         }
         // Another call may have named other voters. A final id shows that a majority of those has
-        // the group, but a host of protocol 5 reports no id.
+        // the group, but a replica that does not run reports no id.
         let final_id = final_cluster_id(holders);
         let may_skip_count = self.founding.scope == InitScope::AllHosts || final_id.is_some();
         if may_skip_count && self.founder(holders) == Founder::OtherCall {
@@ -99,7 +96,7 @@ impl<'a> InitCaller<'a> {
         let voters = founding.voters.iter().copied().collect();
         let request = InitRequest::Found { voters, scope: founding.scope };
         let question = InitQuestion::new(network, founding.group, request);
-        InitCaller { network, founding, deadline, question, unanswered: 0, does_id_show_call: true }
+        InitCaller { network, founding, deadline, question, unanswered: 0 }
     }
 
     /// Returns whether this call has founded the group. No voter is `ready` if a host has a
@@ -116,8 +113,7 @@ impl<'a> InitCaller<'a> {
                     Err(why) => return Err(why),
                 }
             }
-            let call = if self.does_id_show_call { Some(self.question.number()) } else { None };
-            let completion = Completion { founding: self.founding, call, reported };
+            let completion = Completion { founding: self.founding, call: self.question.number(), reported };
             let next_survey = match self.founding.scope {
                 InitScope::AllHosts => self.deadline,
                 InitScope::Majority => self.after_ticks(INIT_RESEND_TICKS),
@@ -177,8 +173,6 @@ impl<'a> InitCaller<'a> {
         let mut poll = self.poll();
         let mut why = Unfinished::NoAnswer { coordinator };
         while Instant::now() < self.deadline {
-            let protocol = self.network.versions(coordinator).map(|its| its.protocol);
-            self.does_id_show_call &= protocol.is_some_and(|protocol| protocol.includes(Protocol::V6));
             self.question.send_to(coordinator);
             self.unanswered += 1;
             let mut resend_at = self.after_ticks(INIT_RESEND_TICKS);
@@ -224,9 +218,9 @@ impl<'a> InitCaller<'a> {
     /// Returns `None` if nothing shows whose group it is.
     fn founder_of_existing(&self, cluster_id: Option<ClusterId>) -> Option<Founder> {
         match cluster_id {
-            Some(id) if self.does_id_show_call => Some(founder_of(id, self.question.number())),
-            _ if self.unanswered == 0 => Some(Founder::OtherCall),
-            _ => None,
+            Some(id) => Some(founder_of(id, self.question.number())),
+            None if self.unanswered == 0 => Some(Founder::OtherCall),
+            None => None,
         }
     }
 }

@@ -16,7 +16,6 @@ use crate::network::InitQuestion;
 use crate::util::deadline::after;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::init::{InitAnswer, InitRequest, InitScope};
-use crate::wire::protocol::Protocol;
 use crate::wire::stamp::ReplicaId;
 
 /// The ticks that the other hosts get for each step.
@@ -28,10 +27,7 @@ pub(super) async fn coordinate(host: &InitResponder, founding: &InitCall, call: 
         let ready = inspect(host, founding).await?;
         let replicas = reserve(host, founding, &ready).await?;
         let voters = founding.voters.iter().copied().collect();
-        let cluster_id = match host.network().context().settings.max_protocol.includes(Protocol::V6) {
-            true => ClusterId::for_call(call),
-            false => ClusterId::random(),
-        };
+        let cluster_id = ClusterId::for_call(call);
         host.stalls().watch(write(host, founding.group, FirstEntries { cluster_id, voters, replicas })).await
     };
     steps.await.break_value().unwrap_or(InitAnswer::Founded)

@@ -53,9 +53,6 @@
 //! and ignores that of an earlier term. So the majority that has elected the latest leader can
 //! still receive its founding. A deadlock needs a second fault, such as a second takeover among
 //! five voters. The calls then fail, and nothing has been acknowledged.
-//!
-//! A host of an earlier release never shares its replica between two foundings: it asks the first
-//! coordinator, and changes the id.
 
 mod caller;
 mod coordinator;
@@ -117,11 +114,6 @@ pub(crate) async fn init(network: &Network, founding: &InitCall, timeout: Durati
 }
 
 fn check_arguments(network: &Network, InitCall { group, voters, .. }: &InitCall) -> Result<(), Error> {
-    if !network.context().settings.requires_init {
-        return Err(Error::invalid(
-            "only a host with `HostOptions::require_init` can found a group with `init`",
-        ));
-    }
     if let Some(id) = voters.iter().find(|id| network.address(**id).is_none()) {
         return Err(Error::invalid(format!("group {group} has member {id}, whose address is not known")));
     }

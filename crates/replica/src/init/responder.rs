@@ -140,7 +140,7 @@ impl InitResponder {
         let state = storage.recovered();
         let has_data = state.last_index > 0 || !state.conf_state.voters.is_empty();
         if has_data {
-            // The second entry of a group from `Host::create` is no registry.
+            // A group that was stored without a registry has other first entries.
             let has_registry = record.is_some_and(|record| record.standing != Standing::New);
             InitAnswer::Exists(KnownGroup {
                 cluster_id: self.network.route(group).and_then(|route| route.stamp().cluster_id),

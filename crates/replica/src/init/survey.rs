@@ -9,7 +9,6 @@ use crate::error::Error;
 use crate::network::{InitQuestion, Network};
 use crate::util::deadline::after;
 use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
-use crate::wire::protocol::Protocol;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum HostRole {
@@ -45,8 +44,6 @@ pub(super) enum Obstacle {
     Silent { host: u64, asker: u64, why: Option<String> },
     #[error("host {host} has not started the group: its program must call `Host::open`, or run `Partitions`")]
     NotStarted { host: u64 },
-    #[error("host {host} runs without `HostOptions::require_init`, or with a `max_protocol` below 5")]
-    LacksOption { host: u64 },
     #[error("host {host} is founding the group in another `init`")]
     Busy { host: u64 },
     #[error("the disk of host {host} has stalled. Repeat the call when it responds, or replace that host")]
@@ -76,9 +73,7 @@ impl Obstacle {
     /// Why a host has not answered.
     pub(super) fn of_unanswered(network: &Network, host: u64) -> Obstacle {
         let why = network.error(host);
-        if lacks_option(network, host) {
-            Obstacle::LacksOption { host }
-        } else if network.is_listening(host) {
+        if network.is_listening(host) {
             Obstacle::Silent { host, asker: network.context().id, why }
         } else {
             Obstacle::Down { host, why }
@@ -87,9 +82,7 @@ impl Obstacle {
 
     pub(super) fn into_error(self, group: u64) -> Error {
         match self {
-            Obstacle::LacksOption { .. } | Obstacle::Remembers { .. } => {
-                Error::Refused { group, why: self.to_string() }
-            }
+            Obstacle::Remembers { .. } => Error::Refused { group, why: self.to_string() },
             _ => Error::Unavailable { group, why: self.to_string() },
         }
     }
@@ -239,9 +232,4 @@ impl<'a> Survey<'a> {
 
 fn has_left(network: &Network, host: u64) -> bool {
     network.is_former(host) && network.error(host).is_some() && !network.is_listening(host)
-}
-
-fn lacks_option(network: &Network, host: u64) -> bool {
-    network.error(host).is_none()
-        && network.versions(host).is_some_and(|its| !its.protocol.includes(Protocol::V5))
 }

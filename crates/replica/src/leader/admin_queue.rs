@@ -25,7 +25,6 @@ use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
 use crate::wire::admin_request::{Operation, Reply, Request, Responder};
 use crate::wire::metadata::{Control, StoredAddress};
-use crate::wire::protocol::Protocol;
 
 /// A learner may be promoted when it lacks at most this many entries.
 const MAX_PROMOTION_LAG: u64 = 1000;
@@ -212,9 +211,8 @@ impl QueuedRequest {
         };
         // The entry with the learner's address precedes the membership change in the log, so every
         // member that knows the new learner also knows its address.
-        if group.metadata.all_speak(Protocol::V2)
-            && let Err(e) = controller
-                .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
+        if let Err(e) = controller
+            .propose(group.node, Control::SetAddress(id, StoredAddress { address, is_update: false }))
         {
             return retry(e.to_string());
         }
@@ -299,9 +297,6 @@ impl QueuedRequest {
         // entry that stores the address.
         group.network.set_address(id, address.address.clone(), Source::Replicated);
         match group.metadata.addresses.get(&id) {
-            _ if !group.metadata.all_speak(Protocol::V2) => {
-                retry("addresses are stored only once every member speaks protocol 2")
-            }
             Some(stored) if *stored == address => DONE,
             _ => proposed(controller.propose(group.node, Control::SetAddress(id, address))),
         }
@@ -311,10 +306,10 @@ impl QueuedRequest {
 fn prefer_leader(group: &mut LedGroup<'_>, controller: &mut Controller, member: Option<u64>) -> Step {
     if group.metadata.preferred_leader == member {
         DONE
-    } else if group.metadata.all_speak(Protocol::V3) {
+    } else if group.metadata.registry.is_some() {
         proposed(controller.propose(group.node, Control::SetPreferredLeader(member)))
     } else {
-        retry("a preferred leader is stored only once every member has been up, and speaks protocol 3")
+        retry("the group is registering its replicas")
     }
 }
 

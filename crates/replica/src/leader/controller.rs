@@ -9,12 +9,10 @@ use crate::context::telemetry::event;
 use crate::identity::{Action, IdentityEvent};
 use crate::mailbox::reads::NO_TIMEOUT;
 use crate::network::Source;
-use crate::reason::TroubleReason;
 use crate::util::hooks::{self, Moment};
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::Payload;
 use crate::wire::metadata::{Control, StoredAddress};
-use crate::wire::protocol::Protocol;
 use crate::wire::registry::RegistryChange;
 
 pub(crate) struct Controller {
@@ -24,8 +22,6 @@ pub(crate) struct Controller {
     /// The value of `Network::generation`, which counts changes of addresses and versions, when the
     /// metadata was last found up to date.
     reviewed: Option<u64>,
-    /// The newest protocol that all members speak, if the group does not require it yet.
-    upgrade: Option<Protocol>,
     last_comparison: Comparison,
 }
 
@@ -41,7 +37,6 @@ impl Controller {
         Controller {
             last_change: last_index,
             reviewed: None,
-            upgrade: None,
             last_comparison: Comparison { tick: now, index: 0 },
         }
     }
@@ -111,46 +106,23 @@ impl Controller {
             let mut members = group.metadata.addresses.keys();
             return members.try_for_each(|member| self.propose(group.node, Control::RemoveAddress(*member)));
         }
+        if group.metadata.cluster_id.is_none() {
+            // The group was stored without one, and an operator has recovered it.
+            return self.propose(group.node, Control::SetClusterId(ClusterId::random()));
+        }
         let generation = group.network.generation();
-        let is_stale = self.reviewed.replace(generation) != Some(generation);
-        if is_stale {
-            let upgrade = common_protocol(group).filter(|protocol| !group.metadata.all_speak(*protocol));
-            if std::mem::replace(&mut self.upgrade, upgrade) != upgrade {
-                group.tell_identity(IdentityEvent::ProtocolChanged);
-            }
-        }
-        // An older release cannot read the new entries. A member that has not responded since all
-        // were upgraded may be down for a rollback.
-        let upgrade = self.upgrade.filter(|_| group.identity.have_all_responded());
-        if !group.metadata.all_speak(Protocol::V2) {
-            if upgrade.is_none() || !group.have_all_stored(1) {
-                return Ok(());
-            }
-            self.propose(group.node, Control::SetClusterId(ClusterId::random()))?;
-            return missing_updates(group)
-                .into_iter()
-                .try_for_each(|control| self.propose(group.node, control));
-        }
-        if is_stale {
+        if self.reviewed.replace(generation) != Some(generation) {
             missing_updates(group).into_iter().try_for_each(|control| self.propose(group.node, control))?;
         }
-        self.update_registry(group, upgrade == Some(Protocol::V3))
+        self.update_registry(group)
     }
 
-    fn update_registry(&mut self, group: &mut LedGroup<'_>, may_found: bool) -> NodeResult<()> {
-        if !group.identity.may_change_registry(may_found) || !group.node.is_leader() {
+    fn update_registry(&mut self, group: &mut LedGroup<'_>) -> NodeResult<()> {
+        if !group.identity.may_change_registry() || !group.node.is_leader() {
             return Ok(());
         }
         let peers = group.peer_facts();
-        let may_propose = IdentityEvent::MayPropose { peers: &peers, may_found };
-        let mut action = group.tell_identity(may_propose);
-        if action == Some(Action::AppendFence) {
-            let index = group.node.propose_untracked(Vec::new())?;
-            group.tell_identity(IdentityEvent::FenceAppended { index });
-            // A sole member has stored the fence already.
-            action = group.tell_identity(may_propose);
-        }
-        match action {
+        match group.tell_identity(IdentityEvent::MayPropose { peers: &peers }) {
             Some(Action::Propose(change)) => self.change_registry(group.node, &change),
             _ => Ok(()),
         }
@@ -161,7 +133,7 @@ impl Controller {
         let settings = &group.network.context().settings;
         let Comparison { tick, index } = self.last_comparison;
         let is_due = settings.ticks(group.now - tick) >= settings.digest_interval && group.applied > index;
-        if is_due && group.metadata.all_speak(Protocol::V2) {
+        if is_due {
             let proposed = group.node.propose(Payload::Control(Control::CompareDigests).encode(), NO_TIMEOUT);
             self.last_comparison = proposed.map_or(self.last_comparison, |entry| Comparison {
                 tick: group.now,
@@ -171,32 +143,14 @@ impl Controller {
     }
 }
 
-/// The newest protocol that all members speak and that a group can require; `None` if a member has
-/// not been met. Reports a member that is too old for the group.
-fn common_protocol(group: &LedGroup<'_>) -> Option<Protocol> {
-    let required = group.metadata.protocol();
-    let mut common = Some(group.network.context().settings.max_protocol.min(Protocol::NEWEST_STORED));
-    for &peer in group.peers {
-        let spoken = group.network.versions(peer).map(|versions| versions.protocol);
-        if let Some(spoken) = spoken.filter(|spoken| !spoken.includes(required)) {
-            let problem = format!(
-                "the group requires protocol {required}, and member {peer} speaks protocol {spoken}: upgrade it"
-            );
-            group.mailbox.troubles().record(TroubleReason::OldProtocol, problem);
-        }
-        common = common.min(spoken);
-    }
-    common
-}
-
 fn missing_updates(group: &LedGroup<'_>) -> Vec<Control> {
     let LedGroup { network, metadata, .. } = group;
     let mut updates = Vec::new();
     let conf = group.node.conf_state();
     let members = [conf.voters, conf.learners, conf.voters_outgoing].concat();
-    let versions: Vec<_> = members.iter().filter_map(|id| network.versions(*id)).collect();
+    let versions: Vec<_> = members.iter().filter_map(|id| network.application_version(*id)).collect();
     let are_all_known = versions.len() == members.len();
-    let lowest = versions.iter().map(|versions| versions.application).min().unwrap_or(0);
+    let lowest = versions.into_iter().min().unwrap_or(0);
     if lowest < metadata.lowest_version || (lowest > metadata.lowest_version && are_all_known) {
         updates.push(Control::SetLowestVersion(lowest));
     }

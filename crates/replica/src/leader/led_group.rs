@@ -17,8 +17,6 @@ pub(crate) struct LedGroup<'a> {
     pub(crate) mailbox: &'a Mailbox,
     pub(crate) metadata: &'a Metadata,
     pub(crate) identity: &'a mut Identity,
-    /// The other members.
-    pub(crate) peers: &'a [u64],
     pub(crate) liveness: &'a Liveness,
     /// Whether a member's digest differs from that of a majority.
     pub(crate) is_outvoted: &'a dyn Fn(u64) -> bool,
@@ -57,10 +55,5 @@ impl LedGroup<'_> {
                 is_active: self.liveness.is_active(peer.id, self.now),
             })
             .collect()
-    }
-
-    /// Whether every other member has the log up to this index.
-    pub(super) fn have_all_stored(&self, index: u64) -> bool {
-        self.node.status().peers.iter().all(|peer| peer.matched >= index || peer.id == self.node.id())
     }
 }

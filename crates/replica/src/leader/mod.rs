@@ -3,7 +3,6 @@
 pub(crate) mod admin_queue;
 mod controller;
 pub(crate) mod forwarded_commands;
-mod founding;
 mod lag_watch;
 pub(crate) mod led_group;
 mod placement;
@@ -21,7 +20,6 @@ use crate::health::liveness::ACTIVE_TICKS;
 use crate::leader::admin_queue::AdminQueue;
 use crate::leader::controller::Controller;
 use crate::leader::forwarded_commands::{ForwardedCommand, ForwardedCommands};
-use crate::leader::founding::Founding;
 use crate::leader::lag_watch::LagWatch;
 use crate::leader::led_group::LedGroup;
 use crate::leader::placement::Placement;
@@ -45,7 +43,6 @@ struct HeldSeat {
 
 pub(crate) struct Leader {
     controller: Controller,
-    founding: Option<Founding>,
     admin: AdminQueue,
     placement: Placement,
     lag_watch: LagWatch,
@@ -75,7 +72,6 @@ impl Leader {
     pub(crate) fn new(last_index: u64, limits: &Limits, now: u64) -> Leader {
         Leader {
             controller: Controller::new(last_index, now),
-            founding: Founding::begin(last_index, now),
             admin: AdminQueue::default(),
             placement: Placement::new(now),
             lag_watch: LagWatch::default(),
@@ -103,7 +99,7 @@ impl Leader {
         }
         let is_full =
             self.unapplied_bytes >= self.max_unapplied_bytes || hooks::takes(RareBranch::BusyLeader);
-        if is_full || self.founding.is_some() {
+        if is_full {
             return Err(Rejection::Busy);
         }
         let stamped = applier.stream_feed().map(|_| self.stamp(applier, &mut entry)).transpose()?;
@@ -199,7 +195,6 @@ impl Leader {
     pub(crate) fn maintain(&mut self, group: &mut LedGroup<'_>, has_digest: bool) {
         self.seats.retain(|held| group.now <= held.last_tick);
         self.controller.update_metadata(group);
-        self.founding.take_if(|founding| founding.is_over(group));
         self.admin.serve(group, &mut self.controller);
         if has_digest {
             self.controller.compare_digests(group);

@@ -15,7 +15,6 @@ use crate::wire::admin_request::{Request, Responder};
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::{Heartbeat, HeartbeatKind};
 use crate::wire::load::Load;
-use crate::wire::protocol::Protocol;
 use crate::wire::registration::Registration;
 use crate::wire::stamp::{FrameSender, ReplicaId, Stamp};
 
@@ -53,9 +52,6 @@ pub(crate) enum EventKind {
     /// A heartbeat from the leader of a group with the same id, but another cluster id.
     Rival {
         leader: u64,
-        /// Whether the leader's host is in the address list.
-        is_listed: bool,
-        is_of_cluster: bool,
     },
     Founder(FounderCall),
     /// A follower forwards the data of an entry.
@@ -148,8 +144,7 @@ pub(crate) struct Report {
     pub(crate) node: NodeStatus,
     pub(crate) is_quiescent: bool,
     pub(crate) awaited: Option<Awaited>,
-    /// The protocol that the group requires.
-    pub(crate) protocol: Protocol,
+    pub(crate) has_registry: bool,
     /// The members that have lately answered with a replica that is not registered.
     pub(crate) unregistered: Vec<u64>,
     /// Whether the registry names another replica for one of them, whose data is then lost.
@@ -213,7 +208,6 @@ impl EventKind {
                 | MessageType::MsgSnapshot
                 | MessageType::MsgTimeoutNow => FrameKind::LeaderRequest,
                 MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => FrameKind::VoteRequest,
-                MessageType::MsgRequestPreVoteResponse if !message.reject => FrameKind::GrantedPreVote,
                 MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => FrameKind::Other,
                 _ => FrameKind::Response,
             },

@@ -36,7 +36,7 @@ pub(super) enum Stage {
     /// The election timer runs.
     Waiting,
     Campaigning,
-    /// The member has won, and commits the entries that begin its term or set up its group.
+    /// The member has won, and commits the entries that begin its term.
     Settling {
         last_change: u64,
     },
@@ -55,7 +55,7 @@ impl Member {
 
     /// The voters that campaign before this one. The order depends on the group, to spread the
     /// leaders.
-    pub(super) fn rank(&self, voters: &[u64]) -> usize {
+    fn rank(&self, voters: &[u64]) -> usize {
         let count = voters.len().max(1) as u64;
         let key = |id: u64| (id.wrapping_add(self.node.group()) % count, id);
         voters.iter().filter(|id| key(**id) < key(self.node.id())).count()
@@ -124,11 +124,7 @@ impl Member {
     fn has_settled(&self, last_change: u64, hosts: &FailureDetector) -> bool {
         let is_live = |peer: u64| hosts.epoch(peer).is_some();
         let is_behind = |peer: &PeerStatus| peer.matched < last_change && is_live(peer.id);
-        // The setup of a new group ends with its registry, and needs all members.
-        let is_in_setup = self.metadata.registry.is_none()
-            && !self.quiescence.has_been_idle()
-            && self.peers.ids().iter().all(|peer| is_live(*peer));
-        !is_in_setup && self.queue.applied() >= last_change && !self.node.status().peers.iter().any(is_behind)
+        self.queue.applied() >= last_change && !self.node.status().peers.iter().any(is_behind)
     }
 
     /// Runs after every turn.

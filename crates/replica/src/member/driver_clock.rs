@@ -15,9 +15,8 @@ pub(crate) struct DriverClock {
     /// The ticks since this host's last heartbeat, which waits for its other drivers.
     own_silence: u64,
     hosts: FailureDetector,
-    /// The change counters of the peers' addresses and versions and of the identity file, and the
-    /// directory's incarnation.
-    generations: [u64; 3],
+    /// The change counter of the peers' addresses and versions, and the directory's incarnation.
+    generations: [u64; 2],
     elections: ElectionQueue,
     repeats: RepeatBudget,
 }
@@ -32,7 +31,7 @@ impl DriverClock {
             now: 0,
             own_silence: 0,
             hosts: FailureDetector::default(),
-            generations: [0; 3],
+            generations: [0; 2],
         }
     }
 
@@ -43,8 +42,7 @@ impl DriverClock {
         self.own_silence = self.network.driver_ticked(self.driver);
         let context = self.network.context();
         self.repeats = RepeatBudget::new(context.settings.limits.repeated_heartbeats);
-        let generations =
-            [self.network.generation(), context.directories.generation(), context.incarnations.incarnation()];
+        let generations = [self.network.generation(), context.incarnations.incarnation()];
         let have_hosts_changed = self.hosts.tick(self.network.received_heartbeats());
         std::mem::replace(&mut self.generations, generations) != generations || have_hosts_changed
     }

@@ -43,7 +43,7 @@ impl Member {
         let is_unused = self.identity.is_unused(self.raft_facts()) && self.pause.is_running();
         match call {
             FounderCall::Reserve { key, reply } if is_unused => {
-                self.check_data_loss();
+                self.check_rollback();
                 self.tell_identity(IdentityEvent::Reserve { key });
                 reply.send(self.identity.credentials().id).ok();
             }

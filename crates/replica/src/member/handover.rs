@@ -37,9 +37,7 @@ impl Member {
         let successor = match self.metadata.preferred_leader {
             _ if is_needed && occasion == Occasion::Tick => None,
             preferred if balancer.is_drained() => {
-                let mut fit = self.fit_successors();
-                // A peer of an older protocol may be drained too, and would hand back without end.
-                fit.retain(|peer| occasion == Occasion::DrainCall || balancer.has_report(*peer));
+                let fit = self.fit_successors();
                 self.if_ready(preferred, &fit).or_else(|| balancer.choose_successor(&fit))
             }
             preferred if !may_move || preferred == Some(self.node.id()) => None,

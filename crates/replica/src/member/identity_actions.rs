@@ -8,11 +8,12 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::identity::{Action, Boot, ForcedMembers, Identity, IdentityEvent, RaftFacts, last_of_majority};
 use crate::mailbox::route::EventKind;
+use crate::reason::FailureReason;
 use crate::util::fork::{fork_of, fork_term};
 use crate::util::random::random_id;
 use crate::wire::frame::Body;
 use crate::wire::registration::Registration;
-use crate::wire::stamp::{Addressee, FrameSender};
+use crate::wire::stamp::FrameSender;
 
 pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<Action>) -> Identity {
     let forced = node.storage().recovered().forced_conf.map(|forced| ForcedMembers {
@@ -29,8 +30,7 @@ pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<A
         record: context.incarnations.record(node.group()).unwrap_or_default(),
         last_index: node.last_index(),
         is_only_voter: node.conf_state().voters == [node.id()],
-        is_known_as_another: context.directories.is_known_as_another(),
-        requires_init: context.settings.requires_init,
+        has_members: !node.conf_state().voters.is_empty(),
         is_partition: context.invitations.covers(node.group()),
         forced,
         seed: random_id(),
@@ -62,7 +62,7 @@ impl Member {
 
     /// Checks the stamp of a peer's frame. Returns whether its content is to be handled.
     pub(super) fn admit(&mut self, sender: FrameSender, event: &EventKind) -> bool {
-        self.check_data_loss();
+        self.check_rollback();
         self.check_record_sync();
         self.tell_identity(IdentityEvent::Frame { sender, kind: event.frame_kind(), log: event.sender_log() })
     }
@@ -83,13 +83,7 @@ impl Member {
 
     pub(super) fn tick_identity(&mut self) {
         self.check_record_sync();
-        if self.questions.take_inquiry_answer() {
-            self.tell_identity(IdentityEvent::Disowned);
-        }
-        self.tell_identity(IdentityEvent::Tick {
-            is_listed: self.node.membership() != Membership::None,
-            is_known_as_another: self.context().directories.is_known_as_another(),
-        });
+        self.tell_identity(IdentityEvent::Tick { is_listed: self.node.membership() != Membership::None });
     }
 
     pub(super) fn answer_questions(&mut self) {
@@ -133,32 +127,21 @@ impl Member {
             Action::Answer { to, message } => self.outbox.answer(to, message),
             // Fails only for a peer that is being removed, or a node that has failed.
             Action::ResetPeer(peer) => drop(self.node.reset_peer(peer)),
-            Action::SkipTerms => {
-                let skipped = self.node.skip_to_unused_term((random_id() >> 33) as u32);
-                self.check(skipped);
-                // If the node cannot campaign now, it waits for its election timeout.
-                self.node.campaign().ok();
-            }
             Action::ForgetLeader => self.forget_leader(),
-            Action::CampaignIfFirst => self.campaign_if_first(),
             Action::AskPeers => {
                 let mut outsiders = self.network.peer_ids();
                 outsiders.retain(|id| !self.peers.contains(*id));
                 let outsider = self.questions.next_outsider(&outsiders);
-                self.ask_membership(self.peers.ids().iter().copied().chain(outsider));
-            }
-            Action::AskAllHosts => self.ask_membership(self.network.peer_ids()),
-            Action::Inquire { cluster_id } => {
-                let hosts = self.network.peer_ids();
-                let answer = self.network.ask_membership(&hosts, group, cluster_id, Addressee::Restored);
-                self.questions.add_inquiry(answer);
+                for host in self.peers.ids().iter().copied().chain(outsider) {
+                    self.outbox.send(host, Body::Registration(Registration::AskMembership));
+                }
             }
             Action::ConfirmMembers { asker } => self.questions.push(asker, &self.mailbox, self.now),
             Action::NoteUnregistered(member) => self.liveness.record_announcement(member, self.now),
             Action::Report(trouble) => self.mailbox.troubles().record(trouble.reason(), trouble),
             Action::EndAsRemoved => self.mailbox.end(&Error::Removed { group }),
-            Action::Fail(failure) => self.mailbox.fail(failure.reason(), failure),
-            Action::AppendFence | Action::Propose(_) => {
+            Action::Fail(failure) => self.mailbox.fail(FailureReason::OtherHistory, failure),
+            Action::Propose(_) => {
                 debug_assert!(false, "only the leader's controller asks for {action:?}");
             }
         }
@@ -190,19 +173,10 @@ impl Member {
         self.check(barred);
     }
 
-    fn ask_membership(&self, hosts: impl IntoIterator<Item = u64>) {
-        for host in hosts {
-            self.outbox.send(host, Body::Registration(Registration::AskMembership));
-        }
-    }
-
-    /// Saves an election timeout: a sole voter campaigns at once, and so does one voter of a new
-    /// group.
-    pub(super) fn campaign_if_first(&mut self) {
-        let voters = self.node.conf_state().voters;
-        let is_first = voters.contains(&self.node.id()) && self.rank(&voters) == 0;
-        if is_first && (self.node.last_index() == 0 || voters.len() == 1) {
-            // If the node cannot campaign now, it waits for its election timeout like the others.
+    /// Saves a sole voter an election timeout.
+    pub(super) fn campaign_if_alone(&mut self) {
+        if self.identity.credentials().is_only_voter {
+            // If the node cannot campaign now, it waits for its election timeout.
             self.node.campaign().ok();
         }
     }
@@ -214,18 +188,6 @@ impl Member {
         {
             message.log_term = last.term;
             message.index = last.index;
-        }
-    }
-
-    /// Raises a joining member's request for a snapshot to the entry that has added it. An older
-    /// snapshot may list its predecessor as a voter, and only a registry tells the two apart.
-    pub(super) fn skip_earlier_memberships(&self, message: &mut Message) {
-        if message.request_snapshot != 0
-            && message.get_msg_type() == MessageType::MsgAppendResponse
-            && self.metadata.registry.is_none()
-            && let Some(added) = self.node.member_since(message.from)
-        {
-            message.request_snapshot = message.request_snapshot.max(added);
         }
     }
 }

@@ -23,11 +23,11 @@ impl Member {
     pub(super) fn assert_may_deliver(&self, FrameSender { member, stamp }: FrameSender, kind: FrameKind) {
         let is_from_registered = || self.own_registry_names(member, stamp.sender);
         match (kind, stamp.to) {
-            (FrameKind::Response | FrameKind::GrantedPreVote, _) => debug_assert!(
+            (FrameKind::Response, _) => debug_assert!(
                 !self.is_registered() || is_from_registered(),
                 "a response of an unregistered replica of member {member} counts"
             ),
-            (FrameKind::LeaderRequest | FrameKind::VoteRequest, Addressee::Founder | Addressee::Restored) => {
+            (FrameKind::LeaderRequest | FrameKind::VoteRequest, Addressee::Restored) => {
                 debug_assert!(
                     !self.is_registered() || is_from_registered(),
                     "a registered replica obeys an unregistered one of member {member}"

@@ -1,14 +1,11 @@
 //! The questions about membership that a member has in flight: its own, and those of hosts that are
 //! no members here.
 
-use std::collections::VecDeque;
-
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::error::Error;
 use crate::mailbox::Mailbox;
-use crate::wire::registration::ForkEvidence;
 use crate::wire::stamp::FrameSender;
 
 /// The ticks after which a question is dropped. Its asker repeats it.
@@ -16,13 +13,9 @@ const QUESTION_TICKS: u64 = 30;
 
 const MAX_QUESTIONS: usize = 16;
 
-/// An answer may arrive after further inquiries were sent.
-const MAX_INQUIRIES: usize = 3;
-
 #[derive(Default)]
 pub(super) struct MembershipQuestions {
     received: Vec<Question>,
-    inquiries: VecDeque<oneshot::Receiver<ForkEvidence>>,
     outsiders_asked: usize,
 }
 
@@ -67,19 +60,5 @@ impl MembershipQuestions {
     pub(super) fn next_outsider(&mut self, outsiders: &[u64]) -> Option<u64> {
         self.outsiders_asked += 1;
         outsiders.get(self.outsiders_asked.checked_rem(outsiders.len())?).copied()
-    }
-
-    pub(super) fn add_inquiry(&mut self, answer: oneshot::Receiver<ForkEvidence>) {
-        self.inquiries.push_front(answer);
-        self.inquiries.truncate(MAX_INQUIRIES);
-    }
-
-    /// Whether a host has answered an inquiry since the last call.
-    pub(super) fn take_inquiry_answer(&mut self) -> bool {
-        let is_answered = self.inquiries.iter_mut().any(|answer| answer.try_recv().is_ok());
-        if is_answered {
-            self.inquiries.clear();
-        }
-        is_answered
     }
 }

@@ -20,7 +20,6 @@ pub(crate) mod notice_timer;
 pub(crate) mod outbox;
 mod peers;
 pub(crate) mod quiescence;
-mod reported_loss;
 mod retention;
 mod turn;
 mod unfit;
@@ -46,7 +45,6 @@ use self::membership_questions::MembershipQuestions;
 use self::outbox::Outbox;
 use self::peers::Peers;
 use self::quiescence::{IdleGroup, Quiescence};
-use self::reported_loss::ReportedLoss;
 use self::retention::Retention;
 use crate::apply::applier::AnyApplier;
 use crate::apply::log_growth::StoredEntries;
@@ -68,13 +66,12 @@ use crate::mailbox::{Activity, FailOnDrop, Mailbox};
 use crate::network::Network;
 use crate::reason::{FailureReason, TroubleReason};
 use crate::util::hooks::{self, Moment};
-use crate::wire::admin_request::{Operation, Reply, Request};
+use crate::wire::admin_request::Reply;
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::Body;
 use crate::wire::group_lookup::Whereabouts;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::metadata::{Metadata, StoredAddresses};
-use crate::wire::protocol::Protocol;
 use crate::wire::stamp::FrameSender;
 
 /// Ticks that a stopping member waits for another member to take over leadership and for its
@@ -123,7 +120,6 @@ pub(crate) struct Member {
     quiescence: Quiescence,
     backoff: HeartbeatBackoff,
     reads: Reads,
-    loss: ReportedLoss,
     /// `None` if the state machine has no digest.
     digests: Option<Digests>,
     retention: Retention,
@@ -155,7 +151,6 @@ impl Member {
         let identity = start_identity(context, &node, &mut identity_actions);
         let mut member = Box::new(Member {
             gauges: Gauges::new(network.context().metrics.group(node.group())),
-            loss: ReportedLoss::at_start(&node, applied.index, context),
             is_rereading: node.status().applied < applied.index,
             outbox: Outbox::new(Arc::clone(&network), node.group(), identity.stamps()),
             identity,
@@ -190,8 +185,8 @@ impl Member {
         member.carry_out_actions();
         member.set_metadata(metadata);
         member.update_membership();
-        member.check_data_loss();
-        member.campaign_if_first();
+        member.check_rollback();
+        member.campaign_if_alone();
         member
     }
 
@@ -244,12 +239,9 @@ impl Member {
     /// Calls `work` if this member leads.
     fn as_leader(&mut self, work: impl FnOnce(&mut Leader, &mut LedGroup<'_>)) {
         let has_foreign_addresses = self.leadership.is_own() && self.has_foreign_addresses();
-        let Member {
-            node, network, mailbox, metadata, liveness, digests, identity, peers, queue, now, ..
-        } = self;
+        let Member { node, network, mailbox, metadata, liveness, digests, identity, queue, now, .. } = self;
         if let Some(leader) = self.leadership.own_mut() {
             let applied = queue.applied();
-            let peers = peers.ids();
             work(
                 leader,
                 &mut LedGroup {
@@ -258,7 +250,6 @@ impl Member {
                     mailbox,
                     metadata,
                     identity,
-                    peers,
                     liveness,
                     is_outvoted: &|id| digests.as_ref().is_some_and(|it| it.outvoted_at(id).is_some()),
                     has_foreign_addresses,
@@ -297,15 +288,11 @@ impl Member {
         }
     }
 
-    fn check_data_loss(&mut self) {
+    fn check_rollback(&mut self) {
         let incarnation = self.context().incarnations.incarnation();
         if incarnation != self.identity.incarnation() {
             self.tell_identity(IdentityEvent::RolledBack { incarnation });
         }
-        let has_registry = self.identity.credentials().registry.is_some();
-        let declared =
-            self.loss.check(&mut self.node, has_registry, self.network.context(), self.mailbox.troubles());
-        self.check(declared);
     }
 
     fn update_membership(&mut self) {
@@ -367,7 +354,7 @@ impl Member {
         let hosts = clock.hosts();
         let now = self.now;
         self.restart_node();
-        self.check_data_loss();
+        self.check_rollback();
         // The turn after this tick decides whether an awake member is idle. Until then, a heartbeat
         // that has arrived with the tick would count as work.
         if !self.is_quiescent() || self.is_idle() {
@@ -398,7 +385,7 @@ impl Member {
         }
         self.peers.connect_to_missing(&self.network);
         self.compare_digests();
-        self.check_recovery();
+        self.gauges.set_recovering(self.identity.is_displaced());
         self.tick_identity();
         self.maintain_addresses(hosts);
         self.hand_over_if_unfit(clock);
@@ -438,18 +425,6 @@ impl Member {
         }
     }
 
-    fn check_recovery(&mut self) {
-        let loss = self.loss.tick(&self.node, self.network.context());
-        self.gauges.set_recovering(self.loss.is_recovering() || self.identity.is_displaced());
-        if let (Some(loss), Some(leader)) = (loss, self.node.leader())
-            && !loss.is_final
-            && self.now.is_multiple_of(ACTIVE_TICKS)
-        {
-            let request = Request::new(Operation::AppendEmpty, self.node.id());
-            drop(self.network.request(leader, self.node.group(), self.outbox.stamp_for(leader), request));
-        }
-    }
-
     pub(crate) fn handle(&mut self, event: EventKind, sender: Option<FrameSender>) {
         self.mailbox.wakeup().join_next_turn();
         if let Some(sender) = sender {
@@ -460,8 +435,8 @@ impl Member {
             self.assert_may_deliver(sender, event.frame_kind());
         }
         match event {
-            EventKind::Rival { leader, is_listed, is_of_cluster } => {
-                self.tell_identity(IdentityEvent::Rival { leader, is_listed, is_of_cluster });
+            EventKind::Rival { leader } => {
+                self.tell_identity(IdentityEvent::Rival { leader });
             }
             EventKind::Founder(call) => self.serve_founder(call),
             EventKind::Raft(message) => self.step(*message),
@@ -537,7 +512,7 @@ impl Member {
         let is_waiting = self.identity.is_displaced()
             || (self.identity.is_waiting() && node.membership != Membership::None);
         let unregistered = is_waiting.then(|| Forgotten::at_least(node.commit, node.term));
-        node.forgotten = node.forgotten.or(self.loss.unrecorded()).or(unregistered);
+        node.forgotten = node.forgotten.or(unregistered);
         if self.identity.is_removed() {
             node.membership = Membership::None;
         }
@@ -554,7 +529,7 @@ impl Member {
             node,
             is_quiescent: self.is_quiescent(),
             awaited: self.identity.awaited(self.raft_facts()),
-            protocol: self.metadata.protocol(),
+            has_registry: self.metadata.registry.is_some(),
             unregistered,
             is_any_replaced,
             silent: self.liveness.silent(self.now).collect(),
@@ -564,10 +539,7 @@ impl Member {
         }
     }
 
-    fn step(&mut self, mut message: Message) {
-        if self.loss.withholds(&message) {
-            return;
-        }
+    fn step(&mut self, message: Message) {
         let kind = message.get_msg_type();
         let term = message.term;
         // A read request keeps its original sender when it is forwarded, and any replica of a
@@ -595,7 +567,6 @@ impl Member {
         if kind == MessageType::MsgTimeoutNow {
             self.leadership.keep_handover(message.clone(), self.now);
         }
-        self.skip_earlier_memberships(&mut message);
         let stepped = self.node.step(message);
         let is_from_leader =
             matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
@@ -635,12 +606,9 @@ impl Member {
     }
 
     fn is_idle(&self) -> bool {
-        // Protocol 1 has no host heartbeats.
-        self.metadata.all_speak(Protocol::V2)
-            && self.queue.is_empty()
+        self.queue.is_empty()
             && self.stop_at.is_none()
             && !self.must_hand_over()
-            && self.loss.is_over()
             && !self.identity.is_busy()
             && self.questions.is_empty()
             && !self.is_rereading

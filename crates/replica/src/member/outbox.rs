@@ -85,8 +85,7 @@ impl Outbox {
         self.network.send(to, Frame { group: self.group, stamp: self.stamp_for(to), body })
     }
 
-    /// Adds a heartbeat to the frame that the driver sends at the end of its turn. Only for a group
-    /// with a cluster id, because all its members understand such frames.
+    /// Adds a heartbeat to the frame that the driver sends at the end of its turn.
     pub(crate) fn send_heartbeat(&self, to: u64, kind: HeartbeatKind, term: u64, commit: u64) {
         self.network.queue_heartbeat(
             to,
@@ -126,7 +125,7 @@ impl Outbox {
         let to = message.to;
         let term = message.term;
         let commit = message.commit;
-        match HeartbeatKind::of(&message).filter(|_| self.stamps.unaddressed().cluster_id.is_some()) {
+        match HeartbeatKind::of(&message) {
             Some(HeartbeatKind::Request) => {
                 let kind = kind_of_request();
                 let has_heard = self.acknowledged.extract_if(.., |follower| *follower == to).count() > 0;

@@ -28,11 +28,11 @@ const RETAINED_WHEN_SHORT: u64 = 64 << 10;
 impl Member {
     /// Passes on what the handles and the applier have left in the mailbox.
     pub(crate) fn prepare(&mut self) {
-        self.check_data_loss();
+        self.check_rollback();
         self.check_leader();
         self.mailbox.set_last_index(self.node.last_index());
         let waiting = self.mailbox.waiting_work();
-        if waiting.has_requests || waiting.applied > self.queue.applied() || self.loss.is_undecided() {
+        if waiting.has_requests || waiting.applied > self.queue.applied() {
             self.serve_mailbox();
         }
         if let Some(request) = self.leadership.handover(self.now) {
@@ -63,7 +63,6 @@ impl Member {
         if let Some(metadata) = progress.metadata {
             self.set_metadata(*metadata);
         }
-        self.loss.record_replay(progress.applied);
         self.report_applied(progress.applied);
         if let Some(snapshot) = progress.unreadable {
             self.replace_snapshot(&snapshot);
@@ -72,8 +71,8 @@ impl Member {
             // Raft refuses to campaign while the replay has a configuration change left.
             if self.has_just_founded() {
                 self.node.campaign().ok();
-            } else if self.identity.credentials().is_only_voter {
-                self.campaign_if_first();
+            } else {
+                self.campaign_if_alone();
             }
         }
         if let Some(Digest { index, value: digest }) = progress.digest {
@@ -218,10 +217,6 @@ impl Member {
     /// Whether this member should leave the current election to one that applies faster, or is not
     /// drained.
     fn defers_campaign(&self) -> bool {
-        // Its voters must see the cluster id, which the applier may not have reached yet.
-        if self.metadata.cluster_id.is_none() && self.queue.applied() < self.node.status().commit {
-            return true;
-        }
         let settings = &self.context().settings;
         let is_slow = self.mailbox.lag() > settings.slow_backlog().max(Duration::from_secs(1));
         let waited = self.leadership.since().elapsed();
@@ -234,10 +229,6 @@ impl Member {
         self.check_leader();
         if let Some(output) = output {
             self.act_on(output, clock);
-        }
-        // A leader's messages do not wait for its disk.
-        if self.identity.has_unanswered() && (self.node.is_leader() || self.node.in_flight() == 0) {
-            self.tell_identity(IdentityEvent::Answered);
         }
         self.confirm_pause();
         self.queue.capture_view_if_wanted();
@@ -328,7 +319,6 @@ impl Member {
 
     #[cold]
     fn send_repairs_and_snapshots(&mut self, out: &mut Output) {
-        // Repair messages are not sent to a member that speaks protocol 1, so it never replies.
         for message in out.repairs.drain(..) {
             self.outbox.send(message.to(), Body::Repair(message));
         }

@@ -3,7 +3,6 @@
 
 use super::Member;
 use super::driver_clock::DriverClock;
-use super::reported_loss::ReportedLoss;
 use crate::context::telemetry::event;
 use crate::health::liveness::{ACTIVE_TICKS, HANGING_AFTER};
 use crate::mailbox::UnreadableSnapshot;
@@ -84,10 +83,9 @@ impl Member {
         self.node.set_waker(&self.mailbox.wakeup().waker());
         self.pause.node_restarted();
         self.is_rereading = self.node.status().applied < applied;
-        self.loss = ReportedLoss::at_start(&self.node, applied, self.context());
         self.update_membership();
         self.update_bar();
-        self.campaign_if_first();
+        self.campaign_if_alone();
     }
 
     /// Whether a member's digest differs from that of a majority.

@@ -1,8 +1,8 @@
 //! Checks the cluster id of each received frame against that of the local group.
 //!
 //! The handshake separates hosts of different clusters. This check covers the cases that it cannot
-//! see: a caller of protocol 1, a caller without a known address, and a group that was deleted and
-//! created again on only some of its hosts.
+//! see: a caller without a known address, and a group that was deleted and founded again
+//! on only some of its hosts.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::handshake::Caller;
 use super::network::Network;
 use super::peer::Source;
 use crate::mailbox::route::Route;
-use crate::wire::stamp::{Addressee, Stamp};
+use crate::wire::stamp::Stamp;
 
 /// Returns the route of a frame's group, `None` if the group does not run here, or why the frame
 /// must be dropped.
@@ -24,23 +24,12 @@ pub(super) fn screen(
     let context = network.context();
     let from = caller.id;
     let Some(route) = network.route(group) else { return Ok(None) };
-    let own_stamp = route.stamp();
-    let ours = own_stamp.cluster_id;
+    let ours = route.stamp().cluster_id;
     let theirs = stamp.cluster_id;
-    let required = own_stamp.protocol();
-    if !caller.versions.protocol.includes(required) {
-        let spoken = caller.versions.protocol;
-        return Err(Refusal::OldProtocol { group, required, peer: from, spoken });
-    }
     if let (Some(ours), Some(theirs)) = (ours, theirs)
         && ours != theirs
     {
         return Err(Refusal::OtherClusterId { group, peer: from, ours, theirs });
-    }
-    // A frame can outlive its group. In protocol 3 it shows whether it postdates this replica.
-    let is_current = stamp.sender.is_none() || stamp.last_heard == own_stamp.sender;
-    if let (None, Some(theirs), Addressee::Founder, true) = (ours, theirs, stamp.to, is_current) {
-        context.directories.check_deleted(group, theirs);
     }
     if let Some(address) = caller.unconfirmed_address.take() {
         if ours.is_none() || theirs.is_none() || address.is_empty() {

@@ -6,11 +6,10 @@ use std::time::Duration;
 use seawall::raft::NodeError;
 use tokio::task::JoinError;
 
-use crate::identity::IdentityError;
 use crate::reason::TroubleReason;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::envelope::UnloadableSnapshot;
-use crate::wire::protocol::Protocol;
+use crate::wire::introduction::PROTOCOL;
 
 /// The reason why this host, `own`, does not talk to a peer, or ignores one of its frames.
 #[derive(Debug, thiserror::Error)]
@@ -29,9 +28,15 @@ pub(crate) enum Refusal {
     )]
     UnknownMember { own: u64, peer: u64 },
     #[error(
-        "member {peer} speaks protocols {min} to {max}, and member {own} at most {own_max}: upgrade the older one"
+        "member {peer} speaks protocol {spoken}, and member {own} only protocol {PROTOCOL}. Restart member {peer} \
+         with the build of member {own}, or with the previous release and `HostOptions::require_init(true)`, \
+         without `max_protocol`: see CHANGELOG.md"
     )]
-    NoCommonProtocol { own: u64, own_max: Protocol, peer: u64, min: Protocol, max: Protocol },
+    OlderProtocol { own: u64, peer: u64, spoken: u8 },
+    #[error(
+        "member {peer} needs protocol {needed}, and member {own} speaks {PROTOCOL}: upgrade member {own}"
+    )]
+    NewerProtocol { own: u64, peer: u64, needed: u8 },
     #[error(
         "member {peer} belongs to another cluster, {theirs:?}, than member {own}, {ours:?}: check the addresses"
     )]
@@ -55,11 +60,6 @@ pub(crate) enum Refusal {
     #[error("the directory of member {peer} changed during the handshake")]
     DirectoryChanged { peer: u64 },
     #[error(
-        "group {group} requires protocol {required}, and member {peer} speaks protocol {spoken}: upgrade that \
-         member, or check whether it belongs to another cluster"
-    )]
-    OldProtocol { group: u64, required: Protocol, peer: u64, spoken: Protocol },
-    #[error(
         "group {group} of member {peer} belongs to another cluster: its cluster id is {theirs}, not {ours}. If \
          the group was deleted and created again, reset the replicas of the earlier one: see \
          docs/recover/reset-replica.md. Otherwise check the addresses"
@@ -67,8 +67,6 @@ pub(crate) enum Refusal {
     OtherClusterId { group: u64, peer: u64, ours: ClusterId, theirs: ClusterId },
     #[error("member {own} cannot store the id of its new directory: check its disk")]
     UnstoredDirectory { own: u64 },
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
     #[cfg(feature = "tls")]
     #[error(transparent)]
     Certificate(#[from] super::tls::CertificateError),
@@ -159,14 +157,14 @@ impl Refusal {
             Refusal::WrongMember { .. } | Refusal::DuplicateMember { .. } | Refusal::UnknownMember { .. } => {
                 TroubleReason::WrongAddress
             }
-            Refusal::NoCommonProtocol { .. } | Refusal::OldProtocol { .. } => TroubleReason::OldProtocol,
+            Refusal::OlderProtocol { .. } | Refusal::NewerProtocol { .. } => TroubleReason::OldProtocol,
             Refusal::OtherClusterName { .. }
             | Refusal::OtherDirectories { .. }
             | Refusal::OtherClusterId { .. } => TroubleReason::OtherCluster,
             Refusal::UnverifiedDirectory { .. }
             | Refusal::RolledBack { .. }
             | Refusal::DirectoryChanged { .. } => TroubleReason::PeerLostData,
-            Refusal::UnstoredDirectory { .. } | Refusal::Identity(_) => TroubleReason::Storage,
+            Refusal::UnstoredDirectory { .. } => TroubleReason::Storage,
             #[cfg(feature = "tls")]
             Refusal::Certificate(_) => TroubleReason::Certificate,
         }
@@ -176,7 +174,6 @@ impl Refusal {
 impl TransferError {
     pub(super) fn reason(&self) -> TroubleReason {
         match self {
-            TransferError::Unloadable(UnloadableSnapshot::Protocol { .. }) => TroubleReason::OldProtocol,
             TransferError::Unloadable(UnloadableSnapshot::Application { .. }) => {
                 TroubleReason::OldApplication
             }

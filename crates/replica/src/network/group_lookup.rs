@@ -1,25 +1,18 @@
 //! Asks the other hosts where a group is, and answers their questions.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{interval, timeout};
+use tokio::time::timeout;
 
 use super::network::Network;
 use super::pending_answers::{HostAnswer, PendingAnswers};
 use crate::mailbox::route::EventKind;
 use crate::wire::frame::{Body, Frame};
 use crate::wire::group_lookup::{GroupLookup, Whereabouts};
-use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
 
 /// A lookup that the leader does not answer waits this many ticks for the other hosts.
 const LOOKUP_TICKS: u64 = 10;
-
-/// How long a host with a new directory waits for the answers of running hosts before it founds a
-/// group, and how often it repeats its question.
-const FOUNDING_PATIENCE: Duration = Duration::from_secs(2);
-const FOUNDING_RETRY: Duration = Duration::from_millis(100);
 
 /// An answer is `None` if the question could not be sent.
 pub(super) type Lookups = PendingAnswers<Option<Whereabouts>>;
@@ -56,50 +49,8 @@ pub(crate) async fn locate(network: &Network, group: u64) -> Option<Whereabouts>
     best
 }
 
-/// Whether a host answers that the group has been founded, and is protected.
-///
-/// The hosts that matter remember this member's earlier directory. They refuse the new one until
-/// they have called it, and may still send on their connection to the earlier process. So the
-/// question is repeated until each running host has answered.
-pub(crate) async fn is_founded(network: &Network, group: u64) -> bool {
-    let mut hosts = network.peer_ids();
-    let mut pending = network.lookups().begin(hosts.len());
-    let question = GroupLookup::Question { number: pending.number() };
-    let mut retry = interval(FOUNDING_RETRY);
-    let asking = async {
-        while !hosts.is_empty() {
-            tokio::select! {
-                biased;
-                Some(HostAnswer { host, content: whereabouts }) = pending.next_answer() => match whereabouts {
-                    Some(whereabouts) if whereabouts.is_protected => return true,
-                    None if reconnect_if_running(network, host) => {}
-                    _ => hosts.retain(|waiting| *waiting != host),
-                },
-                _ = retry.tick() => {
-                    for host in &hosts {
-                        network.send(*host, frame(group, question.clone()));
-                    }
-                }
-            }
-        }
-        false
-    };
-    timeout(FOUNDING_PATIENCE, asking).await.unwrap_or(false)
-}
-
-/// Returns `false` if the host is down, or its protocol has no lookups.
-fn reconnect_if_running(network: &Network, host: u64) -> bool {
-    let Some(peer) = network.peer(host) else { return false };
-    if peer.is_down() || peer.versions().is_some_and(|its| !its.protocol.includes(Protocol::V4)) {
-        return false;
-    }
-    peer.retry_now();
-    true
-}
-
 /// The hosts that an entry would not reach by the deadline, because earlier ones fill the
-/// connection. A question stands in for that entry. A host that is down, or of an older protocol,
-/// is not named.
+/// connection. A question stands in for that entry. A host that is down is not named.
 #[cfg(feature = "admin")]
 pub(crate) async fn congested_hosts(
     network: &Network,

@@ -23,7 +23,6 @@ mod network;
 mod peer;
 mod pending_answers;
 mod receiving;
-mod runs;
 mod sending;
 mod snapshot_queue;
 mod snapshots;
@@ -37,7 +36,7 @@ use seawall::raft::RaftLog;
 
 #[cfg(feature = "admin")]
 pub(crate) use self::group_lookup::congested_hosts;
-pub(crate) use self::group_lookup::{is_founded, locate};
+pub(crate) use self::group_lookup::locate;
 pub(crate) use self::heartbeat_channel::Received;
 pub(crate) use self::init_exchange::{IncomingInit, InitQuestion, subscribe_to_inits};
 pub(crate) use self::network::{Link, Network};

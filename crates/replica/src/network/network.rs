@@ -16,12 +16,11 @@ use super::awaited_replies::AwaitedReplies;
 use super::group_lookup::Lookups;
 use super::heartbeat_channel::Received;
 use super::init_exchange::InitExchange;
-use super::peer::{Interest, Lane, Peer, QueuedFrame, Source, Versions};
+use super::peer::{Interest, Lane, Peer, QueuedFrame, Source};
 use super::snapshot_queue::SnapshotQueue;
 use crate::context::Context;
 use crate::context::telemetry::event;
 use crate::mailbox::route::{EventKind, Route};
-use crate::network::runs::Runs;
 use crate::network::transport::AnyTransport;
 use crate::reason::TroubleReason;
 use crate::util::hooks::{self, RareBranch};
@@ -33,7 +32,6 @@ use crate::wire::frame::{Body, Frame};
 use crate::wire::group_lookup::GroupLookup;
 use crate::wire::heartbeat::Heartbeat;
 use crate::wire::introduction::MAX_HISTORIES;
-use crate::wire::protocol::Protocol;
 use crate::wire::registration::{ForkEvidence, Registration};
 use crate::wire::registry::HistoryId;
 use crate::wire::stamp::{Addressee, ReplicaId, Stamp};
@@ -61,10 +59,6 @@ pub(crate) struct Network {
     start_sender: StartSender,
     /// `None` once the host has stopped, so that the log can close.
     log: Mutex<Option<RaftLog>>,
-    /// A random number drawn at each start of the host. Peers use it to detect two processes with
-    /// the same member id.
-    run: u64,
-    runs: Runs,
     /// Notified when the directory has found itself rolled back.
     rollbacks: watch::Sender<()>,
     started: Instant,
@@ -100,8 +94,6 @@ impl Network {
             link,
             start_sender,
             log: Mutex::new(Some(log)),
-            run: random_id(),
-            runs: Runs::default(),
             rollbacks: watch::Sender::new(()),
             started: Instant::now(),
             own_address: Mutex::new((String::new(), Source::Fallback)),
@@ -131,14 +123,6 @@ impl Network {
     #[cfg(feature = "tls")]
     pub(crate) fn tls(&self) -> Option<&crate::network::tls::Tls> {
         self.link.tls.as_ref()
-    }
-
-    pub(super) fn run(&self) -> u64 {
-        self.run
-    }
-
-    pub(super) fn runs(&self) -> &Runs {
-        &self.runs
     }
 
     pub(super) fn lookups(&self) -> &Lookups {
@@ -182,11 +166,6 @@ impl Network {
         })
     }
 
-    /// Those of them that have no registry.
-    pub(super) fn unprotected_groups_with(&self, member: u64) -> Vec<u64> {
-        self.groups_with(member).filter(|id| !self.context.incarnations.has_met_registry(*id)).collect()
-    }
-
     /// The histories that a member is most likely to know too: those of the groups with it, and
     /// then any others, because a deleted or empty replica no longer knows its members.
     pub(super) fn histories_with(&self, member: u64) -> Vec<HistoryId> {
@@ -213,7 +192,6 @@ impl Network {
             context.troubles.record(TroubleReason::LostData, format_args!(
                 "member {peer} has met a later start of this directory, which was therefore rolled back or cloned"
             ));
-            context.directories.mark_lost(&self.unprotected_groups_with(context.id));
             context.sync_identity_soon();
             self.rollbacks.send_replace(());
         }
@@ -235,7 +213,7 @@ impl Network {
         self.peers.read().keys().copied().collect()
     }
 
-    /// A counter that changes whenever a member's address or versions do.
+    /// A counter that changes whenever a member's address or application version does.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
@@ -285,17 +263,12 @@ impl Network {
         }
     }
 
-    /// The versions of a member; `None` if there has been no handshake with it since this host
-    /// started.
-    pub(crate) fn versions(&self, id: u64) -> Option<Versions> {
-        let settings = &self.context.settings;
+    /// `None` if there has been no handshake with the member since this host started.
+    pub(crate) fn application_version(&self, id: u64) -> Option<u32> {
         if id == self.context.id {
-            return Some(Versions {
-                protocol: settings.max_protocol,
-                application: settings.application_version,
-            });
+            return Some(self.context.settings.application_version);
         }
-        self.peer(id)?.versions()
+        self.peer(id)?.application_version()
     }
 
     /// The address that a member advertises, if this host is connected to it there.
@@ -340,7 +313,7 @@ impl Network {
             self.context.tasks.spawn(keep_calling(peers.clone()));
         }
         let _interests: Vec<_> = peers.iter().cloned().map(Peer::register_interest).collect();
-        let is_met = |peer: &Arc<Peer>| peer.versions().is_some() || peer.error().is_some();
+        let is_met = |peer: &Arc<Peer>| peer.application_version().is_some() || peer.error().is_some();
         while !peers.iter().all(is_met) && self.started.elapsed() < MEETING_PATIENCE {
             sleep(MEETING_POLL).await;
         }
@@ -391,18 +364,16 @@ impl Network {
     /// Asks hosts whether this one is a member of a group. There is a reply only if it is not.
     ///
     /// The question has a random replica id as its sender. The answer is addressed to that id, so
-    /// it cannot be one to an earlier question. `to` is [`Addressee::Restored`] if the asker runs a
-    /// group of its own, and otherwise [`Addressee::Nobody`].
+    /// it cannot be one to an earlier question.
     pub(crate) fn ask_membership(
         &self,
         hosts: &[u64],
         group: u64,
         cluster_id: Option<ClusterId>,
-        to: Addressee,
     ) -> oneshot::Receiver<ForkEvidence> {
         let asker = ReplicaId::from_hash(random_id());
         let receiver = self.membership_questions.expect_reply(asker.number());
-        let stamp = Stamp { cluster_id, sender: Some(asker), to, last_heard: None };
+        let stamp = Stamp { cluster_id, sender: Some(asker), to: Addressee::Nobody };
         for host in hosts {
             self.send(*host, Frame { group, stamp, body: Body::Registration(Registration::AskMembership) });
         }
@@ -435,7 +406,7 @@ impl Network {
                 None => return,
             },
             Body::AdminRequest { number, .. } => {
-                let why = format!("member {to} cannot be reached, or needs an upgrade for this request");
+                let why = format!("member {to} cannot be reached");
                 return self.complete_request(number, Reply::Retry(why));
             }
             Body::GroupLookup(GroupLookup::Question { number }) => {
@@ -449,11 +420,12 @@ impl Network {
     }
 }
 
-/// Calls each peer until it has answered once. A group that has removed this member never calls it.
+/// Calls each peer until it has answered once, because only a peer can show that the directory is an
+/// image. A group that has removed this member never calls it.
 async fn keep_calling(mut peers: Vec<Arc<Peer>>) {
     while !peers.is_empty() {
         sleep(MEETING_RETRY).await;
-        peers.retain(|peer| peer.versions().is_none());
+        peers.retain(|peer| peer.application_version().is_none());
         peers.iter().for_each(|peer| peer.retry_now());
     }
 }
@@ -492,15 +464,15 @@ impl Network {
         let report = self.context.balancer.tick();
         let is_short_of_space = self.context.disk_space.is_short(self.context.id);
         for peer in self.peers.read().values().filter(|peer| peer.has_interest()) {
-            let speaks =
-                |protocol| peer.versions().is_some_and(|versions| versions.protocol.includes(protocol));
-            if speaks(Protocol::V2) {
-                peer.heartbeats().send_host_heartbeat(|frame| _ = peer.send(frame));
+            // Frames would pile up for a peer that has never answered.
+            if peer.application_version().is_none() {
+                continue;
             }
-            if let Some(report) = report.filter(|_| speaks(Protocol::V3)) {
+            peer.heartbeats().send_host_heartbeat(|frame| _ = peer.send(frame));
+            if let Some(report) = report {
                 peer.send(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
             }
-            if is_short_of_space && speaks(Protocol::V4) {
+            if is_short_of_space {
                 peer.send(Frame { group: 0, stamp: Stamp::default(), body: Body::ShortOfSpace });
             }
         }

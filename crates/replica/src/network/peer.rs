@@ -1,4 +1,4 @@
-//! The state of another member as this host sees it: address, versions, reachability, send queues.
+//! The state of another member as this host sees it: address, version, reachability, send queues.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::context::limits::Limits;
 use crate::context::telemetry::{Gauge, event};
 use crate::wire::dedup::CommandHeader;
 use crate::wire::frame::{Body, Frame};
-use crate::wire::protocol::Protocol;
 use crate::wire::starts::Start;
 
 /// The capacity of one send queue, which is also limited in bytes.
@@ -22,18 +21,6 @@ const MAX_FRAMES: usize = 8192;
 
 /// A frame of at least this many bytes is not queued while an identical frame is in the queue.
 const LARGE: usize = 64 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Versions {
-    /// The highest protocol version that both hosts speak.
-    pub(crate) protocol: Protocol,
-    pub(crate) application: u32,
-}
-
-impl Versions {
-    /// Protocol 1 does not carry an application version.
-    pub(super) const LEGACY: Versions = Versions { protocol: Protocol::V1, application: 0 };
-}
 
 /// Where an address comes from, which decides its precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,14 +63,12 @@ pub(super) struct Peer {
     id: u64,
     /// Subscribers are notified when the connections must be reopened.
     addresses: watch::Sender<Addresses>,
-    versions: Mutex<Option<Versions>>,
+    application_version: Mutex<Option<u32>>,
     /// The other end of the control connection, while that is open.
     dialed: Mutex<Option<Dialed>>,
     /// The network's counter of changes to addresses and versions.
     generation: Arc<AtomicU64>,
     error: Mutex<Option<String>>,
-    /// Whether `error` is the peer's own refusal, which shows that the peer is running.
-    is_refusing: AtomicBool,
     /// Whether the address has accepted the latest connection. That process may still refuse or
     /// ignore this host.
     is_listening: AtomicBool,
@@ -105,8 +90,7 @@ pub(super) struct Dialed {
     pub(super) address: String,
     /// Whether the process gives that address as its own.
     pub(super) is_advertised: bool,
-    /// `None` before protocol 3.
-    pub(super) start: Option<Start>,
+    pub(super) start: Start,
 }
 
 pub(super) struct Connected<'a>(&'a Peer);
@@ -192,11 +176,10 @@ impl Peer {
         let peer = Peer {
             id,
             addresses: watch::Sender::new(Addresses { current: address, alternative: None }),
-            versions: Mutex::default(),
+            application_version: Mutex::default(),
             dialed: Mutex::default(),
             generation,
             error: Mutex::default(),
-            is_refusing: AtomicBool::new(false),
             is_listening: AtomicBool::new(false),
             is_listed: AtomicBool::new(is_listed),
             unreachable,
@@ -283,7 +266,7 @@ impl Peer {
 
     /// The start of the process that the control connection leads to, if it is open.
     pub(super) fn connected_start(&self) -> Option<Start> {
-        self.dialed.lock().as_ref()?.start
+        Some(self.dialed.lock().as_ref()?.start)
     }
 
     pub(super) fn confirmed_address(&self) -> Option<String> {
@@ -297,14 +280,14 @@ impl Peer {
         async move { changes.changed().await.unwrap_or_default() }
     }
 
-    /// The peer's versions, from the latest handshake that this host began, or that the peer began
-    /// and in which it identified its data directory.
-    pub(super) fn versions(&self) -> Option<Versions> {
-        *self.versions.lock()
+    /// As of the latest handshake that this host began, or that the peer began and in which it
+    /// identified its data directory.
+    pub(super) fn application_version(&self) -> Option<u32> {
+        *self.application_version.lock()
     }
 
-    pub(super) fn set_versions(&self, versions: Versions) {
-        if self.versions.lock().replace(versions) != Some(versions) {
+    pub(super) fn set_application_version(&self, version: u32) {
+        if self.application_version.lock().replace(version) != Some(version) {
             self.generation.fetch_add(1, Ordering::Release);
         }
     }
@@ -312,11 +295,6 @@ impl Peer {
     /// Why the peer is unreachable, if it is.
     pub(super) fn error(&self) -> Option<String> {
         self.error.lock().clone()
-    }
-
-    /// Whether the last attempt to connect has failed without an answer from the peer.
-    pub(super) fn is_down(&self) -> bool {
-        self.error.lock().is_some() && !self.is_refusing.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_listening(&self) -> bool {
@@ -343,9 +321,6 @@ impl Peer {
             Some(ConnectionError::Open(_) | ConnectionError::ConnectTimeout(_) | ConnectionError::Silent(_))
         );
         self.is_listening.store(!is_gone, Ordering::Relaxed);
-        let is_refusing =
-            error.is_some_and(|error| matches!(error.source, ConnectionError::RefusedByPeer(_)));
-        self.is_refusing.store(is_refusing, Ordering::Relaxed);
         let error = error.map(UnreachablePeer::to_string);
         self.unreachable.set(f64::from(u8::from(error.is_some() && self.has_interest())));
         let was_unreachable = std::mem::replace(&mut *self.error.lock(), error.clone()).is_some();

@@ -21,8 +21,7 @@ use crate::reason::TroubleReason;
 use crate::util::random::random_id;
 use crate::wire::frame::{Body, Frame, KEEPALIVE, read_buffered_frame, write_frame};
 use crate::wire::heartbeat::Heartbeat;
-use crate::wire::introduction::{Introduction, Purpose};
-use crate::wire::protocol::Protocol;
+use crate::wire::introduction::Purpose;
 use crate::wire::stamp::{FrameSender, Stamp};
 
 /// Concurrent calls of `Transport::accept`. The library's handshakes run in tasks of their own, but
@@ -86,23 +85,22 @@ async fn serve(
     address: Option<&str>,
 ) -> Result<(), CallerError> {
     let rollback = network.next_rollback();
-    let Incoming { stream, caller, purpose, first_frame } =
+    let Incoming { stream, caller, purpose } =
         handshake::accept(network, connection).await.map_err(|why| {
             network.context().metrics.refused_connections.increment(1);
             CallerError::Handshake(why)
         })?;
     if purpose == Purpose::Snapshot {
-        return snapshots::receive(network, caller, stream, first_frame).await;
+        return snapshots::receive(network, caller, stream).await;
     }
     // The caller may lead a group that this host has yet to join, and must not take it for down.
     let _interest = network.keep_connected(caller.id).filter(|_| caller.unconfirmed_address.is_none());
     let id = caller.id;
-    let protocol = caller.versions.protocol;
     let (from, to) = tokio::io::split(stream);
     let from = BufReader::with_capacity(1 << 16, from);
     let ended = tokio::select! {
-        ended = read(network, caller, address, from, first_frame.unwrap_or_default()) => ended,
-        ended = send_keepalives(to), if protocol.includes(Protocol::V2) => ended,
+        ended = read(network, caller, address, from) => ended,
+        ended = send_keepalives(to) => ended,
         () = rollback => Ok(()),
     };
     match ended {
@@ -130,13 +128,13 @@ async fn read(
     mut caller: Caller,
     address: Option<&str>,
     mut from: BufReader<impl AsyncRead + Unpin>,
-    mut bytes: Vec<u8>,
 ) -> io::Result<()> {
     let connection = random_id();
+    let mut bytes = Vec::new();
     let mut next_lookup = Instant::now() + KEEPALIVE;
     loop {
-        if !bytes.is_empty() && !Introduction::is_one(&bytes) {
-            let delivered = match Frame::decode(caller.versions.protocol, &bytes)? {
+        if !bytes.is_empty() {
+            let delivered = match Frame::decode(&bytes)? {
                 Frame { body: Body::Heartbeats { number, heartbeats }, .. } => {
                     deliver_heartbeats(network, &mut caller, (connection, number), heartbeats).await
                 }
@@ -223,21 +221,14 @@ async fn deliver_heartbeats(
     result
 }
 
-/// Tells a group of another one's leader, if that is the process at its member's address. A host
-/// that is not listed counts only if a peer has remembered another directory of this member.
+/// Tells a group of another one's leader, if that is the process at its member's address.
 fn report_rival(network: &Network, leader: u64, heartbeat: &Heartbeat) {
-    let peer = network.peer(leader);
-    let is_credible = match &peer {
-        Some(peer) => peer.connected_start().is_some(),
-        None => network.context().directories.is_known_as_another(),
-    };
+    let is_credible = network.peer(leader).is_some_and(|peer| peer.connected_start().is_some());
     if heartbeat.kind.is_from_leader()
         && is_credible
         && let Some(route) = network.route(heartbeat.group)
     {
-        let is_listed = peer.is_some();
-        let is_of_cluster = is_listed || !network.context().settings.cluster_name.is_empty();
-        route.try_send(EventKind::Rival { leader, is_listed, is_of_cluster });
+        route.try_send(EventKind::Rival { leader });
     }
 }
 

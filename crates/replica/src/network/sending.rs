@@ -13,18 +13,16 @@ use super::network::Network;
 use super::peer::{Lane, Peer, QueuedFrame};
 use crate::wire::frame::{CHUNK, KEEPALIVE, write_bytes};
 use crate::wire::introduction::Purpose;
-use crate::wire::protocol::Protocol;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A connection is dead if the peer's keepalives stop for this long. A successful write proves
-/// nothing, because it only fills a buffer. Protocol 1 sends nothing back, so there the only sign
-/// is a write that makes no progress for this long.
+/// nothing, because it only fills a buffer.
 const CALLEE_DEAD_AFTER: Duration = Duration::from_secs(10);
 
-/// How long a write may make no progress in protocol 2. There, keepalives show that a peer which
-/// applies backpressure is alive, so this is much longer than `CALLEE_DEAD_AFTER`.
+/// How long a write may make no progress. Keepalives show that a peer which applies
+/// backpressure is alive, so this is much longer than `CALLEE_DEAD_AFTER`.
 const MAX_BACKPRESSURE: Duration = Duration::from_secs(120);
 
 struct Sender {
@@ -88,27 +86,25 @@ impl Sender {
 
     /// Returns why the connection failed.
     async fn connect_and_send(&mut self) -> UnreachablePeer {
-        let Outgoing { stream, versions, dialed } =
-            match connect(&self.network, &self.peer, Purpose::Messages).await {
-                Ok(connected) => connected,
-                Err(why) => return why,
-            };
+        let Outgoing { stream, dialed } = match connect(&self.network, &self.peer, Purpose::Messages).await {
+            Ok(connected) => connected,
+            Err(why) => return why,
+        };
         let address = dialed.address.clone();
         let peer = Arc::clone(&self.peer);
         let _connected = (self.lane == Lane::Control).then(|| peer.connected(dialed));
         let (from, to) = tokio::io::split(stream);
         let why = tokio::select! {
             biased;
-            why = watch_keepalives(from, versions.protocol) => why,
-            why = self.write(to, versions.protocol) => why,
+            why = watch_keepalives(from) => why,
+            why = self.write(to) => why,
         };
         self.backoff = MIN_BACKOFF;
         UnreachablePeer { address, source: why }
     }
 
     /// Writes frames until that fails, and returns why.
-    async fn write(&mut self, mut to: impl AsyncWrite + Unpin, protocol: Protocol) -> ConnectionError {
-        let stall = if protocol.includes(Protocol::V2) { MAX_BACKPRESSURE } else { CALLEE_DEAD_AFTER };
+    async fn write(&mut self, mut to: impl AsyncWrite + Unpin) -> ConnectionError {
         let mut bytes = Vec::new();
         let mut charges = Vec::new();
         loop {
@@ -116,9 +112,7 @@ impl Sender {
                 && let Some(QueuedFrame { frame, charge }) =
                     self.next.take().or_else(|| self.queue.try_recv().ok())
             {
-                if frame.protocol() > protocol {
-                    self.network.report_unsent(self.peer.id(), frame);
-                } else if let Err(e) = frame.encode(protocol, &mut bytes) {
+                if let Err(e) = frame.encode(&mut bytes) {
                     return e.into();
                 }
                 charges.push(charge);
@@ -127,7 +121,7 @@ impl Sender {
                 // A keepalive.
                 bytes.extend([0; 4]);
             }
-            if let Err(e) = write_bytes(&mut to, &bytes, stall).await {
+            if let Err(e) = write_bytes(&mut to, &bytes, MAX_BACKPRESSURE).await {
                 return e.into();
             }
             charges.clear();
@@ -139,15 +133,13 @@ impl Sender {
 }
 
 /// Reads the connection's return direction until the peer is gone, and returns the failure.
-async fn watch_keepalives(mut from: impl AsyncRead + Unpin, protocol: Protocol) -> ConnectionError {
+async fn watch_keepalives(mut from: impl AsyncRead + Unpin) -> ConnectionError {
     loop {
         match timeout(CALLEE_DEAD_AFTER, from.read(&mut [0; 64])).await {
             Ok(Ok(0)) => return ConnectionError::Closed,
             Ok(Err(e)) => return e.into(),
-            Err(_) if protocol.includes(Protocol::V2) => {
-                return ConnectionError::Silent(CALLEE_DEAD_AFTER);
-            }
-            Ok(Ok(_)) | Err(_) => {}
+            Err(_) => return ConnectionError::Silent(CALLEE_DEAD_AFTER),
+            Ok(Ok(_)) => {}
         }
     }
 }

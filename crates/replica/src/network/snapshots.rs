@@ -11,15 +11,14 @@ use tokio::time::sleep;
 
 use super::cluster_id_check::screen;
 use super::error::{CallerError, TransferError};
-use super::handshake::{Caller, Outgoing, connect};
+use super::handshake::{Caller, connect};
 use super::network::Network;
 use crate::mailbox::route::{EventKind, Route, Seat};
 use crate::network::transport::Connection;
 use crate::util::hooks::{self, Moment};
-use crate::wire::envelope::{UnloadableSnapshot, check_snapshot};
+use crate::wire::envelope::check_snapshot;
 use crate::wire::frame::{Body, CHUNK, Frame, MAX_FRAME, read_frame, write_bytes, write_frame};
 use crate::wire::introduction::Purpose;
-use crate::wire::protocol::Protocol;
 use crate::wire::stamp::{FrameSender, Stamp};
 
 /// The longest time that a snapshot transfer may make no progress. It is long because the receiver
@@ -107,20 +106,15 @@ async fn send(
         true => read_chunk(network, snapshot).await.map(|(snapshot, chunk)| (snapshot, Some(chunk)))?,
         false => (snapshot, None),
     };
-    let Outgoing { stream: mut connection, versions, .. } =
-        connect(network, &peer, Purpose::Snapshot).await?;
-    let required = if has_end_frame { Protocol::V4 } else { stamp.protocol() };
-    if !versions.protocol.includes(required) {
-        return Err(UnloadableSnapshot::Protocol { required, spoken: versions.protocol }.into());
-    }
+    let mut connection = connect(network, &peer, Purpose::Snapshot).await?.stream;
     let (mut snapshot, mut chunk) = match early_chunk {
         Some(chunk) => (snapshot, chunk),
         None => read_chunk(network, snapshot).await?,
     };
-    // A receiver of protocol 1 would store a snapshot that it cannot load, and never start again.
-    check_snapshot(&chunk, versions.protocol, versions.application)?;
+    // The receiver checks this too, but its answer would follow the whole transfer.
+    check_snapshot(&chunk, peer.application_version().unwrap_or(0))?;
     let mut bytes = Vec::new();
-    Frame { group, stamp, body }.encode(versions.protocol, &mut bytes)?;
+    Frame { group, stamp, body }.encode(&mut bytes)?;
     write_bytes(&mut connection, &bytes, STALL).await?;
     while !chunk.is_empty() {
         write_frame(&mut connection, &chunk, STALL).await?;
@@ -144,9 +138,8 @@ pub(super) async fn receive(
     network: &Arc<Network>,
     mut caller: Caller,
     mut stream: Connection,
-    first_frame: Option<Vec<u8>>,
 ) -> Result<(), CallerError> {
-    let stored = store(network, &mut caller, &mut stream, first_frame).await;
+    let stored = store(network, &mut caller, &mut stream).await;
     let answer = stored.as_ref().map_or_else(|why| [&[1], why.to_string().as_bytes()].concat(), |()| vec![0]);
     let answered = write_frame(&mut stream, &answer, STALL).await.map_err(TransferError::from);
     stored.and(answered).map_err(|source| CallerError::Snapshot { peer: caller.id, source })
@@ -156,14 +149,11 @@ async fn store(
     network: &Arc<Network>,
     caller: &mut Caller,
     stream: &mut Connection,
-    first_frame: Option<Vec<u8>>,
 ) -> Result<(), TransferError> {
     let context = network.context();
-    let mut chunk = first_frame.unwrap_or_default();
-    if chunk.is_empty() {
-        read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
-    }
-    let frame = Frame::decode(caller.versions.protocol, &chunk)?;
+    let mut chunk = Vec::new();
+    read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
+    let frame = Frame::decode(&chunk)?;
     let route =
         screen(network, caller, frame.group, frame.stamp)?.ok_or(TransferError::NotRunning(frame.group))?;
     let (mut remaining, message) = match frame.body {
@@ -171,7 +161,7 @@ async fn store(
         _ => return Err(TransferError::NotAnnounced),
     };
     read_frame(stream, MAX_FRAME, &mut chunk, STALL).await?;
-    check_snapshot(&chunk, context.settings.max_protocol, context.settings.application_version)?;
+    check_snapshot(&chunk, context.settings.application_version)?;
     let (reply, receiving) = oneshot::channel();
     route
         .deliver(

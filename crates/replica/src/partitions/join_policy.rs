@@ -84,13 +84,12 @@ mod tests {
         let unregistered = ReplicaRecord { standing: Standing::Joining, ..deleted() };
         for (predecessor, stamp, expected) in [
             (None, stamp(9, registered), JoinRule::Join),
-            (None, stamp(0, Addressee::Founder), JoinRule::JoinIfRepeated),
             (Some(deleted()), stamp(9, registered), JoinRule::Ignore),
-            (Some(deleted()), stamp(9, Addressee::Founder), JoinRule::Ignore),
+            (Some(deleted()), stamp(9, Addressee::Restored), JoinRule::Ignore),
             (Some(deleted()), stamp(9, Addressee::Nobody), JoinRule::JoinIfRepeated),
-            (Some(deleted()), stamp(0, Addressee::Founder), JoinRule::JoinIfRepeated),
+            (Some(deleted()), stamp(0, Addressee::Restored), JoinRule::JoinIfRepeated),
             (Some(unregistered), stamp(9, Addressee::Nobody), JoinRule::Ignore),
-            (Some(ReplicaRecord::default()), stamp(9, Addressee::Founder), JoinRule::Ignore),
+            (Some(ReplicaRecord::default()), stamp(9, Addressee::Restored), JoinRule::Ignore),
             (Some(removed), stamp(9, Addressee::Nobody), JoinRule::Join),
             (Some(removed), stamp(9, registered), JoinRule::JoinIfRepeated),
         ] {

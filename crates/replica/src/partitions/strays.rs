@@ -19,7 +19,6 @@ use crate::error::Error;
 use crate::identity::{Containment, DisownedReplica, ReplicaRecord};
 use crate::reason::FailureReason;
 use crate::wire::registration::HistoryPoint;
-use crate::wire::stamp::Addressee;
 
 /// Ticks between two rounds of questions.
 pub(super) const STRAY_ROUND_TICKS: u64 = 10;
@@ -72,8 +71,8 @@ impl Suspect {
             Err(Error::Stopped { .. } | Error::Removed { .. }) => return None,
             Err(_) => true,
         };
-        // These failures ask the operator to keep a copy.
-        if matches!(host.failure(group), Some(FailureReason::OtherHistory | FailureReason::LedAfterRemoval)) {
+        // This failure asks the operator to keep a copy.
+        if host.failure(group) == Some(FailureReason::OtherHistory) {
             return None;
         }
         // After a forced recovery, the former members no longer speak for this replica.
@@ -116,7 +115,7 @@ impl Suspect {
         let is_member = |id: &u64| conf.voters.contains(id) || conf.learners.contains(id);
         let (mut asked, others): (Vec<_>, Vec<_>) = network.peer_ids().into_iter().partition(is_member);
         asked.extend(round.checked_rem(others.len()).and_then(|turn| others.get(turn)));
-        let answer = network.ask_membership(&asked, self.group, cluster_id, Addressee::Nobody);
+        let answer = network.ask_membership(&asked, self.group, cluster_id);
         let answer = timeout(host.context().settings.ticks(ANSWER_TICKS), answer);
         async move {
             let (Some(replica), Ok(Ok(evidence))) = (replica, answer.await) else { return false };

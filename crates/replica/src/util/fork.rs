@@ -7,8 +7,7 @@ use seawall::raft::{GroupStorage, Node};
 /// in one case of 16,000 at most.
 const MAX_ELECTIONS: u64 = 1 << 16;
 
-/// A forced recovery, and the first election among restored replicas, raise the upper 32 bits of
-/// the term. Ordinary elections raise the lower ones.
+/// A forced recovery raises the upper 32 bits of the term. Elections raise the lower ones.
 pub(crate) fn fork_of(term: u64) -> u64 {
     term >> 32
 }

@@ -4,7 +4,6 @@
 //! caller repeats it, across leader changes, until a leader confirms that state.
 
 use crate::wire::cursor::{Cursor, put_text, put_u64};
-use crate::wire::protocol::Protocol;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -12,12 +11,12 @@ pub(crate) enum Operation {
     Promote = 2,
     Remove = 3,
     TransferLeader = 4,
-    /// Stores the member's address in the group's replicated metadata. Requires protocol 2.
+    /// Stores the member's address in the group's replicated metadata.
     SetAddress = 5,
     /// Appends an empty entry. A member that has lost its data learns from the next append how far
-    /// it must catch up, and an idle leader sends none. Requires protocol 2.
+    /// it must catch up, and an idle leader sends none.
     AppendEmpty = 6,
-    /// Stores the member as the group's preferred leader; none for member 0. Requires protocol 3.
+    /// Stores the member as the group's preferred leader; none for member 0.
     PreferLeader = 7,
 }
 
@@ -29,9 +28,9 @@ pub(crate) struct Request {
     pub(crate) is_forced: bool,
     /// The member's address as the caller knows it.
     pub(crate) address: Option<String>,
-    /// A removal is refused if it would leave fewer voters. Older protocols than 3 drop it.
+    /// A removal is refused if it would leave fewer voters.
     pub(crate) min_voters: u64,
-    /// A promotion is refused unless this member still votes. Older protocols than 3 drop it.
+    /// A promotion is refused unless this member still votes.
     pub(crate) predecessor: Option<u64>,
 }
 
@@ -53,31 +52,20 @@ impl Request {
         Request { operation, member, is_forced: false, address: None, min_voters: 0, predecessor: None }
     }
 
-    /// The lowest protocol version that has this operation.
-    pub(crate) fn protocol(&self) -> Protocol {
-        match self.operation {
-            Operation::PreferLeader => Protocol::V3,
-            Operation::SetAddress | Operation::AppendEmpty => Protocol::V2,
-            _ => Protocol::V1,
-        }
-    }
-
-    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         to.push(self.operation as u8);
         put_u64(to, self.member);
-        if protocol.includes(Protocol::V2) {
-            to.push(u8::from(self.is_forced));
-            put_text(to, self.address.as_deref().unwrap_or_default());
-        }
-        if protocol.includes(Protocol::V3) && self.operation == Operation::Remove {
+        to.push(u8::from(self.is_forced));
+        put_text(to, self.address.as_deref().unwrap_or_default());
+        if self.operation == Operation::Remove {
             put_u64(to, self.min_voters);
         }
-        if let Some(predecessor) = self.predecessor.filter(|_| protocol.includes(Protocol::V3)) {
+        if let Some(predecessor) = self.predecessor {
             put_u64(to, predecessor);
         }
     }
 
-    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Request> {
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Request> {
         let operation = match from.u8()? {
             1 => Operation::AddLearner,
             2 => Operation::Promote,
@@ -89,17 +77,15 @@ impl Request {
             _ => return None,
         };
         let mut request = Request::new(operation, from.u64()?);
-        if protocol.includes(Protocol::V2) {
-            request.is_forced = from.bool()?;
-            request.address = Some(from.text()?).filter(|address| !address.is_empty());
-        }
-        if protocol.includes(Protocol::V3) && operation == Operation::Remove {
+        request.is_forced = from.bool()?;
+        request.address = Some(from.text()?).filter(|address| !address.is_empty());
+        if operation == Operation::Remove {
             request.min_voters = from.u64()?;
         }
-        if protocol.includes(Protocol::V3) && operation == Operation::Promote {
+        if operation == Operation::Promote {
             request.predecessor = from.u64();
         }
-        (request.protocol() <= protocol).then_some(request)
+        Some(request)
     }
 }
 

@@ -1,9 +1,8 @@
 //! The envelopes around the application's bytes: in log entries, in snapshots, and in the position
 //! that a durable state machine stores. `docs/internals/format-replica.md` specifies them.
 //!
-//! Each envelope starts with its version, which is the protocol that a reader must speak. The
-//! lowest version that can express the content is written, so an older member can read everything
-//! until its group has switched to a newer protocol.
+//! Each envelope starts with its version. The lowest version that can express the content is
+//! written.
 
 use std::io::{self, Read};
 
@@ -13,7 +12,6 @@ use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_u32, put_u64};
 use crate::wire::dedup::{CommandHeader, Dedup};
 use crate::wire::metadata::{Control, Metadata, StoredAddress};
-use crate::wire::protocol::Protocol;
 
 /// The maximum number of bytes that the envelope adds to a command.
 pub(crate) const COMMAND_OVERHEAD: usize = 46;
@@ -143,7 +141,13 @@ pub(crate) struct SystemState {
 
 impl SystemState {
     fn version(&self) -> u8 {
-        self.metadata.protocol().0.max(if self.metadata.is_empty() { 1 } else { 2 })
+        if self.metadata.registry.is_some() {
+            3
+        } else if self.metadata.is_empty() {
+            1
+        } else {
+            2
+        }
     }
 
     fn encode(&self, version: u8, to: &mut Vec<u8>) {
@@ -154,8 +158,7 @@ impl SystemState {
     }
 
     fn decode(version: u8, from: &mut Cursor<'_>) -> Option<SystemState> {
-        let metadata =
-            if version >= 2 { Metadata::decode(Protocol(version), from)? } else { Metadata::default() };
+        let metadata = if version >= 2 { Metadata::decode(version, from)? } else { Metadata::default() };
         Some(SystemState { metadata, dedup: Dedup::decode(from.rest())? })
     }
 
@@ -221,19 +224,13 @@ impl SystemState {
 pub(crate) enum UnloadableSnapshot {
     #[error("the snapshot {0}")]
     Envelope(#[from] EnvelopeError),
-    #[error("the snapshot requires protocol {required}, and the member speaks {spoken}")]
-    Protocol { required: Protocol, spoken: Protocol },
     #[error("the snapshot requires application version {required}, and the member has {own}; upgrade it")]
     Application { required: u32, own: u32 },
 }
 
-/// Checks, from a snapshot's first bytes, that a member with this protocol and application version
-/// can load it.
-pub(crate) fn check_snapshot(start: &[u8], spoken: Protocol, own: u32) -> Result<(), UnloadableSnapshot> {
+/// Checks, from a snapshot's first bytes, that a member with this application version can load it.
+pub(crate) fn check_snapshot(start: &[u8], own: u32) -> Result<(), UnloadableSnapshot> {
     let (version, mut from) = open(start)?;
-    if !spoken.includes(Protocol(version)) {
-        return Err(UnloadableSnapshot::Protocol { required: Protocol(version), spoken });
-    }
     match from.u32().filter(|_| version >= 2) {
         Some(required) if required > own => Err(UnloadableSnapshot::Application { required, own }),
         _ => Ok(()),
@@ -332,20 +329,14 @@ mod tests {
         assert_eq!(SystemState::from_position(&[4; 50]), Err(EnvelopeError::Newer(4)));
         let e = SystemState::read_snapshot_header(&mut &[4; 50][..]).unwrap_err();
         assert!(e.to_string().contains("newer"), "{e}");
-        assert!(check_snapshot(&[4; 50], Protocol::V2, 0).unwrap_err().to_string().contains("newer"));
+        assert!(check_snapshot(&[4; 50], 0).unwrap_err().to_string().contains("newer"));
     }
 
     #[test]
-    fn a_snapshot_is_checked_against_both_versions_of_its_receiver() {
-        assert_eq!(check_snapshot(&system_state(1).snapshot_header(0), Protocol::V1, 0), Ok(()));
+    fn a_snapshot_is_checked_against_the_version_of_its_receiver() {
+        assert_eq!(check_snapshot(&system_state(1).snapshot_header(0), 0), Ok(()));
         let header = system_state(1).snapshot_header(4);
-        assert!(check_snapshot(&header, Protocol::V1, 4).unwrap_err().to_string().contains("protocol 2"));
-        assert!(
-            check_snapshot(&header, Protocol::V2, 3)
-                .unwrap_err()
-                .to_string()
-                .contains("application version 4")
-        );
-        assert_eq!(check_snapshot(&header, Protocol::V2, 4), Ok(()));
+        assert!(check_snapshot(&header, 3).unwrap_err().to_string().contains("application version 4"));
+        assert_eq!(check_snapshot(&header, 4), Ok(()));
     }
 }

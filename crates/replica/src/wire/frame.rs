@@ -20,8 +20,7 @@ use crate::wire::host_report::HostReport;
 use crate::wire::init::InitMessage;
 use crate::wire::load::Load;
 use crate::wire::protobuf;
-use crate::wire::protocol::Protocol;
-use crate::wire::registration::{ForkEvidence, Registration};
+use crate::wire::registration::Registration;
 use crate::wire::stamp::Stamp;
 
 /// The maximum length of a frame. A command may have 16 MiB, and an append has either one entry or
@@ -32,8 +31,7 @@ pub(crate) const MAX_FRAME: u32 = 17 << 20;
 /// A connection's buffers are shrunk to twice this size after use.
 pub(crate) const CHUNK: usize = 256 << 10;
 
-/// An idle connection gets a keepalive after this time. From protocol 2 on, the callee sends them
-/// too.
+/// An idle connection gets a keepalive after this time. The callee sends them too.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The most heartbeats in one frame.
@@ -206,23 +204,8 @@ impl Frame {
         }
     }
 
-    /// The lowest protocol version that a peer must speak to be sent this frame.
-    pub(crate) fn protocol(&self) -> Protocol {
-        let of_body = match &self.body {
-            Body::Init(_) | Body::Trimmed { .. } => Protocol::V5,
-            Body::Registration(Registration::NotAMember(ForkEvidence::Count(_))) => Protocol::V5,
-            Body::GroupLookup(_) | Body::ShortOfSpace => Protocol::V4,
-            Body::Registration(_) | Body::HostReport(_) | Body::AddressLookup(_) => Protocol::V3,
-            Body::Outvoted { .. } => Protocol::V3,
-            Body::Load(_) | Body::Digest { .. } | Body::Repair(_) | Body::Heartbeats { .. } => Protocol::V2,
-            Body::AdminRequest { request, .. } => request.protocol(),
-            _ => Protocol::V1,
-        };
-        of_body.max(self.stamp.protocol())
-    }
-
     /// Appends the frame with its length prefix.
-    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) -> io::Result<()> {
         let start = to.len();
         to.extend([0; 4]);
         to.push(match self.body {
@@ -247,29 +230,28 @@ impl Frame {
             Body::Trimmed { .. } => 22,
         });
         put_u64(to, self.group);
-        self.stamp.encode(protocol, to);
-        self.body.encode(protocol, to);
+        self.stamp.encode(to);
+        self.body.encode(to);
         let prefix = length_prefix(to.len() - start - 4)?;
         to.iter_mut().skip(start).zip(prefix).for_each(|(slot, byte)| *slot = byte);
         Ok(())
     }
 
     /// Decodes a frame without its length prefix.
-    pub(crate) fn decode(protocol: Protocol, bytes: &[u8]) -> io::Result<Frame> {
+    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Frame> {
         let from = &mut Cursor::new(bytes);
         let mut decode = || {
             let kind = from.u8()?;
             let group = from.u64()?;
-            let stamp = Stamp::decode(protocol, from)?;
-            Some(Frame { group, stamp, body: Body::decode(protocol, kind, from)? })
+            let stamp = Stamp::decode(from)?;
+            Some(Frame { group, stamp, body: Body::decode(kind, from)? })
         };
-        let frame = decode().filter(|frame| frame.protocol() <= protocol);
-        frame.ok_or_else(|| invalid(format!("received a frame that is not valid in protocol {protocol}")))
+        decode().ok_or_else(|| invalid("received an invalid frame".to_owned()))
     }
 }
 
 impl Body {
-    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    fn encode(&self, to: &mut Vec<u8>) {
         match self {
             Body::Raft(message) => protobuf::encode(message, to),
             Body::Command(entry) => to.extend_from_slice(entry),
@@ -281,7 +263,7 @@ impl Body {
             }
             Body::AdminRequest { number, request } => {
                 put_u64(to, *number);
-                request.encode(protocol, to);
+                request.encode(to);
             }
             Body::AdminReply { number, reply } => {
                 put_u64(to, *number);
@@ -299,22 +281,21 @@ impl Body {
             Body::Digest { index, digest } => [*index, *digest].into_iter().for_each(|n| put_u64(to, n)),
             Body::Outvoted { index } | Body::Trimmed { index } => put_u64(to, *index),
             Body::Repair(message) => to.extend(message.encode()),
-            Body::Registration(message) => message.encode(protocol, to),
+            Body::Registration(message) => message.encode(to),
             Body::HostReport(report) => report.encode(to),
             Body::AddressLookup(lookup) => lookup.encode(to),
             Body::GroupLookup(lookup) => lookup.encode(to),
             Body::ShortOfSpace => {}
-            Body::Init(message) => message.encode(protocol, to),
+            Body::Init(message) => message.encode(to),
             Body::Heartbeats { number, heartbeats } => {
-                let understood = || heartbeats.iter().filter(|it| protocol.includes(it.stamp.protocol()));
                 put_u64(to, *number);
-                put_u64(to, understood().count() as u64);
-                understood().for_each(|heartbeat| heartbeat.encode(protocol, to));
+                put_u64(to, heartbeats.len() as u64);
+                heartbeats.iter().for_each(|heartbeat| heartbeat.encode(to));
             }
         }
     }
 
-    fn decode(protocol: Protocol, kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
+    fn decode(kind: u8, from: &mut Cursor<'_>) -> Option<Body> {
         Some(match kind {
             1 => Body::Raft(Box::new(protobuf::decode(from.rest())?)),
             2 => Body::Command(from.rest().to_vec()),
@@ -325,7 +306,7 @@ impl Body {
                 let refusal = is_final.then(|| String::from_utf8_lossy(from.rest()).into_owned());
                 Body::Rejected { session, number, refusal }
             }
-            4 => Body::AdminRequest { number: from.u64()?, request: Request::decode(protocol, from)? },
+            4 => Body::AdminRequest { number: from.u64()?, request: Request::decode(from)? },
             5 => Body::AdminReply { number: from.u64()?, reply: Reply::decode(from)? },
             6 => Body::Snapshot { length: from.u64()?, message: Box::new(protobuf::decode(from.rest())?) },
             7 => Body::Load(Load {
@@ -340,13 +321,12 @@ impl Body {
             18 => Body::Outvoted { index: from.u64()? },
             19 => Body::GroupLookup(GroupLookup::decode(from)?),
             20 => Body::ShortOfSpace,
-            21 => Body::Init(InitMessage::decode(protocol, from)?),
+            21 => Body::Init(InitMessage::decode(from)?),
             22 => Body::Trimmed { index: from.u64()? },
             14 => {
                 let number = from.u64()?;
                 let count = from.u64().filter(|count| *count <= MAX_HEARTBEATS as u64)?;
-                let heartbeats =
-                    (0..count).map(|_| Heartbeat::decode(protocol, from)).collect::<Option<_>>()?;
+                let heartbeats = (0..count).map(|_| Heartbeat::decode(from)).collect::<Option<_>>()?;
                 Body::Heartbeats { number, heartbeats }
             }
             _ => return None,
@@ -363,194 +343,136 @@ mod tests {
     use crate::wire::group_lookup::Whereabouts;
     use crate::wire::host_report::Availability;
     use crate::wire::init::{InitAnswer, InitRequest, InitScope, KnownGroup};
-    use crate::wire::registration::Announcement;
-    use crate::wire::registration::HistoryPoint;
+    use crate::wire::registration::{Announcement, ForkEvidence, HistoryPoint};
     use crate::wire::registry::HistoryId;
     use crate::wire::stamp::{Addressee, ReplicaId};
 
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    fn stamp(protocol: Protocol) -> Stamp {
-        let cluster_id = ClusterId::new(9);
-        match protocol {
-            Protocol::V1 => Stamp::default(),
-            Protocol::V2 => Stamp { cluster_id, ..Stamp::default() },
-            _ => Stamp {
-                cluster_id,
-                sender: ReplicaId::new(11),
-                to: Addressee::Replica(ReplicaId::from_hash(22)),
-                last_heard: None,
-            },
-        }
+    fn stamp() -> Stamp {
+        let to = Addressee::Replica(ReplicaId::from_hash(22));
+        Stamp { cluster_id: ClusterId::new(9), sender: ReplicaId::new(11), to }
     }
 
-    fn frames(protocol: Protocol) -> Vec<Frame> {
-        // Only what has changed: the time to mutate a golden file is quadratic in its length.
-        if protocol == Protocol::V6 {
-            return frames_of_protocol_6().into();
-        }
+    fn of_replica(body: Body) -> Frame {
+        Frame { group: 1, stamp: stamp(), body }
+    }
+
+    fn of_host(group: u64, body: Body) -> Frame {
+        Frame { group, stamp: Stamp::default(), body }
+    }
+
+    fn registration(to: Addressee, message: Registration) -> Frame {
+        Frame { group: 1, stamp: Stamp { to, ..stamp() }, body: Body::Registration(message) }
+    }
+
+    fn init_request(request: InitRequest) -> Frame {
+        of_host(1, Body::Init(InitMessage::Request { number: 8, request }))
+    }
+
+    fn init_answer(answer: InitAnswer) -> Frame {
+        of_host(1, Body::Init(InitMessage::Answer { number: 8, answer }))
+    }
+
+    fn disowning(term: u64) -> Frame {
+        let evidence = ForkEvidence::Term { term, point: HistoryPoint { committed: 12, members: 5 } };
+        of_replica(Body::Registration(Registration::NotAMember(evidence)))
+    }
+
+    /// In the order of `frames-5` and `frames-6`.
+    fn frames() -> Vec<Frame> {
         let mut message = Box::new(Message::default());
         message.to = 2;
         message.term = 7;
-        let mut bodies = vec![
-            Body::Raft(message.clone()),
-            Body::Command(b"add".to_vec()),
-            Body::Rejected { session: 1 << 90, number: 2, refusal: None },
-            Body::Rejected { session: 1 << 90, number: 2, refusal: Some("too long".to_owned()) },
-            Body::AdminRequest { number: 3, request: Request::new(Operation::Promote, 4) },
-            Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) },
-            Body::Snapshot { length: 5, message },
-        ];
-        if protocol.includes(Protocol::V2) {
-            let address = Some("10.0.0.4:7001".to_owned());
-            let request = Request { is_forced: true, address, ..Request::new(Operation::SetAddress, 4) };
-            bodies.push(Body::AdminRequest { number: 4, request });
-            bodies.push(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) }));
-            bodies.push(Body::Digest { index: 10, digest: 11 });
-        }
-        let mut frames: Vec<_> =
-            bodies.into_iter().map(|body| Frame { group: 1, stamp: stamp(protocol), body }).collect();
-        if protocol.includes(Protocol::V3) {
-            let request = Request::new(Operation::PreferLeader, 4);
-            frames.push(Frame {
-                group: 1,
-                stamp: stamp(protocol),
-                body: Body::AdminRequest { number: 5, request },
-            });
-            let report = HostReport { availability: Availability::Drained, leaders: 2, share: 280 };
-            frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::HostReport(report) });
-            let answer = AddressLookup::Answer { member: 4, address: "10.0.0.4:7001".to_owned() };
-            for lookup in [AddressLookup::Question { member: 4 }, answer] {
-                frames.push(Frame { group: 0, stamp: Stamp::default(), body: Body::AddressLookup(lookup) });
-            }
-            frames.push(Frame { group: 1, stamp: stamp(protocol), body: Body::Outvoted { index: 10 } });
-            let announcement = Announcement { history: Some(HistoryId(6)), restored_index: Some(7) };
-            for (to, message) in [
-                (Addressee::Founder, Registration::AskMembership),
-                (Addressee::Restored, Registration::Announce(announcement)),
-                (Addressee::Nobody, Registration::NotAMember(ForkEvidence::None)),
-                (Addressee::Nobody, Registration::OtherHistory),
-            ] {
-                frames.push(Frame {
-                    group: 1,
-                    stamp: Stamp { to, ..stamp(protocol) },
-                    body: Body::Registration(message),
-                });
-            }
-        }
-        if protocol.includes(Protocol::V4) {
-            frames.extend(frames_of_protocol_4());
-        }
-        if protocol.includes(Protocol::V5) {
-            frames.extend(frames_of_protocol_5());
-        }
-        frames
-    }
-
-    fn frames_of_protocol_6() -> [Frame; 4] {
-        let request = InitRequest::Found { voters: vec![1, 2, 3], scope: InitScope::Majority };
-        let known = KnownGroup { cluster_id: ClusterId::new(9), is_tentative: true };
-        let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
-        [
-            frame(InitMessage::Request { number: 8, request }),
-            frame(InitMessage::Answer { number: 8, answer: InitAnswer::Exists(known) }),
-            disowning(evidence_of(0)),
-            disowning(evidence_of((2 << 32) + 7)),
-        ]
-    }
-
-    fn evidence_of(term: u64) -> ForkEvidence {
-        ForkEvidence::Term { term, point: HistoryPoint { committed: 12, members: 5 } }
-    }
-
-    fn disowning(evidence: ForkEvidence) -> Frame {
-        Frame {
-            group: 1,
-            stamp: stamp(Protocol::V3),
-            body: Body::Registration(Registration::NotAMember(evidence)),
-        }
-    }
-
-    #[test]
-    fn the_term_of_a_removal_follows_the_bytes_that_earlier_releases_read() {
-        let term = (2 << 32) + 7;
-        for (protocol, earlier) in
-            [(Protocol::V3, ForkEvidence::None), (Protocol::V5, ForkEvidence::Count(2))]
-        {
-            let mut bytes = Vec::new();
-            disowning(evidence_of(term)).encode(protocol, &mut bytes).unwrap();
-            assert_eq!(Frame::decode(protocol, &bytes[4..]).unwrap(), disowning(evidence_of(term)));
-            assert_eq!(Frame::decode(protocol, &bytes[4..bytes.len() - 24]).unwrap(), disowning(earlier));
-        }
-    }
-
-    fn frames_of_protocol_5() -> Vec<Frame> {
-        use crate::wire::init::InitAnswer::*;
-        use crate::wire::init::InitRequest::*;
-
-        let requests =
-            [Inspect, Reserve { key: 5 }, Found { voters: vec![1, 2, 3], scope: InitScope::AllHosts }];
-        let requests = requests.map(|request| InitMessage::Request { number: 8, request });
-        let reserved = Reserved(ReplicaId::from_hash(22));
-        let exists = Exists(KnownGroup::default());
-        let answers = [Absent, Empty, Busy, exists, reserved, Founded, Failed("full".to_owned()), Remembered];
-        let answers = answers.map(|answer| InitMessage::Answer { number: 8, answer });
-        let frame = |message| Frame { group: 1, stamp: Stamp::default(), body: Body::Init(message) };
-        let trimmed = Frame { group: 1, stamp: stamp(Protocol::V5), body: Body::Trimmed { index: 10 } };
-        let body = Body::Registration(Registration::NotAMember(ForkEvidence::Count(2)));
-        let left_behind = Frame { group: 1, stamp: stamp(Protocol::V5), body };
-        requests.into_iter().chain(answers).map(frame).chain([trimmed, left_behind]).collect()
-    }
-
-    fn frames_of_protocol_4() -> [Frame; 3] {
+        let address = "10.0.0.4:7001".to_owned();
+        let set_address = Request {
+            is_forced: true,
+            address: Some(address.clone()),
+            ..Request::new(Operation::SetAddress, 4)
+        };
+        let report = HostReport { availability: Availability::Drained, leaders: 2, share: 280 };
+        let announcement = Announcement { history: Some(HistoryId(6)), restored_index: Some(7) };
         let whereabouts =
             Whereabouts { leader: Some(2), voters: vec![1, 2, 3], learners: vec![4], is_protected: true };
-        let lookup = |lookup| Frame { group: 1, stamp: Stamp::default(), body: Body::GroupLookup(lookup) };
-        [
-            lookup(GroupLookup::Question { number: 8 }),
-            lookup(GroupLookup::Answer { number: 8, whereabouts }),
-            Frame { group: 0, stamp: Stamp::default(), body: Body::ShortOfSpace },
+        vec![
+            of_replica(Body::Raft(message.clone())),
+            of_replica(Body::Command(b"add".to_vec())),
+            of_replica(Body::Rejected { session: 1 << 90, number: 2, refusal: None }),
+            of_replica(Body::Rejected { session: 1 << 90, number: 2, refusal: Some("too long".to_owned()) }),
+            of_replica(Body::AdminRequest { number: 3, request: Request::new(Operation::Promote, 4) }),
+            of_replica(Body::AdminReply { number: 3, reply: Reply::Retry("not yet".to_owned()) }),
+            of_replica(Body::Snapshot { length: 5, message }),
+            of_replica(Body::AdminRequest { number: 4, request: set_address }),
+            of_replica(Body::Load(Load { lag: Duration::from_secs(1), cost: Duration::from_millis(2) })),
+            of_replica(Body::Digest { index: 10, digest: 11 }),
+            of_replica(Body::AdminRequest { number: 5, request: Request::new(Operation::PreferLeader, 4) }),
+            of_host(0, Body::HostReport(report)),
+            of_host(0, Body::AddressLookup(AddressLookup::Question { member: 4 })),
+            of_host(0, Body::AddressLookup(AddressLookup::Answer { member: 4, address })),
+            of_replica(Body::Outvoted { index: 10 }),
+            registration(Addressee::Unspecified, Registration::AskMembership),
+            registration(Addressee::Restored, Registration::Announce(announcement)),
+            registration(Addressee::Nobody, Registration::NotAMember(ForkEvidence::None)),
+            registration(Addressee::Nobody, Registration::OtherHistory),
+            of_host(1, Body::GroupLookup(GroupLookup::Question { number: 8 })),
+            of_host(1, Body::GroupLookup(GroupLookup::Answer { number: 8, whereabouts })),
+            of_host(0, Body::ShortOfSpace),
+            init_request(InitRequest::Inspect),
+            init_request(InitRequest::Reserve { key: 5 }),
+            init_answer(InitAnswer::Absent),
+            init_answer(InitAnswer::Empty),
+            init_answer(InitAnswer::Busy),
+            init_answer(InitAnswer::Reserved(ReplicaId::from_hash(22))),
+            init_answer(InitAnswer::Founded),
+            init_answer(InitAnswer::Failed("full".to_owned())),
+            init_answer(InitAnswer::Remembered),
+            of_replica(Body::Trimmed { index: 10 }),
+            init_request(InitRequest::Found { voters: vec![1, 2, 3], scope: InitScope::Majority }),
+            init_answer(InitAnswer::Exists(KnownGroup { cluster_id: ClusterId::new(9), is_tentative: true })),
+            disowning(0),
+            disowning((2 << 32) + 7),
         ]
     }
 
+    /// `frames-6` has only the kinds of frames that differ from those in `frames-5`.
     #[tokio::test]
     async fn frames_match_the_golden_files() {
-        for protocol in [Protocol::V1, Protocol::V2, Protocol::V3, Protocol::V4, Protocol::V5, Protocol::V6] {
-            let mut bytes = Vec::new();
-            frames(protocol).iter().for_each(|frame| frame.encode(protocol, &mut bytes).unwrap());
-            let bytes = golden::check(&format!("frames-{protocol}"), &bytes);
-            let mut from = &bytes[..];
+        const REPLACED_FRAMES: [usize; 3] = [24, 28, 34];
+        let golden = [golden::read("frames-5"), golden::read("frames-6")].concat();
+        let mut from = &golden[..];
+        let mut expected = frames().into_iter();
+        for position in 0..expected.len() + REPLACED_FRAMES.len() {
             let mut body = Vec::new();
-            for frame in frames(protocol) {
-                read_frame(&mut from, MAX_FRAME, &mut body, PATIENCE).await.unwrap();
-                assert_eq!(Frame::decode(protocol, &body).unwrap(), frame);
-                assert!((0..9).all(|length| Frame::decode(protocol, &body[..length]).is_err()));
+            read_frame(&mut from, MAX_FRAME, &mut body, PATIENCE).await.unwrap();
+            if REPLACED_FRAMES.contains(&position) {
+                assert!(Frame::decode(&body).is_err(), "{position}");
+                continue;
             }
-            assert!(from.is_empty());
+            let frame = expected.next().unwrap();
+            let mut encoded = Vec::new();
+            frame.encode(&mut encoded).unwrap();
+            assert_eq!(encoded[4..], body, "{frame:?}");
+            assert_eq!(Frame::decode(&body).unwrap(), frame);
+            assert!((0..9).all(|length| Frame::decode(&body[..length]).is_err()));
         }
+        assert!(from.is_empty());
     }
 
     #[test]
-    fn merged_heartbeats_match_the_golden_files() {
+    fn merged_heartbeats_match_the_golden_file() {
         use crate::wire::heartbeat::HeartbeatKind::*;
 
-        let frame = |heartbeats| Frame {
-            group: 0,
-            stamp: Stamp::default(),
-            body: Body::Heartbeats { number: 3, heartbeats },
-        };
-        for protocol in [Protocol::V2, Protocol::V3] {
-            let heartbeat = |kind| Heartbeat { group: 1, stamp: stamp(protocol), kind, term: 7, commit: 12 };
-            let merged = frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec());
-            let mut bytes = Vec::new();
-            merged.encode(protocol, &mut bytes).unwrap();
-            let golden = golden::check(&format!("heartbeats-{protocol}"), &bytes);
-            assert_eq!(Frame::decode(protocol, &golden[4..]).unwrap(), merged);
-            assert!((4..golden.len()).all(|length| Frame::decode(protocol, &golden[4..length]).is_err()));
-            bytes.clear();
-            frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(protocol, &mut bytes).unwrap();
-            assert!(Frame::decode(protocol, &bytes[4..]).is_err());
-        }
+        let frame = |heartbeats| of_host(0, Body::Heartbeats { number: 3, heartbeats });
+        let heartbeat = |kind| Heartbeat { group: 1, stamp: stamp(), kind, term: 7, commit: 12 };
+        let merged = frame([Request, Response, Quiesce, Quiesced, Wake].map(heartbeat).to_vec());
+        let mut bytes = Vec::new();
+        merged.encode(&mut bytes).unwrap();
+        let golden = golden::check("heartbeats-3", &bytes);
+        assert_eq!(Frame::decode(&golden[4..]).unwrap(), merged);
+        assert!((4..golden.len()).all(|length| Frame::decode(&golden[4..length]).is_err()));
+        bytes.clear();
+        frame(vec![heartbeat(Wake); MAX_HEARTBEATS + 1]).encode(&mut bytes).unwrap();
+        assert!(Frame::decode(&bytes[4..]).is_err());
     }
 
     #[tokio::test]
@@ -563,8 +485,7 @@ mod tests {
         let e = read_frame(&mut &[0, 0, 0xff, 0, 1][..], MAX_FRAME, &mut body, PATIENCE).await.unwrap_err();
         assert_eq!(e.kind(), io::ErrorKind::UnexpectedEof);
         assert!(body.capacity() < 1 << 17);
-        assert!(Frame::decode(Protocol::V2, &[99; 30]).is_err());
-        assert!(Frame::decode(Protocol::V1, &[7; 30]).is_err(), "protocol 1 has no load reports");
+        assert!(Frame::decode(&[99; 30]).is_err());
         assert!(length_prefix(MAX_FRAME as usize + 1).is_err());
     }
 }

@@ -3,7 +3,6 @@
 use seawall::raft::raft::eraftpb::{Message, MessageType};
 
 use crate::wire::cursor::{Cursor, put_u64};
-use crate::wire::protocol::Protocol;
 use crate::wire::stamp::Stamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,15 +62,15 @@ impl Heartbeat {
         Some(message)
     }
 
-    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         to.push(self.kind as u8);
         put_u64(to, self.group);
-        self.stamp.encode(protocol, to);
+        self.stamp.encode(to);
         put_u64(to, self.term);
         put_u64(to, self.commit);
     }
 
-    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<Heartbeat> {
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<Heartbeat> {
         let kind = match from.u8()? {
             0 => HeartbeatKind::Request,
             1 => HeartbeatKind::Response,
@@ -83,7 +82,7 @@ impl Heartbeat {
         Some(Heartbeat {
             kind,
             group: from.u64()?,
-            stamp: Stamp::decode(protocol, from)?,
+            stamp: Stamp::decode(from)?,
             term: from.u64()?,
             commit: from.u64()?,
         })

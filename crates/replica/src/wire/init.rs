@@ -2,19 +2,18 @@
 
 use super::cluster_id::ClusterId;
 use super::cursor::{Cursor, put_text, put_u64};
-use super::protocol::Protocol;
 use super::stamp::ReplicaId;
 
 /// The hosts that must agree to a founding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InitScope {
-    /// Every listed host, because any might have the group. Protocol 5 has no other scope.
+    /// Every listed host, because any might have the group.
     AllHosts,
     /// The voters that can be reached, if they are a majority. The caller knows that the id is new.
     Majority,
 }
 
-/// A group that a host has. In protocol 5 it has the default values.
+/// A group that a host has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KnownGroup {
     /// `None` if the group has none, or its replica does not run.
@@ -50,7 +49,7 @@ pub(crate) enum InitAnswer {
     Founded,
     Failed(String),
     /// The storage of this host makes no progress, so a founding need not wait for it. It is sent
-    /// as `Failed` with a fixed text, which is how earlier releases treat it.
+    /// as `Failed` with a fixed text.
     Stalled {
         host: u64,
     },
@@ -66,28 +65,28 @@ pub(crate) enum InitMessage {
 }
 
 impl InitMessage {
-    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         let (InitMessage::Request { number, .. } | InitMessage::Answer { number, .. }) = self;
         to.push(u8::from(matches!(self, InitMessage::Answer { .. })));
         put_u64(to, *number);
         match self {
-            InitMessage::Request { request, .. } => request.encode(protocol, to),
-            InitMessage::Answer { answer, .. } => answer.encode(protocol, to),
+            InitMessage::Request { request, .. } => request.encode(to),
+            InitMessage::Answer { answer, .. } => answer.encode(to),
         }
     }
 
-    pub(crate) fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitMessage> {
+    pub(crate) fn decode(from: &mut Cursor<'_>) -> Option<InitMessage> {
         let is_answer = from.bool()?;
         let number = from.u64()?;
         Some(match is_answer {
-            true => InitMessage::Answer { number, answer: InitAnswer::decode(protocol, from)? },
-            false => InitMessage::Request { number, request: InitRequest::decode(protocol, from)? },
+            true => InitMessage::Answer { number, answer: InitAnswer::decode(from)? },
+            false => InitMessage::Request { number, request: InitRequest::decode(from)? },
         })
     }
 }
 
 impl InitRequest {
-    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    fn encode(&self, to: &mut Vec<u8>) {
         match self {
             InitRequest::Inspect => to.push(1),
             InitRequest::Reserve { key } => {
@@ -98,21 +97,18 @@ impl InitRequest {
                 to.push(3);
                 put_u64(to, voters.len() as u64);
                 voters.iter().for_each(|voter| put_u64(to, *voter));
-                if protocol.includes(Protocol::V6) {
-                    to.push(u8::from(*scope == InitScope::Majority));
-                }
+                to.push(u8::from(*scope == InitScope::Majority));
             }
         }
     }
 
-    fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitRequest> {
+    fn decode(from: &mut Cursor<'_>) -> Option<InitRequest> {
         Some(match from.u8()? {
             1 => InitRequest::Inspect,
             2 => InitRequest::Reserve { key: from.u64()? },
             3 => {
                 let voters = from.list(Cursor::u64)?;
-                let is_by_majority = protocol.includes(Protocol::V6) && from.bool()?;
-                let scope = if is_by_majority { InitScope::Majority } else { InitScope::AllHosts };
+                let scope = if from.bool()? { InitScope::Majority } else { InitScope::AllHosts };
                 InitRequest::Found { voters, scope }
             }
             _ => return None,
@@ -121,17 +117,15 @@ impl InitRequest {
 }
 
 impl InitAnswer {
-    fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    fn encode(&self, to: &mut Vec<u8>) {
         match self {
             InitAnswer::Absent => to.push(1),
             InitAnswer::Empty => to.push(2),
             InitAnswer::Busy => to.push(3),
             InitAnswer::Exists(known) => {
                 to.push(4);
-                if protocol.includes(Protocol::V6) {
-                    ClusterId::encode(known.cluster_id, to);
-                    to.push(u8::from(known.is_tentative));
-                }
+                ClusterId::encode(known.cluster_id, to);
+                to.push(u8::from(known.is_tentative));
             }
             InitAnswer::Reserved(replica) => {
                 to.push(5);
@@ -159,16 +153,15 @@ impl InitAnswer {
         }
     }
 
-    fn decode(protocol: Protocol, from: &mut Cursor<'_>) -> Option<InitAnswer> {
+    fn decode(from: &mut Cursor<'_>) -> Option<InitAnswer> {
         Some(match from.u8()? {
             1 => InitAnswer::Absent,
             2 => InitAnswer::Empty,
             3 => InitAnswer::Busy,
-            4 if protocol.includes(Protocol::V6) => InitAnswer::Exists(KnownGroup {
+            4 => InitAnswer::Exists(KnownGroup {
                 cluster_id: ClusterId::decode(from)?,
                 is_tentative: from.bool()?,
             }),
-            4 => InitAnswer::Exists(KnownGroup::default()),
             5 => InitAnswer::Reserved(ReplicaId::new(from.u64()?)?),
             6 => InitAnswer::Founded,
             7 => InitAnswer::of_failure(from.text()?),

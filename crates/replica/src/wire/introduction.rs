@@ -1,13 +1,16 @@
 //! The encoding of the handshake's messages. `docs/internals/format-replica.md` specifies them.
 
+use std::ops::RangeInclusive;
+
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
-use crate::wire::protocol::Protocol;
 use crate::wire::registry::HistoryId;
 use crate::wire::roster::{Party, Roster, decode_roster, encode_roster};
 use crate::wire::starts::{Start, Starts};
 
-/// The first bytes of a hello. Protocol 1 accepts no other value, so later versions negotiate in
-/// the messages that follow.
+/// The version of the protocol between hosts. A host speaks no other.
+pub(crate) const PROTOCOL: u8 = 6;
+
+/// The first bytes of a hello, in every version of the protocol.
 const HELLO_MAGIC: [u8; 8] = *b"seawall\x01";
 
 /// The first byte of an introduction. No regular frame starts with it.
@@ -32,8 +35,7 @@ pub(crate) struct Hello {
     pub(crate) purpose: Purpose,
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// A random number that the caller's host draws at each start, to detect two processes with the
-    /// same member id.
+    /// The callee ignores it.
     pub(crate) run: u64,
 }
 
@@ -56,11 +58,9 @@ impl Hello {
     }
 }
 
-/// Describes one end of a connection, from protocol 2 on. Later versions may append fields.
+/// Describes one end of a connection. Later versions may append fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Introduction {
-    pub(crate) min_protocol: Protocol,
-    pub(crate) max_protocol: Protocol,
     pub(crate) application_version: u32,
     /// See [`Party::is_blank`].
     pub(crate) is_blank: bool,
@@ -68,20 +68,21 @@ pub(crate) struct Introduction {
     pub(crate) cluster_name: String,
     pub(crate) address: String,
     pub(crate) roster: Roster,
-    /// Empty unless the caller remembers the callee with another directory. Then it lists the
-    /// groups that they share, whose data the callee has lost.
-    pub(crate) lost_groups: Vec<u64>,
-    /// Present if the host speaks protocol 3.
-    pub(crate) starts: Option<Starts>,
+    pub(crate) starts: Starts,
     /// The latest start of the other end that this host has verified.
     pub(crate) remembered: Option<Start>,
-    /// The histories of a few groups that the two ends share, from protocol 3 on.
+    /// The histories of a few groups that the two ends share.
     pub(crate) histories: Vec<HistoryId>,
 }
 
 impl Introduction {
-    pub(crate) fn is_one(frame: &[u8]) -> bool {
-        frame.first() == Some(&INTRODUCTION)
+    /// The versions that the sender of these bytes speaks. Every version begins its introduction
+    /// with them, except the first, which has no introduction.
+    pub(crate) fn protocols(bytes: &[u8]) -> RangeInclusive<u8> {
+        match *bytes {
+            [INTRODUCTION, oldest, newest, ..] => oldest..=newest,
+            _ => 1..=1,
+        }
     }
 
     pub(crate) fn party(&self, id: u64) -> Party<'_> {
@@ -94,46 +95,41 @@ impl Introduction {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut to = vec![INTRODUCTION, self.min_protocol.0, self.max_protocol.0];
+        let mut to = vec![INTRODUCTION, PROTOCOL, PROTOCOL];
         put_u32(&mut to, self.application_version);
         to.push(u8::from(self.is_blank));
         put_text(&mut to, &self.cluster_name);
         put_text(&mut to, &self.address);
         encode_roster(&self.roster, &mut to);
-        put_u64(&mut to, self.lost_groups.len() as u64);
-        self.lost_groups.iter().for_each(|group| put_u64(&mut to, *group));
-        if let Some(starts) = &self.starts {
-            starts.encode(&mut to);
-            to.push(u8::from(self.remembered.is_some()));
-            self.remembered.iter().for_each(|start| start.encode(&mut to));
-            put_u64(&mut to, self.histories.len() as u64);
-            self.histories.iter().for_each(|history| put_u64(&mut to, history.0));
-        }
+        // The length of the unused list.
+        put_u64(&mut to, 0);
+        self.starts.encode(&mut to);
+        to.push(u8::from(self.remembered.is_some()));
+        self.remembered.iter().for_each(|start| start.encode(&mut to));
+        put_u64(&mut to, self.histories.len() as u64);
+        self.histories.iter().for_each(|history| put_u64(&mut to, history.0));
         to
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Introduction> {
         let from = &mut Cursor::new(bytes);
-        from.u8().filter(|kind| *kind == INTRODUCTION)?;
-        let mut introduction = Introduction {
-            min_protocol: Protocol(from.u8()?),
-            max_protocol: Protocol(from.u8()?),
-            application_version: from.u32()?,
-            is_blank: from.bool()?,
-            cluster_name: from.text().filter(|name| name.len() <= MAX_TEXT)?,
-            address: from.text().filter(|address| address.len() <= MAX_TEXT)?,
-            roster: decode_roster(from)?,
-            lost_groups: from.list(Cursor::u64)?,
-            starts: None,
-            remembered: None,
-            histories: Vec::new(),
-        };
-        if introduction.max_protocol.includes(Protocol::V3) {
-            introduction.starts = Some(Starts::decode(from)?);
-            introduction.remembered = if from.bool()? { Some(Start::decode(from)?) } else { None };
-            introduction.histories = from.list(|from| from.u64().map(HistoryId))?;
-        }
-        Some(introduction)
+        let [INTRODUCTION, _oldest_protocol, _newest_protocol] = from.array()? else { return None };
+        let application_version = from.u32()?;
+        let is_blank = from.bool()?;
+        let cluster_name = from.text().filter(|name| name.len() <= MAX_TEXT)?;
+        let address = from.text().filter(|address| address.len() <= MAX_TEXT)?;
+        let roster = decode_roster(from)?;
+        let _unused: Vec<u64> = from.list(Cursor::u64)?;
+        Some(Introduction {
+            application_version,
+            is_blank,
+            cluster_name,
+            address,
+            roster,
+            starts: Starts::decode(from)?,
+            remembered: if from.bool()? { Some(Start::decode(from)?) } else { None },
+            histories: from.list(|from| from.u64().map(HistoryId))?,
+        })
     }
 }
 
@@ -146,8 +142,7 @@ pub(crate) enum HandshakeVerdict {
     /// The callee knows no address for the caller, so it accepts only frames whose cluster id
     /// matches that of its own replica of the frame's group.
     Provisional,
-    /// The callee has recorded any `lost_groups` of the introduction, but refuses the connection
-    /// because it remembers the caller with another directory.
+    /// The callee refuses the connection because it remembers the caller with another directory.
     Unverified(String),
 }
 
@@ -181,33 +176,18 @@ mod tests {
     use crate::wire::golden;
     use crate::wire::roster::DirectoryId;
 
-    fn introduction(members: u64, text: &str) -> Introduction {
+    fn introduction(members: u64, text: &str, start_count: u64) -> Introduction {
+        let mut starts = Starts::first(5, 100);
+        (101..100 + start_count).for_each(|run| starts.add(run));
         Introduction {
-            min_protocol: Protocol::V1,
-            max_protocol: Protocol::V2,
             application_version: 3,
             is_blank: false,
             cluster_name: text.to_owned(),
             address: text.to_owned(),
             roster: (1..=members).map(|id| (id, DirectoryId { log: 10 * id, nonce: 100 * id })).collect(),
-            lost_groups: vec![7],
-            starts: None,
-            remembered: None,
-            histories: Vec::new(),
-        }
-    }
-
-    fn with_starts(introduction: Introduction, count: u64) -> Introduction {
-        let mut starts = Starts::first(5, 100);
-        (101..100 + count).for_each(|run| starts.add(run));
-        let remembered = Some(Start { incarnation: 6, count: 7, run: 8 });
-        let histories = (1..=MAX_HISTORIES as u64).map(HistoryId).collect();
-        Introduction {
-            max_protocol: Protocol::V3,
-            starts: Some(starts),
-            remembered,
-            histories,
-            ..introduction
+            starts,
+            remembered: Some(Start { incarnation: 6, count: 7, run: 8 }),
+            histories: (1..=MAX_HISTORIES as u64).map(HistoryId).collect(),
         }
     }
 
@@ -215,20 +195,27 @@ mod tests {
     fn the_handshake_matches_the_golden_files() {
         let hello = Hello { purpose: Purpose::Messages, from: 1, to: 2, run: 3 };
         assert_eq!(Hello::decode(&golden::check("hello-1", &hello.encode())), Some(hello));
-        for (name, introduction) in [
-            ("introduction-2", introduction(2, "text")),
-            ("introduction-3", with_starts(introduction(2, "text"), 3)),
-        ] {
-            let mut bytes = golden::check(name, &introduction.encode());
+        // Protocol 6 has the layout of protocol 3. That file has an item in the unused list.
+        let introduction = introduction(2, "text", 3);
+        for mut bytes in
+            [golden::check("introduction-6", &introduction.encode()), golden::read("introduction-3")]
+        {
             bytes.extend(b"a field of a later version");
-            assert_eq!(Introduction::decode(&bytes), Some(introduction));
+            assert_eq!(Introduction::decode(&bytes).as_ref(), Some(&introduction));
         }
         let verdict = HandshakeVerdict::Refused("why".to_owned());
         assert_eq!(HandshakeVerdict::decode(&golden::check("verdict-2", &verdict.encode())), Some(verdict));
     }
 
     #[test]
-    fn the_longest_reply_fits_the_limit_of_protocol_1() {
-        assert!(with_starts(introduction(128, &"x".repeat(MAX_TEXT)), 100).encode().len() < 4096);
+    fn the_first_bytes_show_the_protocols_of_any_peer() {
+        assert_eq!(Introduction::protocols(&golden::read("frames-1")[4..]), 1..=1);
+        assert_eq!(Introduction::protocols(&golden::read("introduction-2")), 1..=2);
+        assert_eq!(Introduction::protocols(&golden::read("introduction-6")), 6..=6);
+    }
+
+    #[test]
+    fn the_longest_reply_fits_its_limit() {
+        assert!(introduction(128, &"x".repeat(MAX_TEXT), 100).encode().len() < 4096);
     }
 }

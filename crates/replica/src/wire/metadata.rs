@@ -1,7 +1,7 @@
 //! The replicated facts about a group itself: its cluster id, versions, addresses and registry.
 //!
 //! Only log entries change the metadata, and every snapshot includes it, so it is the same on all
-//! members at the same index. It stays empty until every member speaks protocol 2.
+//! members at the same index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use std::sync::Arc;
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::cursor::{Cursor, put_text, put_u32, put_u64};
 use crate::wire::protobuf::ConfChange;
-use crate::wire::protocol::Protocol;
 use crate::wire::registry::{Registry, RegistryChange};
 
 /// By member id. The applier and the driver share one copy.
@@ -17,14 +16,15 @@ pub(crate) type StoredAddresses = Arc<BTreeMap<u64, StoredAddress>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
-    /// A random id that a leader sets once for the group; see [`Metadata::all_speak`].
+    /// A random id, which the group's first entry sets.
     pub(crate) cluster_id: Option<ClusterId>,
     /// The lowest application version among the members.
     pub(crate) lowest_version: u32,
     /// The highest application version that an applied command required.
     pub(crate) required_version: u32,
     pub(crate) addresses: StoredAddresses,
-    /// `None` until every member speaks protocol 3.
+    /// The group's second entry begins it. A group that was stored without one gets it, and a
+    /// cluster id, from its first leader after a forced recovery.
     pub(crate) registry: Option<Registry>,
     /// Only a group with a registry has one.
     pub(crate) preferred_leader: Option<u64>,
@@ -76,21 +76,6 @@ impl Metadata {
         }
     }
 
-    /// Whether all members are known to speak this protocol, so that the group requires it for
-    /// good.
-    pub(crate) fn all_speak(&self, protocol: Protocol) -> bool {
-        self.protocol().includes(protocol)
-    }
-
-    /// The protocol that the group requires.
-    pub(crate) fn protocol(&self) -> Protocol {
-        match (&self.registry, self.cluster_id) {
-            (Some(_), _) => Protocol::V3,
-            (None, Some(_)) => Protocol::V2,
-            (None, None) => Protocol::V1,
-        }
-    }
-
     /// Applies the configuration change at this index.
     pub(crate) fn apply_conf_change(&mut self, index: u64, change: &ConfChange<'_>) {
         if let Some(registry) = &mut self.registry {
@@ -121,7 +106,7 @@ impl Metadata {
         }
     }
 
-    pub(crate) fn decode(version: Protocol, from: &mut Cursor<'_>) -> Option<Metadata> {
+    pub(crate) fn decode(version: u8, from: &mut Cursor<'_>) -> Option<Metadata> {
         let mut metadata = Metadata {
             cluster_id: ClusterId::decode(from)?,
             lowest_version: from.u32()?,
@@ -129,7 +114,7 @@ impl Metadata {
             addresses: Arc::new(from.list(|from| Some((from.u64()?, StoredAddress::decode(from)?)))?),
             ..Metadata::default()
         };
-        if version.includes(Protocol::V3) {
+        if version >= 3 {
             metadata.registry = Some(Registry::decode(from)?);
             metadata.preferred_leader = Some(from.u64()?).filter(|member| *member != 0);
         }

@@ -19,7 +19,6 @@ pub(crate) mod introduction;
 pub(crate) mod load;
 pub(crate) mod metadata;
 pub(crate) mod protobuf;
-pub(crate) mod protocol;
 pub(crate) mod registration;
 pub(crate) mod registry;
 pub(crate) mod roster;

@@ -1,7 +1,6 @@
 //! The messages by which a replica is registered, or learns that it never will be.
 
 use super::cursor::{Cursor, put_u64};
-use super::protocol::Protocol;
 use super::registry::HistoryId;
 use crate::util::fork::fork_of;
 
@@ -27,43 +26,32 @@ pub(crate) struct HistoryPoint {
 /// The history of the group that disowns a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForkEvidence {
-    /// The sender is of an earlier release, or cannot read its last entry.
+    /// The sender cannot read its last entry.
     None,
-    /// The [`fork_of`] the sender's last entry, which an earlier release sends in protocol 5.
-    Count(u64),
     /// The sender's [`fork_term`](crate::util::fork::fork_term), and its point in that fork.
     Term { term: u64, point: HistoryPoint },
 }
 
 impl ForkEvidence {
-    /// The term and the point come last, where earlier releases ignore them. Hosts without
-    /// `require_init` need them too, and never negotiate more than protocol 4.
-    fn encode(self, protocol: Protocol, to: &mut Vec<u8>) {
-        match self {
-            ForkEvidence::None => to.push(3),
-            ForkEvidence::Count(forks) => {
-                to.push(7);
-                put_u64(to, forks);
-            }
-            ForkEvidence::Term { term, point } => {
-                let has_count = fork_of(term) > 0 && protocol.includes(Protocol::V5);
-                let head = if has_count { ForkEvidence::Count(fork_of(term)) } else { ForkEvidence::None };
-                head.encode(protocol, to);
-                put_u64(to, term);
-                put_u64(to, point.committed);
-                put_u64(to, point.members);
-            }
+    fn encode(self, to: &mut Vec<u8>) {
+        let ForkEvidence::Term { term, point } = self else { return to.push(3) };
+        if fork_of(term) == 0 {
+            to.push(3);
+        } else {
+            to.push(7);
+            put_u64(to, fork_of(term));
         }
+        put_u64(to, term);
+        put_u64(to, point.committed);
+        put_u64(to, point.members);
     }
 
-    /// Reads the term and the point that may follow this evidence.
-    fn or_term(self, from: &mut Cursor<'_>) -> ForkEvidence {
-        match [from.u64(), from.u64(), from.u64()] {
-            [Some(term), Some(committed), Some(members)] => {
-                ForkEvidence::Term { term, point: HistoryPoint { committed, members } }
-            }
-            _ => self,
-        }
+    fn decode_term(from: &mut Cursor<'_>) -> Option<ForkEvidence> {
+        let term = from.u64()?;
+        Some(ForkEvidence::Term {
+            term,
+            point: HistoryPoint { committed: from.u64()?, members: from.u64()? },
+        })
     }
 }
 
@@ -76,14 +64,12 @@ pub(crate) enum Registration {
     NotAMember(ForkEvidence),
     /// The announced replica is of a history that the group has left.
     OtherHistory,
-    /// The sender is not the replica that the receiver has last heard, if it has heard any.
-    Replaced,
-    /// The sender has an earlier group with this id than the one that the receiver leads.
-    EarlierGroup,
+    /// The message with this number is valid in the protocol, and needs no reaction.
+    Ignored(u8),
 }
 
 impl Registration {
-    pub(crate) fn encode(&self, protocol: Protocol, to: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, to: &mut Vec<u8>) {
         match self {
             Registration::Announce(Announcement { history, restored_index }) => {
                 to.push(1);
@@ -91,10 +77,9 @@ impl Registration {
                 put_u64(to, history.map_or(0, |history| history.0));
             }
             Registration::AskMembership => to.push(2),
-            Registration::NotAMember(evidence) => evidence.encode(protocol, to),
+            Registration::NotAMember(evidence) => evidence.encode(to),
             Registration::OtherHistory => to.push(4),
-            Registration::Replaced => to.push(5),
-            Registration::EarlierGroup => to.push(6),
+            Registration::Ignored(what) => to.push(*what),
         }
     }
 
@@ -105,11 +90,14 @@ impl Registration {
                 history: Some(from.u64()?).filter(|number| *number != 0).map(HistoryId),
             }),
             2 => Registration::AskMembership,
-            3 => Registration::NotAMember(ForkEvidence::None.or_term(from)),
+            3 if from.is_empty() => Registration::NotAMember(ForkEvidence::None),
+            3 => Registration::NotAMember(ForkEvidence::decode_term(from)?),
             4 => Registration::OtherHistory,
-            5 => Registration::Replaced,
-            6 => Registration::EarlierGroup,
-            7 => Registration::NotAMember(ForkEvidence::Count(from.u64()?).or_term(from)),
+            what @ (5 | 6) => Registration::Ignored(what),
+            7 => {
+                let _fork_of_term = from.u64()?;
+                Registration::NotAMember(ForkEvidence::decode_term(from)?)
+            }
             _ => return None,
         })
     }

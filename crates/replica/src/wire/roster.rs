@@ -89,7 +89,7 @@ mod tests {
             ("a wiped member", (3, true, &[(3, 31, 31)]), true),
             ("a wiped member that met another one", (3, true, &[(1, 11, 11), (3, 31, 31)]), true),
             ("a wiped member that has caught up", (3, false, &[(1, 10, 10), (3, 31, 31)]), true),
-            ("a wiped member that caught up in protocol 1", (3, false, &[(3, 31, 31), (4, 40, 40)]), true),
+            ("a wiped member that met only a new one", (3, false, &[(3, 31, 31), (4, 40, 40)]), true),
             ("a restored backup", (3, true, &[(3, 30, 31)]), true),
             ("a backup of an earlier disk", (3, true, &[(3, 29, 31)]), true),
             ("a restored backup that met another one", (3, true, &[(1, 10, 11), (3, 30, 31)]), true),

@@ -2,8 +2,7 @@
 
 use super::timer::IdentityTimer;
 use crate::identity::record::ReplicaRecord;
-use crate::reason::{FailureReason, TroubleReason};
-use crate::wire::cluster_id::ClusterId;
+use crate::reason::TroubleReason;
 use crate::wire::registration::Registration;
 use crate::wire::registry::RegistryChange;
 use crate::wire::stamp::FrameSender;
@@ -16,7 +15,7 @@ pub(crate) enum Action {
     /// Write the record, and report `RecordSynced` when it is durable.
     Store(ReplicaRecord),
     /// Stamp all further frames with the new `Identity::stamps`, and bar Raft from leading unless
-    /// `Identity::may_lead`.
+    /// `Identity::may_lead`. Must follow every change that may affect either.
     Publish,
     /// Start or restart the timer.
     Start(IdentityTimer),
@@ -26,30 +25,17 @@ pub(crate) enum Action {
     },
     /// Make Raft forget how much of the log this member has.
     ResetPeer(u64),
-    /// Move Raft to a term that no copy of the group has used, and campaign.
-    SkipTerms,
     /// Make Raft forget its leader, and drop any snapshot that it is still receiving.
     ForgetLeader,
-    /// Campaign without waiting for the election timeout.
-    CampaignIfFirst,
     /// Ask the peers whether this member is still in the group. Also ask one of the other listed
     /// hosts, in turn, because the group may have moved to them.
     AskPeers,
-    /// Ask all listed hosts the same.
-    AskAllHosts,
-    /// Ask all listed hosts whether they have the group without this member. Without a cluster id,
-    /// any group with this group id counts.
-    Inquire {
-        cluster_id: Option<ClusterId>,
-    },
     /// Pass a read barrier, and then report `MembersConfirmed`.
     ConfirmMembers {
         asker: FrameSender,
     },
     /// Show in the status that an unregistered replica answers for this member.
     NoteUnregistered(u64),
-    /// Append an empty entry, and report `FenceAppended`.
-    AppendFence,
     Propose(RegistryChange),
     Report(IdentityTrouble),
     /// End the replica, because its member was removed.
@@ -65,11 +51,6 @@ pub(crate) enum IdentityTrouble {
          has registered it. A new replica that restarts before it has any data reports this too, and has lost nothing"
     )]
     Displaced,
-    #[error(
-        "member {of_later} has created this group anew, and member {of_earlier} still has the earlier one. If that \
-         was to be deleted, reset the replica of member {of_earlier}: see docs/recover/reset-replica.md"
-    )]
-    TwoGroups { of_earlier: u64, of_later: u64 },
     #[error(
         "host {host} leads another history of this group, from a backup or a new directory, and is ignored. If \
          that is a mistake, stop its replica. If the group was restored there on purpose, keep a copy of this \
@@ -95,7 +76,7 @@ pub(crate) enum IdentityTrouble {
     EarlierState { host: u64 },
 }
 
-/// A reason to end the replica.
+/// A reason to end the replica, which has another history than its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub(crate) enum IdentityFailure {
     #[error(
@@ -105,17 +86,11 @@ pub(crate) enum IdentityFailure {
     )]
     Rivalled { leader: u64 },
     #[error(
-        "member {leader} leads the group from a restored backup, or has created it anew, and this replica may \
+        "member {leader} leads the group from a restored backup, or has founded it again, and this replica may \
          have entries that the group lacks. Keep a copy of its directory, then reset this replica: see \
          docs/recover/reset-replica.md"
     )]
     OtherHistory { leader: u64 },
-    #[error(
-        "this member has led the group alone on a replaced or restored directory, but the group runs on other \
-         hosts, and has removed this member. The group lacks the commands that were acknowledged here. Keep a \
-         copy of this directory, then call `Host::delete_group`"
-    )]
-    LedAfterRemoval,
     #[error(
         "host {host} has recovered or restored the group without this member, whose replica may be the only copy \
          of acknowledged commands. Keep a copy of this directory, and then empty it, or delete this replica"
@@ -127,22 +102,10 @@ impl IdentityTrouble {
     pub(crate) fn reason(self) -> TroubleReason {
         match self {
             IdentityTrouble::Displaced => TroubleReason::LostData,
-            IdentityTrouble::TwoGroups { .. }
-            | IdentityTrouble::OtherHistory { .. }
+            IdentityTrouble::OtherHistory { .. }
             | IdentityTrouble::RecoveredAlone { .. }
             | IdentityTrouble::EarlierState { .. }
             | IdentityTrouble::OldMembers { .. } => TroubleReason::OtherHistory,
-        }
-    }
-}
-
-impl IdentityFailure {
-    pub(crate) fn reason(self) -> FailureReason {
-        match self {
-            IdentityFailure::Rivalled { .. }
-            | IdentityFailure::OtherHistory { .. }
-            | IdentityFailure::LeftBehind { .. } => FailureReason::OtherHistory,
-            IdentityFailure::LedAfterRemoval => FailureReason::LedAfterRemoval,
         }
     }
 }

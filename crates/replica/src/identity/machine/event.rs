@@ -19,9 +19,7 @@ pub(crate) struct Boot {
     pub(crate) record: ReplicaRecord,
     pub(crate) last_index: u64,
     pub(crate) is_only_voter: bool,
-    /// A peer has remembered another directory of this member.
-    pub(crate) is_known_as_another: bool,
-    pub(crate) requires_init: bool,
+    pub(crate) has_members: bool,
     /// `Partitions` deletes the replica if it ends as removed.
     pub(crate) is_partition: bool,
     pub(crate) forced: Option<ForcedMembers>,
@@ -37,7 +35,7 @@ pub(crate) struct ForcedMembers {
     pub(crate) voters: usize,
     /// Whether it counts as made in this directory, and not in one that this was copied from.
     pub(crate) is_of_this_directory: bool,
-    /// Whether no restore has skipped the terms that follow it.
+    /// Whether the replica has seen no term of a later fork.
     pub(crate) is_latest_fork: bool,
     /// If it has kept a majority of the voters, the last entry that a leader had written before it.
     pub(crate) last_of_majority: Option<EntryId>,
@@ -78,7 +76,6 @@ pub(crate) enum FrameKind {
     /// An append, a heartbeat, a snapshot, or a request to take over.
     LeaderRequest,
     VoteRequest,
-    GrantedPreVote,
     /// Any other message that counts towards a quorum.
     Response,
     Registration(Registration),
@@ -89,7 +86,7 @@ impl FrameKind {
     pub(super) fn class(self) -> MessageClass {
         match self {
             FrameKind::LeaderRequest | FrameKind::VoteRequest => MessageClass::Request,
-            FrameKind::GrantedPreVote | FrameKind::Response => MessageClass::Response,
+            FrameKind::Response => MessageClass::Response,
             FrameKind::Registration(_) | FrameKind::Other => MessageClass::Other,
         }
     }
@@ -133,23 +130,15 @@ pub(crate) enum IdentityEvent<'a> {
     },
     /// Raft has accepted a message of a leader.
     LeaderHeard,
-    /// Raft has sent its answers to all requests so far.
-    Answered,
     /// A leader's heartbeat has arrived for this group id, but with another cluster id. The
-    /// leader's host is either in this host's address list, or remembers another directory of this
-    /// member.
+    /// leader's host is in this host's address list.
     Rival {
         leader: u64,
-        is_listed: bool,
-        /// Whether an address or a name shows that the leader's host is of this cluster.
-        is_of_cluster: bool,
     },
     /// The read barrier of `Action::ConfirmMembers` has been passed.
     MembersConfirmed {
         asker: FrameSender,
     },
-    /// A host has answered `Action::Inquire`: it has the group, and this member is not in it.
-    Disowned,
     /// `Host::init` wants this replica, which must be unused, for a founding with this key.
     Reserve {
         key: ReservationKey,
@@ -162,22 +151,14 @@ pub(crate) enum IdentityEvent<'a> {
     },
     /// The leader or its term has changed.
     LeaderChanged,
-    /// The protocol that all members speak has changed.
-    ProtocolChanged,
-    /// This leader has no change in flight. `may_found` says that all members speak protocol 3.
+    /// This leader has no change in flight.
     MayPropose {
         peers: &'a [PeerFacts],
-        may_found: bool,
-    },
-    /// The entry of `Action::AppendFence` has this index.
-    FenceAppended {
-        index: u64,
     },
     Timeout(IdentityTimer),
     /// The periodic chance to ask questions. `is_listed` says whether Raft counts this member as a
     /// voter or a learner.
     Tick {
         is_listed: bool,
-        is_known_as_another: bool,
     },
 }

@@ -9,7 +9,7 @@ use super::{Action, FrameKind, Identity, SenderLog, StepContext};
 use crate::identity::credentials::Electorate;
 use crate::util::fork::{EntryId, are_of_one_fork, fork_of};
 use crate::wire::registry::Registry;
-use crate::wire::stamp::{Addressee, FrameSender};
+use crate::wire::stamp::FrameSender;
 
 impl Identity {
     /// Whether a request must be dropped, because its sender is on the other side of a recovery. It
@@ -27,34 +27,27 @@ impl Identity {
             }
             return true;
         }
-        if kind != FrameKind::VoteRequest {
-            return false;
-        }
-        // A restored host without `require_init` campaigns although no operator has chosen it. It
-        // must then skip to another fork than that of its last entry, which a recovered one has.
-        // A recovered candidate may also have adopted a term that another host has skipped to.
-        let its_fork = fork_of(log.last_term);
-        let is_of_later_fork = step.raft.fork_term.is_some_and(|own| its_fork > fork_of(own));
-        let is_recovered = is_of_later_fork || (its_fork > 0 && its_fork == fork_of(log.term));
-        let is_unrecovered = sender.stamp.to == Addressee::Restored && !is_recovered;
-        (is_unrecovered && self.credentials.needs_recovery()) || self.has_outgrown(log, step)
+        kind == FrameKind::VoteRequest && self.has_outgrown(log, step)
     }
 
     /// The last entry that this replica shows in its vote requests, if that is not `last_index`.
     ///
     /// An original that was recovered with a majority of its voters may lack what they have
     /// committed without it. It leaves the recovery's entries out, so that Raft's own comparison of
-    /// the logs decides the election.
+    /// the logs decides the election. So does a replica without a registry, because a migration
+    /// must lose nothing.
     pub(crate) fn last_entry_for_votes(&self, last_index: u64) -> Option<EntryId> {
         let forced = self.forced?;
-        if last_index != forced.index || self.credentials.electorate() != Electorate::Registered {
+        let is_original =
+            self.credentials.electorate() == Electorate::Registered || self.credentials.registry.is_none();
+        if last_index != forced.index || !is_original {
             return None;
         }
         forced.last_of_majority
     }
 
     /// Whether this replica has a recovery that no leader has completed, and `term` is of a history
-    /// without it. For a sole voter, `only_voter` decides.
+    /// without it. For a sole voter, `rivals` decides.
     fn has_abandoned(&self, term: u64, step: &StepContext<'_>) -> bool {
         let (Some(forced), Some(own)) = (self.forced, step.raft.fork_term) else { return false };
         let is_pending = forced.index > self.credentials.registry.as_ref().map_or(0, Registry::index);

@@ -40,7 +40,7 @@ impl Identity {
             ReplicaRecord { nonce, standing, cluster_id: None, is_removed: false, ..self.record },
             step,
         );
-        self.publish(step);
+        step.push(Action::Publish);
     }
 
     /// Whether a request may be of another founding than the one in the log. The first entries of

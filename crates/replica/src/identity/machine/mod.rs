@@ -14,26 +14,24 @@
 //! | `registration` | when a replica announces itself, and what it makes of the answers |
 //! | `registrar` | the leader's changes to the registry |
 //! | `removal` | when a replica believes that its member was removed |
-//! | `only_voter` | when a sole voter may lead, and when it must stop |
+//! | `rivals` | when a sole voter must stop for another leader |
 
 pub(super) mod action;
 mod event;
 mod forks;
 mod founding;
 mod frames;
-mod only_voter;
 mod operator;
 mod registrar;
 mod registration;
 mod removal;
+mod rivals;
 mod stamps;
 mod timer;
 
 use self::action::IdentityFailure;
-use self::only_voter::{OnlyVoter, Rival};
 use self::registrar::Registrar;
 use self::removal::Removal;
-use self::stamps::LastHeard;
 use self::timer::RunningTimers;
 use super::credentials::{Credentials, Electorate};
 use super::record::{ReplicaRecord, Standing, mix};
@@ -70,12 +68,9 @@ pub(crate) struct Identity {
     forced: Option<ForcedMembers>,
     /// Another replica was found registered for this member, and this one has not replaced it yet.
     is_displaced: bool,
-    has_left_old_terms: bool,
     /// The number of ticks in which a request for another replica has arrived, up to a limit.
     misaddressed_ticks: u8,
-    only_voter: OnlyVoter,
     removal: Removal,
-    last_heard: LastHeard,
     /// `None` unless this replica leads.
     registrar: Option<Registrar>,
     timers: RunningTimers,
@@ -100,10 +95,7 @@ impl StepContext<'_> {
 impl Identity {
     /// Starts a replica. It may not lead before it has been told its `Metadata` and its `Members`.
     pub(crate) fn start(boot: Boot, actions: &mut Vec<Action>) -> Identity {
-        let mut record = boot.record;
-        if record.standing == Standing::Joining && boot.last_index == 0 {
-            record.standing = Standing::Waiting;
-        }
+        let record = boot.record.at_start(boot.last_index, boot.has_members, boot.seed);
         let mut identity = Identity {
             group: boot.group,
             incarnation: boot.incarnation,
@@ -119,17 +111,13 @@ impl Identity {
                 recovered_index: boot.last_index,
                 is_only_voter: false,
                 is_forced: false,
-                requires_init: boot.requires_init,
             },
             cluster_id: None,
             members: Vec::new(),
             forced: boot.forced,
             is_displaced: record.standing == Standing::Rejoining,
-            has_left_old_terms: false,
             misaddressed_ticks: 0,
-            only_voter: OnlyVoter::at(&boot),
             removal: Removal::at(&boot),
-            last_heard: LastHeard::default(),
             registrar: None,
             timers: RunningTimers::default(),
         };
@@ -138,7 +126,6 @@ impl Identity {
             Some(IdentityTimer::Question),
             Some(IdentityTimer::UrgentQuestion),
             (record.standing == Standing::Waiting).then_some(IdentityTimer::GroupSilence),
-            (identity.only_voter == OnlyVoter::OnProbation).then_some(IdentityTimer::Probation),
         ];
         for timer in timers.into_iter().flatten() {
             identity.timers.insert(timer);
@@ -167,16 +154,8 @@ impl Identity {
             IdentityEvent::Frame { sender, kind, log } => self.receive(sender, kind, log, step),
             IdentityEvent::Append { commit } => self.removal.note_commit(commit),
             IdentityEvent::LeaderHeard => self.hear_leader(step),
-            IdentityEvent::Answered => self.last_heard.set_answered(),
-            IdentityEvent::Rival { leader, is_listed, is_of_cluster } => {
-                // A host of another cluster that merely has a wrong address must not disturb a
-                // group whose directory has its history.
-                if is_listed || self.only_voter != OnlyVoter::No {
-                    self.hear_rival(Rival { leader, is_of_cluster }, step);
-                }
-            }
+            IdentityEvent::Rival { leader } => self.hear_rival(leader, step),
             IdentityEvent::MembersConfirmed { asker } => self.answer_question(asker, step),
-            IdentityEvent::Disowned => self.accept_inquiry_answer(step),
             IdentityEvent::Reserve { key } => self.reserve(key, step),
             IdentityEvent::RecordSynced => {
                 self.is_record_synced = true;
@@ -184,16 +163,9 @@ impl Identity {
             }
             IdentityEvent::RolledBack { incarnation } => self.roll_back(incarnation, step),
             IdentityEvent::LeaderChanged => self.registrar = self.leads(step).then(Registrar::default),
-            IdentityEvent::ProtocolChanged => self.registrar.iter_mut().for_each(Registrar::forget_responses),
-            IdentityEvent::MayPropose { peers, may_found } => self.propose(peers, may_found, step),
-            IdentityEvent::FenceAppended { index } => {
-                self.registrar.iter_mut().for_each(|registrar| registrar.set_fence(index));
-            }
-            IdentityEvent::Timeout(timer) => self.expire(timer, step),
-            IdentityEvent::Tick { is_listed, is_known_as_another } => {
-                self.question_own_group(is_known_as_another, step);
-                self.check_removal(is_listed, step);
-            }
+            IdentityEvent::MayPropose { peers } => self.propose(peers, step),
+            IdentityEvent::Timeout(timer) => self.expire(timer),
+            IdentityEvent::Tick { is_listed } => self.check_removal(is_listed, step),
         }
         self.assert_invariants();
     }
@@ -211,15 +183,16 @@ impl Identity {
             standing != Standing::Waiting || self.credentials.registry.is_none(),
             "a waiting replica has applied a registry"
         );
-        debug_assert!(self.only_voter != OnlyVoter::OnProbation || !self.may_lead());
+        debug_assert!(
+            standing != Standing::New || self.credentials.recovered_index == 0,
+            "a new replica has entries"
+        );
     }
 
-    fn expire(&mut self, timer: IdentityTimer, step: &mut StepContext<'_>) {
+    fn expire(&mut self, timer: IdentityTimer) {
         self.timers.remove(timer);
-        match (timer, &mut self.registrar) {
-            (IdentityTimer::Probation | IdentityTimer::Election, _) => self.end_probation(step),
-            (IdentityTimer::Announced(member), Some(registrar)) => registrar.forget_announcement(member),
-            _ => {}
+        if let (IdentityTimer::Announced(member), Some(registrar)) = (timer, &mut self.registrar) {
+            registrar.forget_announcement(member);
         }
     }
 
@@ -259,28 +232,6 @@ impl Identity {
         self.store(ReplicaRecord { is_removed, ..self.record }, step);
     }
 
-    /// Must follow every change that may affect the stamps, or whether the replica may lead.
-    fn publish(&mut self, step: &mut StepContext<'_>) {
-        step.push(Action::Publish);
-        if self.credentials.is_only_voter && self.may_lead() {
-            self.leave_old_terms(step);
-        }
-    }
-
-    /// Raft takes entries with equal indexes and terms for equal. The old history may have used
-    /// the next terms, so a restored replica skips them, once, before it is elected. A forced
-    /// recovery has skipped them already. Returns whether the replica skips them now.
-    fn leave_old_terms(&mut self, step: &mut StepContext<'_>) -> bool {
-        let is_restored =
-            self.credentials.electorate() == Electorate::Restored && !self.credentials.is_forced;
-        if !is_restored || self.has_left_old_terms {
-            return false;
-        }
-        self.has_left_old_terms = true;
-        step.push(Action::SkipTerms);
-        true
-    }
-
     fn set_registry(&mut self, registry: Option<&Registry>, step: &mut StepContext<'_>) {
         let before = std::mem::replace(&mut self.credentials.registry, registry.cloned());
         let Some(before) = before.filter(|_| self.leads(step)) else { return };
@@ -292,9 +243,6 @@ impl Identity {
     /// Follows a change of the metadata or the members.
     fn review(&mut self, voters: &[u64], step: &mut StepContext<'_>) {
         self.credentials.is_only_voter = voters == [self.credentials.member];
-        if !self.credentials.is_only_voter {
-            self.only_voter = OnlyVoter::No;
-        }
         let registry = self.credentials.registry.as_ref();
         let history = registry.map(Registry::history);
         let registry_index = registry.map_or(0, Registry::index);
@@ -307,23 +255,27 @@ impl Identity {
         }
         if self.credentials.electorate() == Electorate::Registered {
             self.is_displaced = false;
-            self.last_heard = LastHeard::default();
-            self.registrar.iter_mut().for_each(Registrar::forget_founding);
+            self.registrar.iter_mut().for_each(Registrar::forget_responses);
             let standing = Standing::Registered;
             self.store(ReplicaRecord { standing, cluster_id: self.cluster_id, history, ..self.record }, step);
         }
-        self.publish(step);
+        step.push(Action::Publish);
     }
 
     fn roll_back(&mut self, incarnation: u64, step: &mut StepContext<'_>) {
         let standing = if self.has_met_registry() { Standing::RolledBack } else { self.record.standing };
         self.incarnation = incarnation;
         self.set_standing(standing, step);
-        self.publish(step);
+        step.push(Action::Publish);
     }
 
     fn leads(&self, step: &StepContext<'_>) -> bool {
         step.raft.leader == Some(self.credentials.member)
+    }
+
+    /// Whether the registry is unknown because committed entries have yet to be applied.
+    fn is_replaying(&self, step: &StepContext<'_>) -> bool {
+        step.raft.has_entries_to_apply && self.credentials.registry.is_none()
     }
 
     /// The other voters and learners.
@@ -344,7 +296,6 @@ impl Identity {
             cluster_id: self.cluster_id.or(met),
             sender: Some(self.credentials.id),
             to: self.credentials.addressee(0),
-            last_heard: None,
         }
     }
 }
@@ -360,13 +311,12 @@ impl Identity {
     }
 
     pub(crate) fn stamps(&self) -> Stamps {
-        Stamps::new(self.stamp(), &self.credentials, &self.last_heard)
+        Stamps::new(self.stamp(), &self.credentials)
     }
 
     pub(crate) fn may_lead(&self) -> bool {
-        let is_eligible = self.credentials.electorate() != Electorate::None
-            && self.only_voter != OnlyVoter::OnProbation
-            && !self.credentials.needs_recovery();
+        let is_eligible =
+            self.credentials.electorate() != Electorate::None && !self.credentials.needs_recovery();
         !self.members.is_empty() && !self.record.is_removed && is_eligible
     }
 
@@ -376,8 +326,11 @@ impl Identity {
 
     /// Whether the replica waits to be registered.
     pub(crate) fn is_waiting(&self) -> bool {
+        // A registered replica that has restarted learns its registry from its log.
+        let is_restarting =
+            self.record.standing == Standing::Registered && self.credentials.registry.is_none();
         self.is_displaced
-            || self.credentials.electorate() == Electorate::None
+            || (self.credentials.electorate() == Electorate::None && !is_restarting)
             || self.credentials.needs_recovery()
     }
 
@@ -395,17 +348,11 @@ impl Identity {
         self.is_record_synced
     }
 
-    /// Whether the event `Answered` would change anything.
-    pub(crate) fn has_unanswered(&self) -> bool {
-        self.last_heard.has_unanswered()
-    }
-
     /// Whether the replica needs its ticks, so that its group must not become quiescent.
     pub(crate) fn is_busy(&self) -> bool {
         self.is_waiting()
             || self.pending_failure.is_some()
             || self.removal.is_unconfirmed()
-            || self.only_voter == OnlyVoter::OnProbation
             || self.has_announcements()
     }
 }

@@ -9,6 +9,8 @@ use crate::identity::record::Standing;
 pub(crate) enum Awaited {
     Init,
     Recovery,
+    /// The forced recovery of a group that was stored without a registry.
+    Migration,
 }
 
 impl Identity {
@@ -18,19 +20,23 @@ impl Identity {
     }
 
     pub(crate) fn awaited(&self, raft: RaftFacts) -> Option<Awaited> {
-        if self.credentials.needs_recovery() {
-            Some(Awaited::Recovery)
-        } else if self.credentials.requires_init && self.is_unused(raft) {
-            Some(Awaited::Init)
-        } else {
-            None
+        if self.is_unused(raft) {
+            return Some(Awaited::Init);
         }
+        if !self.credentials.needs_recovery() {
+            return None;
+        }
+        let lacks_registry = self.credentials.registry.is_none()
+            && !self.members.is_empty()
+            && !raft.has_entries_to_apply
+            && self.record.standing == Standing::Restored;
+        Some(if lacks_registry { Awaited::Migration } else { Awaited::Recovery })
     }
 
     /// Whether an operator has made this replica's history the group's, so that it yields to no
     /// member of the earlier one. A backup of a recovered replica is not covered.
     pub(super) fn is_recovered(&self) -> bool {
-        let is_latest = self.forced.is_some_and(|forced| forced.is_latest_fork) && !self.has_left_old_terms;
+        let is_latest = self.forced.is_some_and(|forced| forced.is_latest_fork);
         is_latest && (self.credentials.is_forced || self.credentials.electorate() == Electorate::Registered)
     }
 
@@ -48,6 +54,6 @@ impl Identity {
     /// Whether the log must keep its entries, because a restart reads the directory of a recovery
     /// from them.
     pub(crate) fn needs_recovery_entry(&self) -> bool {
-        self.credentials.requires_init && self.credentials.is_forced
+        self.credentials.is_forced
     }
 }

@@ -10,28 +10,15 @@ use crate::wire::stamp::{FrameSender, ReplicaId};
 /// The announcements and responses that a leader has received in its term.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Registrar {
-    /// The members that have responded, with their replica ids if they speak protocol 3. Only a
-    /// leader that is not registered needs them.
-    responders: BTreeMap<u64, Option<ReplicaId>>,
+    /// By member, the replica that has responded. Only a leader that is not registered needs them.
+    responders: BTreeMap<u64, ReplicaId>,
     /// By member, the unregistered replica that answers at its address.
     announced: BTreeMap<u64, ReplicaId>,
-    /// The index of the entry that the first registry waits for.
-    fence: Option<u64>,
 }
 
 impl Registrar {
-    /// Counts only the responses from now on.
     pub(super) fn forget_responses(&mut self) {
         self.responders.clear();
-    }
-
-    pub(super) fn forget_founding(&mut self) {
-        self.forget_responses();
-        self.fence = None;
-    }
-
-    pub(super) fn set_fence(&mut self, index: u64) {
-        self.fence = Some(index);
     }
 
     pub(super) fn record_announcement(&mut self, member: u64, replica: ReplicaId) {
@@ -50,20 +37,13 @@ fn is_majority(peers: &[PeerFacts], counts: impl Fn(&PeerFacts) -> bool) -> bool
 }
 
 impl Identity {
-    /// Whether this leader has had a response from every other member.
-    pub(crate) fn have_all_responded(&self) -> bool {
-        let Some(registrar) = &self.registrar else { return false };
-        self.peers().all(|peer| registrar.responders.contains_key(&peer))
-    }
-
     pub(crate) fn has_announcements(&self) -> bool {
         self.registrar.as_ref().is_some_and(|registrar| !registrar.announced.is_empty())
     }
 
     /// Whether the event `MayPropose` could lead to an action.
-    pub(crate) fn may_change_registry(&self, may_found: bool) -> bool {
+    pub(crate) fn may_change_registry(&self) -> bool {
         match self.credentials.electorate() {
-            Electorate::Founders => may_found,
             Electorate::Restored => true,
             Electorate::Registered => self.has_announcements() || self.credentials.is_forced,
             Electorate::None => false,
@@ -74,22 +54,19 @@ impl Identity {
     pub(super) fn record_response(&mut self, sender: FrameSender) {
         let Some(registrar) = &mut self.registrar else { return };
         registrar.forget_announcement(sender.member);
-        if self.credentials.electorate() != Electorate::Registered {
-            registrar.responders.insert(sender.member, sender.stamp.sender);
+        if self.credentials.electorate() != Electorate::Registered
+            && let Some(replica) = sender.stamp.sender
+        {
+            registrar.responders.insert(sender.member, replica);
         }
     }
 
-    pub(super) fn propose(&mut self, peers: &[PeerFacts], may_found: bool, step: &mut StepContext<'_>) {
-        let Some(registrar) = self.registrar.as_ref().filter(|_| self.may_change_registry(may_found)) else {
+    pub(super) fn propose(&mut self, peers: &[PeerFacts], step: &mut StepContext<'_>) {
+        if self.registrar.is_none() || !self.may_change_registry() {
             return;
-        };
-        // The first registry waits until every member has stored an entry that was appended after
-        // the cluster id was committed, and with it that commit index. A member that then misses
-        // the registry still shows the cluster id, and no empty replica elects it.
-        let change = match (self.credentials.electorate(), registrar.fence) {
-            (Electorate::Founders, None) => return step.push(Action::AppendFence),
-            (Electorate::Founders, Some(fence)) if peers.iter().any(|peer| peer.matched < fence) => None,
-            (Electorate::Founders | Electorate::Restored, _) => self.begin_history(peers),
+        }
+        let change = match self.credentials.electorate() {
+            Electorate::Restored => self.begin_history(peers),
             // Any change ends the effect of a recovery, which a later backup must not have.
             _ if self.credentials.is_forced => Some(RegistryChange::Toggle(BTreeMap::new())),
             _ => self.register_announced(peers),
@@ -97,20 +74,18 @@ impl Identity {
         step.actions.extend(change.map(Action::Propose));
     }
 
-    /// The first registry of a group, or that of a restored one. It names only replicas that have
-    /// stored an entry, because a replica without entries takes a new id when it restarts.
+    /// The new registry of a restored group. It names only replicas that have stored an entry,
+    /// because a replica without entries takes a new id when it restarts.
     fn begin_history(&mut self, peers: &[PeerFacts]) -> Option<RegistryChange> {
         let responders = &self.registrar.as_ref()?.responders;
         let storing = peers.iter().filter(|peer| peer.matched > 0);
-        let identified = storing.filter_map(|peer| Some((peer.member, (*responders.get(&peer.member)?)?)));
+        let identified = storing.filter_map(|peer| Some((peer.member, *responders.get(&peer.member)?)));
         let own = (self.credentials.member, self.credentials.id);
         let replicas: BTreeMap<u64, ReplicaId> = identified.chain([own]).collect();
-        let is_named = |peer: &PeerFacts| replicas.contains_key(&peer.member);
-        let is_complete = match self.credentials.electorate() {
-            Electorate::Founders => peers.iter().all(is_named),
-            _ => is_majority(peers, is_named),
-        };
-        is_complete.then(|| RegistryChange::Begin { history: HistoryId(self.draw_random()), replicas })
+        if !is_majority(peers, |peer| replicas.contains_key(&peer.member)) {
+            return None;
+        }
+        Some(RegistryChange::Begin { history: HistoryId(self.draw_random()), replicas })
     }
 
     /// The next step towards registering the announced replicas.

@@ -2,7 +2,6 @@
 //! its member, and a leader registers it, or says that it never will.
 
 use super::action::{IdentityFailure, IdentityTrouble};
-use super::only_voter::OnlyVoter;
 use super::timer::PROOF_OF_LIFE_TICKS;
 use super::{Action, FrameKind, Identity, IdentityTimer, StepContext};
 use crate::identity::credentials::Electorate;
@@ -12,21 +11,12 @@ use crate::wire::registration::{Announcement, Registration};
 use crate::wire::stamp::{Addressee, FrameSender, Stamp};
 
 impl Identity {
-    /// Takes a leader's request, which ends the wait of an empty replica if it is addressed to it,
-    /// or shows that the group has been created anew.
+    /// Takes a leader's request, which ends the wait of an empty replica if it is addressed to it.
     pub(super) fn follow_leader(&mut self, stamp: Stamp, step: &mut StepContext<'_>) {
-        if self.record.standing != Standing::Waiting {
-            return;
-        }
-        if stamp.to == Addressee::Founder && self.may_turn_to(stamp) {
-            self.is_displaced = false;
-            self.set_standing(Standing::New, step);
-        } else if stamp.to == Addressee::Replica(self.credentials.id) {
+        if self.record.standing == Standing::Waiting && stamp.to == Addressee::Replica(self.credentials.id) {
             self.set_standing(Standing::Joining, step);
-        } else {
-            return;
+            step.push(Action::Publish);
         }
-        self.publish(step);
     }
 
     /// Whether this frame is of another group than the one that has fallen silent while this
@@ -52,10 +42,8 @@ impl Identity {
         }
         // A removed member that still campaigns says nothing about the present.
         let may_be_member = self.is_peer(sender.member) || self.peers().next().is_none();
-        // The history is known only once the committed entries have been applied.
-        let is_replaying = step.raft.has_entries_to_apply && self.credentials.registry.is_none();
         if !(is_from_leader || may_be_member)
-            || is_replaying
+            || self.is_replaying(step)
             || self.timers.contains(IdentityTimer::Announcement)
         {
             return;
@@ -63,7 +51,7 @@ impl Identity {
         self.start_timer(IdentityTimer::Announcement, step);
         let was_displaced = self.is_displaced;
         let announcement = self.meet_registry(sender.stamp, kind, step);
-        self.publish(step);
+        step.push(Action::Publish);
         if let Some(announcement) = announcement {
             step.push(Action::Answer { to: sender, message: Registration::Announce(announcement) });
         }
@@ -89,21 +77,16 @@ impl Identity {
         }
         let cluster_id = stamp.cluster_id;
         let is_known_group = self.record.cluster_id == cluster_id;
-        let may_have_led = self.credentials.is_only_voter
-            && self.only_voter != OnlyVoter::OnProbation
-            && !self.credentials.needs_recovery();
+        let may_have_led = self.credentials.is_only_voter && !self.credentials.needs_recovery();
         match self.record.standing {
             Standing::New if is_known_group && may_be_late => return None,
-            Standing::New if step.is_log_empty() => self.wait_for(cluster_id, step),
-            Standing::New => {
-                self.store(ReplicaRecord { standing: Standing::Joining, cluster_id, ..self.record }, step);
-            }
+            Standing::New => self.wait_for(cluster_id, step),
             Standing::Waiting if self.may_turn_to(stamp) => self.wait_for(cluster_id, step),
             Standing::Waiting if is_known_group => self.start_timer(IdentityTimer::GroupSilence, step),
             Standing::Waiting => return None,
             // A candidate does not show that its group works, and this replica may yet have to
             // elect a recovered one. It cannot lead by itself.
-            Standing::Restored if self.credentials.requires_init && kind != FrameKind::LeaderRequest => {}
+            Standing::Restored if kind != FrameKind::LeaderRequest => {}
             Standing::Restored if !may_have_led => {
                 self.store(ReplicaRecord { standing: Standing::Rejoining, cluster_id, ..self.record }, step);
             }
@@ -141,17 +124,13 @@ impl Identity {
                 }
             }
             (Registration::Announce(_) | Registration::AskMembership, _) => {
-                self.receive_question(sender, message, step);
+                self.receive_question(sender, step);
             }
             (Registration::NotAMember(evidence), _) if is_addressed => {
                 self.receive_removal(sender.member, evidence, step)
             }
             (Registration::OtherHistory, _) if is_addressed => self.receive_refusal(sender, step),
-            (Registration::EarlierGroup, _) => {
-                let of_later = self.credentials.member;
-                step.push(Action::Report(IdentityTrouble::TwoGroups { of_earlier: sender.member, of_later }));
-            }
-            (Registration::NotAMember(_) | Registration::OtherHistory | Registration::Replaced, _) => {}
+            (Registration::NotAMember(_) | Registration::OtherHistory | Registration::Ignored(_), _) => {}
         }
     }
 
@@ -165,6 +144,6 @@ impl Identity {
             return step.push(Action::Fail(IdentityFailure::OtherHistory { leader: leader.member }));
         }
         step.push(Action::Report(IdentityTrouble::OtherHistory { host: leader.member }));
-        self.receive_question(leader, Registration::AskMembership, step);
+        self.receive_question(leader, step);
     }
 }

@@ -10,7 +10,7 @@ use crate::identity::containment::{Containment, DisownedReplica};
 use crate::identity::credentials::Electorate;
 use crate::identity::record::Standing;
 use crate::wire::registration::{ForkEvidence, Registration};
-use crate::wire::stamp::{Addressee, FrameSender};
+use crate::wire::stamp::FrameSender;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Removal {
@@ -27,11 +27,7 @@ pub(super) struct Removal {
 
 impl Removal {
     pub(super) fn at(boot: &Boot) -> Removal {
-        Removal {
-            is_first_question_due: boot.requires_init,
-            is_partition: boot.is_partition,
-            ..Removal::default()
-        }
+        Removal { is_first_question_due: true, is_partition: boot.is_partition, ..Removal::default() }
     }
 
     pub(super) fn note_commit(&mut self, commit: u64) {
@@ -55,7 +51,7 @@ impl Identity {
         self.postpone_questions(step);
     }
 
-    pub(super) fn postpone_questions(&mut self, step: &mut StepContext<'_>) {
+    fn postpone_questions(&mut self, step: &mut StepContext<'_>) {
         self.start_timer(IdentityTimer::Question, step);
         self.start_timer(IdentityTimer::UrgentQuestion, step);
     }
@@ -69,7 +65,7 @@ impl Identity {
     }
 
     /// Whether this replica has been a member, and has not reported the end of that.
-    pub(super) fn may_be_removed(&self) -> bool {
+    fn may_be_removed(&self) -> bool {
         self.removal.is_unconfirmed
             || (self.members.contains(&self.credentials.member) && !self.record.is_removed)
     }
@@ -78,9 +74,7 @@ impl Identity {
         self.removal.is_unconfirmed &= !is_listed;
         if self.removal.is_unconfirmed {
             let is_current = self.removal.leader_commit.is_some_and(|commit| step.raft.applied >= commit);
-            // Without a registry the peers may not understand the question, so silence counts.
-            let is_dropped = !self.has_met_registry() && !self.timers.contains(IdentityTimer::LeaderSilence);
-            if is_current || is_dropped {
+            if is_current {
                 return step.push(Action::EndAsRemoved);
             }
         }
@@ -111,13 +105,6 @@ impl Identity {
         };
         let containment = replica.containment(evidence);
         let needs_proof = self.removal.is_partition && containment != Containment::Proven;
-        if self.may_be_stray() {
-            // A stray must stop in any case. One that may have led fails, and is therefore kept.
-            if needs_proof && !self.may_have_led() {
-                return self.stop_as_left_behind(host, step);
-            }
-            return self.stop_as_stray(step);
-        }
         if self.leads(step) || (!self.is_peer(host) && self.has_leader_besides(host, step)) {
             return;
         }
@@ -128,8 +115,7 @@ impl Identity {
             }
             return;
         }
-        // Programs with neither `Partitions` nor the option rely on `Error::Removed`.
-        if containment == Containment::Refuted && (needs_proof || self.credentials.requires_init) {
+        if containment == Containment::Refuted {
             return self.stop_as_left_behind(host, step);
         }
         // A removal in the replica's own log is proof too. Without either, it asks again.
@@ -150,35 +136,14 @@ impl Identity {
 /// The answering side.
 impl Identity {
     /// Takes a question, or an announcement of a host that is no member, which asks the same.
-    pub(super) fn receive_question(
-        &self,
-        asker: FrameSender,
-        message: Registration,
-        step: &mut StepContext<'_>,
-    ) {
-        let stamp = asker.stamp;
-        // Several hosts may each have a group of their own under one group id.
-        let is_about_any_group = stamp.cluster_id.is_none() && stamp.to == Addressee::Restored;
-        if self.is_peer(asker.member) || (is_about_any_group && self.peers().next().is_none()) {
-            return;
-        }
-        // The asker may have been removed before the group had a cluster id.
-        let is_same_group = stamp.cluster_id.is_none_or(|id| Some(id) == self.cluster_id);
-        let may_answer = match self.credentials.electorate() {
-            Electorate::Registered => true,
-            Electorate::Founders => is_same_group && message == Registration::AskMembership,
-            Electorate::Restored | Electorate::None => false,
-        };
-        if may_answer {
+    pub(super) fn receive_question(&self, asker: FrameSender, step: &mut StepContext<'_>) {
+        if !self.is_peer(asker.member) && self.credentials.electorate() == Electorate::Registered {
             step.push(Action::ConfirmMembers { asker });
         }
     }
 
     pub(super) fn answer_question(&self, asker: FrameSender, step: &mut StepContext<'_>) {
-        // A stray would disown the real members, and those without a leader would believe it. An
-        // asker that knows this very replica shares its history.
-        let is_credible = !self.may_be_stray() || asker.stamp.to == Addressee::Replica(self.credentials.id);
-        if is_credible && !self.is_peer(asker.member) {
+        if !self.is_peer(asker.member) {
             let evidence = match step.raft.fork_term {
                 Some(term) => ForkEvidence::Term { term, point: step.raft.history_point() },
                 None => ForkEvidence::None,

@@ -3,14 +3,6 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum IdentityTimer {
-    /// An only voter in a replaced directory waits this long before it leads. The group may have
-    /// gained other voters since it was created, or since the backup was taken.
-    Probation,
-    /// It waits this long instead once it has heard a candidate, for the leader that will call it.
-    /// The wait has an end because an operator may have restored the only voter on purpose.
-    Election,
-    /// The time between two of its inquiries.
-    Inquiry,
     /// A waiting replica has not heard from its group for so long that it may have been deleted.
     GroupSilence,
     /// The time between two announcements.
@@ -30,7 +22,7 @@ pub(crate) enum IdentityTimer {
     Announced(u64),
 }
 
-/// Frames of a deleted group may still be in flight when it is created again. The new replica
+/// Frames of a deleted group may still be in flight when it is founded again. The new replica
 /// believes that the old group lives on only after hearing from it in this many ticks, and that it
 /// is gone after a silence of as many.
 pub(super) const PROOF_OF_LIFE_TICKS: u8 = 10;
@@ -40,35 +32,31 @@ impl IdentityTimer {
         match self {
             IdentityTimer::Announcement => 1,
             IdentityTimer::UrgentQuestion => 3,
-            IdentityTimer::Inquiry | IdentityTimer::GroupSilence => PROOF_OF_LIFE_TICKS.into(),
+            IdentityTimer::GroupSilence => PROOF_OF_LIFE_TICKS.into(),
             IdentityTimer::RivalSilence | IdentityTimer::Announced(_) => u64::from(PROOF_OF_LIFE_TICKS) + 1,
-            IdentityTimer::Probation => 25,
             IdentityTimer::LeaderSilence | IdentityTimer::Question => 30,
             IdentityTimer::RivalLasting => 50,
-            IdentityTimer::Election => 100,
         }
     }
 
     /// The timer's bit in [`RunningTimers`]; none if its timeout changes another state.
-    fn bit(self) -> u16 {
+    fn bit(self) -> u8 {
         match self {
-            IdentityTimer::Probation | IdentityTimer::Announced(_) => 0,
-            IdentityTimer::Inquiry => 1,
-            IdentityTimer::GroupSilence => 1 << 1,
-            IdentityTimer::Announcement => 1 << 2,
-            IdentityTimer::LeaderSilence => 1 << 3,
-            IdentityTimer::Question => 1 << 4,
-            IdentityTimer::UrgentQuestion => 1 << 5,
-            IdentityTimer::RivalSilence => 1 << 6,
-            IdentityTimer::RivalLasting => 1 << 7,
-            IdentityTimer::Election => 1 << 8,
+            IdentityTimer::Announced(_) => 0,
+            IdentityTimer::GroupSilence => 1,
+            IdentityTimer::Announcement => 1 << 1,
+            IdentityTimer::LeaderSilence => 1 << 2,
+            IdentityTimer::Question => 1 << 3,
+            IdentityTimer::UrgentQuestion => 1 << 4,
+            IdentityTimer::RivalSilence => 1 << 5,
+            IdentityTimer::RivalLasting => 1 << 6,
         }
     }
 }
 
 /// The timers that were started and have not expired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct RunningTimers(u16);
+pub(super) struct RunningTimers(u8);
 
 impl RunningTimers {
     pub(super) fn contains(self, timer: IdentityTimer) -> bool {

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::faults::FaultState;
-use super::history::{History, Lineage};
+use super::history::History;
 use super::host::Transition;
 use super::moves::Delay;
 use super::packet::{Packet, Rpc};
 use super::raft_replica::{Content, MemberSet, RaftReplica, Role, StoredIdentity};
 use super::scenario::{GROUP, MemberChange, SPARE, Scenario};
-use crate::identity::credentials::Electorate;
 use crate::identity::{Boot, FrameKind, Identity, IdentityEvent, ReplicaRecord, Standing};
 use crate::wire::registry::{HistoryId, RegistryChange};
 use crate::wire::stamp::ReplicaId;
@@ -40,8 +39,7 @@ pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica 
         record: ReplicaRecord::default(),
         last_index: 0,
         is_only_voter: false,
-        is_known_as_another: false,
-        requires_init: false,
+        has_members: false,
         is_partition: false,
         forced: None,
         seed: 0,
@@ -53,13 +51,11 @@ pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica 
         voters: MemberSet::default(),
         learners: MemberSet::default(),
         term: 0,
-        has_skipped_terms: false,
         vote: None,
         role: Role::Follower,
         log: Vec::new(),
         commit: 0,
         applied: 0,
-        lineage: Lineage::Original,
     }
 }
 
@@ -75,12 +71,9 @@ pub(super) fn founder(member: u64, scenario: &Scenario) -> RaftReplica {
     }
     replica.voters = scenario.first_voters();
     replica.learners = scenario.first_learners();
-    if !scenario.has_met(member) {
-        return replica;
-    }
     replica.term = 1;
     replica.vote = Some(1);
-    replica.propose(if scenario.is_founding { Content::Empty } else { begin });
+    replica.propose(begin);
     replica.commit = 1;
     replica.apply_next(scenario);
     replica
@@ -97,8 +90,8 @@ impl ClusterState {
             replicas.push(empty_replica(SPARE, StoredIdentity { incarnation: SPARE, record: None }));
         }
         let mut history = History::default();
-        history.record_election(Lineage::Original, 1);
-        history.record_commit(Lineage::Original, &replicas[0].log);
+        history.record_election(1);
+        history.record_commit(&replicas[0].log);
         let members = 1..=replicas.len() as u64;
         let cluster = ClusterState {
             replicas: replicas.into_iter().map(Arc::new).collect(),
@@ -114,11 +107,7 @@ impl ClusterState {
             return start.finish();
         }
         start.set_role(1, Role::Leader { matched: BTreeMap::new() });
-        let present = || scenario.founders().filter(|founder| scenario.has_met(*founder));
-        for from in present() {
-            present().filter(|to| *to != from).for_each(|to| start.repeat_request(from, to));
-        }
-        for peer in start.cluster.replica(1).peers().filter(|peer| scenario.has_met(*peer)) {
+        for peer in start.cluster.replica(1).peers() {
             start.send(start.cluster.replica(1).request(peer), Delay::None);
         }
         start.finish()
@@ -144,19 +133,15 @@ impl ClusterState {
 
 impl Transition<'_> {
     /// Asks `voter` for a pre-vote, unless the candidate is alone, and then starts a campaign.
-    /// Returns `None` if the candidate may not use `term`, or gets no pre-vote.
+    /// Returns `None` if the candidate gets no pre-vote.
     pub(super) fn campaign(&mut self, candidate: u64, term: u8, voter: Option<u64>) -> Option<()> {
         if let Some(voter) = voter {
             let request = self.cluster.replica(candidate).sender_to(voter);
             self.admit(voter, request, FrameKind::VoteRequest).then_some(())?;
             let answer = self.cluster.replica(voter).sender_to(candidate);
-            let counts = self.admit(candidate, answer, FrameKind::GrantedPreVote);
-            (counts || self.cluster.replica(candidate).has_skipped_terms).then_some(())?;
+            self.admit(candidate, answer, FrameKind::Response).then_some(())?;
         }
         let replica = self.cluster.replica_mut(candidate);
-        if replica.has_skipped_terms != (term > self.scenario.max_term) {
-            return None;
-        }
         replica.term = term;
         replica.vote = Some(candidate);
         self.set_role(candidate, Role::Candidate { votes: MemberSet::default() });
@@ -202,15 +187,13 @@ impl Transition<'_> {
                 return Some(replica.packet(from, Rpc::Vote));
             }
             Rpc::RequestVote(_) => {}
-            Rpc::Append { log, commit, lineage } => {
+            Rpc::Append { log, commit } => {
                 replica.append(&log, commit).then_some(())?;
-                replica.lineage = lineage;
                 self.follow(to, commit);
                 return Some(self.cluster.replica(to).packet(from, Rpc::Appended { index: log.len() }));
             }
-            Rpc::Snapshot { log, lineage } => {
+            Rpc::Snapshot { log } => {
                 replica.append(&log, log.len()).then_some(())?;
-                replica.lineage = lineage;
                 self.install(to, log.len());
                 return Some(self.cluster.replica(to).packet(from, Rpc::Appended { index: log.len() }));
             }
@@ -264,13 +247,9 @@ impl Transition<'_> {
         if !replica.voters.has_majority(|member| votes.contains(member)) {
             return;
         }
-        if replica.electorate() == Electorate::Restored {
-            replica.lineage = Lineage::Restored;
-        }
         replica.propose(Content::Empty);
-        let lineage = replica.lineage;
         let term = replica.term;
-        self.cluster.history.record_election(lineage, term);
+        self.cluster.history.record_election(term);
         self.set_role(candidate, Role::Leader { matched: BTreeMap::new() });
     }
 
@@ -282,7 +261,7 @@ impl Transition<'_> {
             self.cluster.replica_mut(member).advance_commit();
         }
         let replica = Arc::clone(&self.cluster.replicas[position(member)]);
-        self.cluster.history.record_commit(replica.lineage, &replica.log[..replica.commit]);
+        self.cluster.history.record_commit(&replica.log[..replica.commit]);
     }
 
     pub(super) fn apply_next(&mut self, member: u64) {

@@ -2,25 +2,11 @@
 
 use super::raft_replica::{LogEntry, MemberSet};
 
-/// The history that a leader continues. Unlike the id in a registry, it changes as soon as restored
-/// replicas elect a leader, so the entries that they commit before their registry begins are
-/// checked too. No scenario restores a majority twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Lineage {
-    Original,
-    Restored,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct LineageHistory {
+pub(super) struct History {
     /// One bit for each term that has had a leader.
     led_terms: u32,
     committed: Vec<LogEntry>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct History {
-    lineages: [LineageHistory; 2],
     pub(super) has_two_leaders_in_a_term: bool,
     pub(super) has_replaced_a_committed_entry: bool,
     /// The members whose removal a replica has applied.
@@ -30,15 +16,14 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn record_election(&mut self, lineage: Lineage, term: u8) {
-        let led_terms = &mut self.lineages[lineage as usize].led_terms;
-        self.has_two_leaders_in_a_term |= *led_terms & (1 << term) != 0;
-        *led_terms |= 1 << term;
+    pub(super) fn record_election(&mut self, term: u8) {
+        self.has_two_leaders_in_a_term |= self.led_terms & (1 << term) != 0;
+        self.led_terms |= 1 << term;
     }
 
     /// Takes all entries that one replica holds to be committed.
-    pub(super) fn record_commit(&mut self, lineage: Lineage, entries: &[LogEntry]) {
-        let committed = &mut self.lineages[lineage as usize].committed;
+    pub(super) fn record_commit(&mut self, entries: &[LogEntry]) {
+        let committed = &mut self.committed;
         if entries.starts_with(committed) {
             committed.extend_from_slice(&entries[committed.len()..]);
         } else if !committed.starts_with(entries) {
@@ -52,9 +37,5 @@ impl History {
 
     pub(super) fn record_end(&mut self, member: u64) {
         self.has_ended_without_removal |= !self.removed.contains(member);
-    }
-
-    pub(super) fn has_had_leader(&self, lineage: Lineage) -> bool {
-        self.lineages[lineage as usize].led_terms != 0
     }
 }

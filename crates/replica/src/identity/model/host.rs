@@ -3,18 +3,14 @@
 use std::sync::Arc;
 
 use super::cluster::ClusterState;
-use super::raft_replica::{Content, RaftReplica, Role};
-use super::scenario::{GROUP, Mutant, Scenario};
-use crate::identity::machine::action::IdentityTrouble;
+use super::raft_replica::{Content, Role};
+use super::scenario::{GROUP, Scenario};
 use crate::identity::{Action, Boot, FrameKind, Identity, IdentityEvent, IdentityTimer, PeerFacts};
 use crate::wire::registration::Registration;
-use crate::wire::stamp::{Addressee, FrameSender, ReplicaId, Stamp};
+use crate::wire::stamp::FrameSender;
 
 /// More requests than any rule counts.
 const REPETITIONS: usize = 12;
-
-/// The sender of an inquiry, which is no replica.
-const INQUIRER: u64 = 1;
 
 /// One step of the model while it is being taken.
 pub(super) struct Transition<'a> {
@@ -45,7 +41,6 @@ impl<'a> Transition<'a> {
 
     /// Starts a process on the member's directory. Equal seeds keep equal states recognizable.
     pub(super) fn boot(&mut self, member: u64, seed: u64) {
-        let requires_init = self.scenario.has_option();
         let replica = self.cluster.replica_mut(member);
         let boot = Boot {
             member,
@@ -54,9 +49,7 @@ impl<'a> Transition<'a> {
             record: replica.stored.record.unwrap_or_default(),
             last_index: replica.log.len() as u64,
             is_only_voter: replica.voters.iter().eq([member]),
-            // The worst case: the process meets no peer in time.
-            is_known_as_another: false,
-            requires_init,
+            has_members: !replica.voters.is_empty(),
             is_partition: false,
             forced: None,
             seed,
@@ -64,7 +57,6 @@ impl<'a> Transition<'a> {
         let mut actions = Vec::new();
         replica.identity = Identity::start(boot, &mut actions);
         replica.role = Role::Follower;
-        replica.has_skipped_terms = false;
         self.carry_out_all(member, actions);
         self.tell_applied(member);
     }
@@ -98,8 +90,7 @@ impl<'a> Transition<'a> {
             return false;
         }
         let is_delivered = self.tell(member, IdentityEvent::Frame { sender, kind, log: None });
-        self.tell(member, IdentityEvent::Answered);
-        is_delivered || self.cluster.replica(member).wrongly_admits(sender, kind, self.scenario)
+        is_delivered || self.cluster.replica(member).wrongly_admits(kind, self.scenario)
     }
 
     /// Repeats a request over many ticks. Raft never gets it.
@@ -117,7 +108,7 @@ impl<'a> Transition<'a> {
     pub(super) fn tick(&mut self, member: u64) {
         let replica = self.cluster.replica(member);
         let is_listed = replica.voters.contains(member) || replica.learners.contains(member);
-        self.tell(member, IdentityEvent::Tick { is_listed, is_known_as_another: true });
+        self.tell(member, IdentityEvent::Tick { is_listed });
     }
 
     /// Lets a settled leader change the registry. Every peer counts as active, because that only
@@ -130,9 +121,8 @@ impl<'a> Transition<'a> {
             matched: replica.matched(member) as u64,
             is_active: true,
         };
-        let peers: Vec<PeerFacts> =
-            replica.peers().filter(|peer| self.scenario.has_met(*peer)).map(facts).collect();
-        self.tell(leader, IdentityEvent::MayPropose { peers: &peers, may_found: true });
+        let peers: Vec<PeerFacts> = replica.peers().map(facts).collect();
+        self.tell(leader, IdentityEvent::MayPropose { peers: &peers });
     }
 
     pub(super) fn set_role(&mut self, member: u64, role: Role) {
@@ -164,30 +154,12 @@ impl<'a> Transition<'a> {
             }
             Action::Answer { to, message } => self.answer(member, to, message),
             Action::ResetPeer(peer) => replica.reset_peer(peer),
-            Action::SkipTerms => replica.has_skipped_terms = !scenario.has(Mutant::ReusesTerms),
-            Action::AskPeers | Action::AskAllHosts => self.ask(member, |from, to| from.sender_to(to).stamp),
-            Action::Inquire { cluster_id } => {
-                let sender = ReplicaId::new(INQUIRER);
-                self.ask(member, |_, _| Stamp {
-                    cluster_id,
-                    sender,
-                    to: Addressee::Restored,
-                    last_heard: None,
-                });
-            }
+            Action::AskPeers => self.ask(member),
             Action::ConfirmMembers { asker } if self.cluster.passes_read_barrier(member, scenario) => {
                 self.tell(member, IdentityEvent::MembersConfirmed { asker });
             }
-            Action::AppendFence => {
-                self.cluster.replica_mut(member).propose(Content::Empty);
-                let index = self.cluster.replica(member).log.len() as u64;
-                self.tell(member, IdentityEvent::FenceAppended { index });
-            }
             Action::Propose(change) => {
                 self.cluster.replica_mut(member).propose(Content::Registry(Arc::new(change)));
-            }
-            Action::Report(IdentityTrouble::OtherHistory { .. }) if scenario.has(Mutant::BelievesAnyHost) => {
-                self.end(member);
             }
             Action::EndAsRemoved | Action::Fail(_) => self.end(member),
             _ => {}
@@ -200,18 +172,14 @@ impl<'a> Transition<'a> {
     }
 
     fn answer(&mut self, member: u64, to: FrameSender, message: Registration) {
-        if to.stamp.sender == ReplicaId::new(INQUIRER) {
-            self.tell(to.member, IdentityEvent::Disowned);
-            return;
-        }
         let stamp = self.cluster.replica(member).identity.stamps().for_answer(to);
         self.admit(to.member, FrameSender { member, stamp }, FrameKind::Registration(message));
     }
 
     /// Asks all other hosts, which covers every choice of some.
-    fn ask(&mut self, member: u64, stamp: impl Fn(&RaftReplica, u64) -> Stamp) {
+    fn ask(&mut self, member: u64) {
         for host in (1..=self.cluster.replicas.len() as u64).filter(|host| *host != member) {
-            let sender = FrameSender { member, stamp: stamp(self.cluster.replica(member), host) };
+            let sender = self.cluster.replica(member).sender_to(host);
             self.admit(host, sender, FrameKind::Registration(Registration::AskMembership));
         }
     }

@@ -27,7 +27,7 @@
 //! * Every write is durable at once, and one process at a time runs for each member.
 //!
 //! The model leaves out liveness, reads, forced recovery, the messages of `init`, other clusters,
-//! the roster of protocol 2, and block images, which only the count of starts detects.
+//! the roster, and block images, which only the count of starts detects.
 //!
 //! The larger bounds run with
 //! `cargo test -p seawall-replica --lib identity::model -- --ignored --nocapture`.

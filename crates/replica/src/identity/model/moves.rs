@@ -4,12 +4,10 @@ use stateright::{Model, Property};
 
 use super::cluster::ClusterState;
 use super::faults::Fault;
-use super::history::Lineage;
 use super::host::Transition;
 use super::properties::properties;
 use super::raft_replica::{Content, LogEntry, RaftReplica, Role};
 use super::scenario::{MemberChange, Scenario};
-use crate::identity::credentials::Electorate;
 
 /// The half of an exchange that stays in the network. It is lost if it is never delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +108,7 @@ impl Model for Scenario {
         moves.extend((0..cluster.delayed.len()).map(|position| Move::Deliver { position }));
         let Some(choice) = self.faults.get(cluster.faults.past.len()) else { return };
         for &fault in choice.faults {
-            let members = choice.members.iter().filter(|member| cluster.may_suffer(fault, **member, self));
+            let members = choice.members.iter().filter(|member| cluster.may_suffer(fault, **member));
             moves.extend(members.map(|&member| Move::Suffer { fault, member }));
         }
     }
@@ -184,13 +182,10 @@ impl Scenario {
         moves: &mut Vec<Move>,
     ) {
         let candidate = replica.member();
-        // A restored replica may skip the terms of the original history.
-        let skipped = (replica.electorate() == Electorate::Restored).then_some(self.max_term + 1);
         let campaigns = |would_vote: &dyn Fn(u8) -> bool| {
             // Rejected pre-votes teach a candidate the voter's term.
             let next = (replica.term + 1..=self.max_term).find(|term| would_vote(*term));
-            let skipped = skipped.filter(|term| *term > replica.term && would_vote(*term));
-            next.into_iter().chain(skipped).filter(|_| replica.applied == replica.commit)
+            next.into_iter().filter(|_| replica.applied == replica.commit)
         };
         if replica.voters.iter().eq([candidate]) {
             let alone = |term| Move::Campaign { candidate, term, voter: None, delay: Delay::None };
@@ -250,11 +245,8 @@ impl Scenario {
             return;
         }
         let done = replica.log.iter().filter(|entry| matches!(entry.content, Content::Members(_))).count();
-        let change = self.member_changes.get(done).filter(|_| replica.lineage == Lineage::Original);
+        let change = self.member_changes.get(done);
         moves.extend(change.map(|&change| Move::ChangeMembers { leader, change }));
-        if !replica.is_registered() {
-            return moves.push(Move::Register { leader, members: Vec::new() });
-        }
         let mut subsets = vec![Vec::new()];
         for &member in refusing {
             let larger: Vec<_> = subsets.iter().map(|subset| [&subset[..], &[member]].concat()).collect();

@@ -1,6 +1,5 @@
 //! The messages of the abstract Raft.
 
-use super::history::Lineage;
 use super::raft_replica::{LogEnd, LogEntry};
 use crate::identity::FrameKind;
 use crate::wire::stamp::{FrameSender, Stamp};
@@ -12,12 +11,10 @@ pub(super) enum Rpc {
     Append {
         log: Vec<LogEntry>,
         commit: usize,
-        lineage: Lineage,
     },
     /// It stands for the entries that its sender has applied.
     Snapshot {
         log: Vec<LogEntry>,
-        lineage: Lineage,
     },
     Appended {
         index: usize,

@@ -4,29 +4,23 @@ use stateright::Property;
 
 use super::cluster::{ClusterState, first_replica_id};
 use super::faults::Fault;
-use super::history::Lineage;
 use super::raft_replica::{Content, RaftReplica, Role};
 use super::scenario::Scenario;
 
-pub(super) const ONE_LEADER: &str = "a term of a history has at most one leader";
-pub(super) const COMMITS_LAST: &str = "no committed entry is replaced within a history";
+pub(super) const ONE_LEADER: &str = "a term has at most one leader";
+pub(super) const COMMITS_LAST: &str = "no committed entry is replaced";
 pub(super) const SHARED_PREFIX: &str = "a leader has the committed entries of its followers";
 pub(super) const SOUND_HEARTBEATS: &str = "a heartbeat commits only entries that the follower has";
 pub(super) const ENDS_AFTER_REMOVAL: &str = "a replica ends only after its member's removal";
-pub(super) const NO_RESTORED_LEADER: &str = "with `require_init`, no restored replica leads by itself";
-const RESTORED_MAJORITY: &str = "only a restored majority begins a history";
+pub(super) const REGISTERED_LEADERS: &str = "only a registered replica leads";
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Goal {
     Reregistered,
     NewReplicaLeads,
-    NewHistory,
-    OldHistoryRefused,
     MembersChanged,
     /// A replica learns that its member was removed.
     RemovalNoticed,
-    /// A removed founder has led a history of its own, and has stopped.
-    StrayStopped,
     /// A snapshot takes a replica past a change that it never applies by itself.
     ChangeSkipped,
     /// A founder that was empty at the `init` leads.
@@ -48,18 +42,12 @@ pub(super) fn properties(scenario: &Scenario) -> Vec<Property<Scenario>> {
                 leader.matched(follower.member()).min(leader.commit)
             })
         }),
-        Property::always(RESTORED_MAJORITY, |scenario: &Scenario, cluster: &ClusterState| {
-            let copies =
-                cluster.faults.past.iter().filter(|fault| matches!(fault, Fault::Restore | Fault::Clone));
-            !cluster.history.has_had_leader(Lineage::Restored)
-                || 2 * copies.count() > scenario.first_voters().iter().count()
+        Property::always(REGISTERED_LEADERS, |_, cluster: &ClusterState| {
+            cluster.replicas.iter().all(|replica| !replica.is_leader() || replica.is_registered())
         }),
-        Property::always(NO_RESTORED_LEADER, |scenario: &Scenario, cluster: &ClusterState| {
-            !(scenario.requires_init && cluster.history.has_had_leader(Lineage::Restored))
-        }),
-        // In the other scenarios, the replicas of an abandoned history must fail.
-        Property::always(ENDS_AFTER_REMOVAL, |scenario: &Scenario, cluster: &ClusterState| {
-            !(scenario.asks && cluster.history.has_ended_without_removal)
+        // Removals are recorded only in the scenarios in which replicas ask.
+        Property::always(ENDS_AFTER_REMOVAL, |_, cluster: &ClusterState| {
+            !cluster.history.has_ended_without_removal
         }),
     ];
     let mut faults: Vec<_> = scenario.faults.iter().flat_map(|choice| choice.faults).copied().collect();
@@ -97,10 +85,8 @@ fn fault_occurs(fault: Fault) -> Property<Scenario> {
         };
     }
     match fault {
-        Fault::WipeAndJoin => occurs!(Fault::WipeAndJoin),
-        Fault::WipeAndCreate => occurs!(Fault::WipeAndCreate),
-        Fault::DeleteAndJoin => occurs!(Fault::DeleteAndJoin),
-        Fault::DeleteAndCreate => occurs!(Fault::DeleteAndCreate),
+        Fault::Wipe => occurs!(Fault::Wipe),
+        Fault::Delete => occurs!(Fault::Delete),
         Fault::Restore => occurs!(Fault::Restore),
         Fault::Clone => occurs!(Fault::Clone),
         Fault::Return => occurs!(Fault::Return),
@@ -118,24 +104,8 @@ fn goal_is_reached(goal: Goal) -> Property<Scenario> {
         Goal::NewReplicaLeads => Property::sometimes("a new replica leads", |_, cluster: &ClusterState| {
             cluster.replicas.iter().any(|replica| replica.is_leader() && is_reregistered(replica))
         }),
-        Goal::NewHistory => Property::sometimes("a new history begins", |_, cluster: &ClusterState| {
-            let mut registries = cluster.replicas.iter().flat_map(|replica| &replica.registry);
-            registries.any(|registry| registry.history() != registry.parent())
-        }),
-        Goal::OldHistoryRefused => {
-            Property::sometimes("an old history is refused", |_, cluster: &ClusterState| {
-                cluster.history.has_had_leader(Lineage::Restored)
-                    && cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
-            })
-        }
         Goal::RemovalNoticed => Property::sometimes("a removed replica ends", |_, cluster: &ClusterState| {
             cluster.replicas.iter().any(|replica| replica.role == Role::Ended)
-        }),
-        Goal::StrayStopped => Property::sometimes("a stray stops", |_, cluster: &ClusterState| {
-            cluster
-                .replicas
-                .iter()
-                .any(|replica| replica.lineage == Lineage::Restored && replica.role == Role::Ended)
         }),
         Goal::ChangeSkipped => {
             Property::sometimes("a snapshot skips a change", |_, cluster: &ClusterState| {
@@ -152,9 +122,7 @@ fn goal_is_reached(goal: Goal) -> Property<Scenario> {
 }
 
 fn is_reregistered(replica: &RaftReplica) -> bool {
-    replica.identity.credentials().id != first_replica_id(replica.member())
-        && replica.lineage == Lineage::Original
-        && replica.is_registered()
+    replica.identity.credentials().id != first_replica_id(replica.member()) && replica.is_registered()
 }
 
 /// Whether a replica has applied all changes, and has a registered replica for each voter.

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::history::Lineage;
 use super::packet::{Packet, Rpc};
 use super::scenario::{MemberChange, Mutant, SPARE, Scenario};
 use crate::identity::credentials::Electorate;
 use crate::identity::{Action, FrameKind, Identity, IdentityEvent, RaftFacts, ReplicaRecord, Standing};
 use crate::wire::cluster_id::ClusterId;
 use crate::wire::registry::{Registry, RegistryChange};
-use crate::wire::stamp::{Addressee, FrameSender};
+use crate::wire::stamp::FrameSender;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct MemberSet(u8);
@@ -99,15 +98,11 @@ pub(super) struct RaftReplica {
     pub(super) voters: MemberSet,
     pub(super) learners: MemberSet,
     pub(super) term: u8,
-    /// The next campaign is in a term that the original history never uses.
-    pub(super) has_skipped_terms: bool,
     pub(super) vote: Option<u64>,
     pub(super) role: Role,
     pub(super) log: Vec<LogEntry>,
     pub(super) commit: usize,
     pub(super) applied: usize,
-    /// Only the properties depend on it.
-    pub(super) lineage: Lineage,
 }
 
 impl RaftReplica {
@@ -124,12 +119,8 @@ impl RaftReplica {
         matches!(self.role, Role::Leader { .. })
     }
 
-    pub(super) fn electorate(&self) -> Electorate {
-        self.identity.credentials().electorate()
-    }
-
     pub(super) fn is_registered(&self) -> bool {
-        self.electorate() == Electorate::Registered
+        self.identity.credentials().electorate() == Electorate::Registered
     }
 
     /// The first entry stands for the one that sets the cluster id.
@@ -162,7 +153,7 @@ impl RaftReplica {
     /// A leader's append, or a candidate's vote request.
     pub(super) fn request(&self, to: u64) -> Packet {
         let rpc = if self.is_leader() {
-            Rpc::Append { log: self.log.clone(), commit: self.commit, lineage: self.lineage }
+            Rpc::Append { log: self.log.clone(), commit: self.commit }
         } else {
             Rpc::RequestVote(self.log_end())
         };
@@ -170,7 +161,7 @@ impl RaftReplica {
     }
 
     pub(super) fn snapshot(&self, to: u64) -> Packet {
-        self.packet(to, Rpc::Snapshot { log: self.log[..self.applied].to_vec(), lineage: self.lineage })
+        self.packet(to, Rpc::Snapshot { log: self.log[..self.applied].to_vec() })
     }
 
     /// Whether this replica would pass the next request of `from` to Raft.
@@ -184,20 +175,16 @@ impl RaftReplica {
             &mut actions,
         );
         self.role != Role::Ended
-            && (actions.contains(&Action::Deliver) || self.wrongly_admits(sender, kind, scenario))
+            && (actions.contains(&Action::Deliver) || self.wrongly_admits(kind, scenario))
     }
 
     /// Whether a negative control passes a frame to Raft that the identity has refused.
-    pub(super) fn wrongly_admits(&self, sender: FrameSender, kind: FrameKind, scenario: &Scenario) -> bool {
+    pub(super) fn wrongly_admits(&self, kind: FrameKind, scenario: &Scenario) -> bool {
         match (scenario.mutant, kind) {
             (Some(Mutant::ObeysAnyAddressee), FrameKind::LeaderRequest | FrameKind::VoteRequest) => {
                 self.identity.credentials().standing != Standing::Waiting
             }
             (Some(Mutant::CountsAnySender), FrameKind::Response) => true,
-            (Some(Mutant::ReusesTerms), FrameKind::GrantedPreVote) => sender.stamp.to == Addressee::Restored,
-            (Some(Mutant::EmptyReplicaElects), FrameKind::VoteRequest) => {
-                sender.stamp.to == Addressee::Founder && !self.voters.is_empty() && self.log.is_empty()
-            }
             _ => false,
         }
     }

@@ -12,22 +12,10 @@ pub(super) const SPARE: u64 = 4;
 /// A rule of the design that a negative control breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mutant {
-    /// Restored replicas elect their leader in the next term.
-    ReusesTerms,
     ObeysAnyAddressee,
     CountsAnySender,
     LeadsUnregistered,
     ReplacesInOneEntry,
-    /// An empty replica votes for a founder whose group has a cluster id.
-    EmptyReplicaElects,
-    /// An empty replica forgets at a restart that it has met its group.
-    ForgetsAtRestart,
-    /// A replica fails when any host says that it is of another history.
-    BelievesAnyHost,
-    /// The first registry does not wait for member 3, which has not met the group.
-    FoundsWithMajority,
-    /// The hosts ignore `require_init`.
-    IgnoresOption,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -55,10 +43,6 @@ pub(super) struct Scenario {
     pub(super) delays: u8,
     /// Whether applying a committed change is a step of its own.
     pub(super) applies_late: bool,
-    /// Whether the group starts before its first registry, when all have its cluster id.
-    pub(super) is_founding: bool,
-    /// `HostOptions::require_init`. No fault is then ruled out.
-    pub(super) requires_init: bool,
     /// Whether the group starts just after `init`: member 1 has the registry and does not lead yet,
     /// and the others are empty and reserved.
     pub(super) starts_at_init: bool,
@@ -79,11 +63,6 @@ impl Scenario {
         1..=if self.has_only_voter { 2 } else { 3 }
     }
 
-    /// Whether this founder has met the group at the start.
-    pub(super) fn has_met(&self, founder: u64) -> bool {
-        founder != 3 || !self.has(Mutant::FoundsWithMajority)
-    }
-
     pub(super) fn first_voters(&self) -> MemberSet {
         let voters = self.founders().filter(|member| !self.first_learners().contains(*member));
         voters.fold(MemberSet::default(), MemberSet::with)
@@ -91,10 +70,6 @@ impl Scenario {
 
     pub(super) fn first_learners(&self) -> MemberSet {
         if self.has_only_voter { MemberSet::default().with(2) } else { MemberSet::default() }
-    }
-
-    pub(super) fn has_option(&self) -> bool {
-        self.requires_init && !self.has(Mutant::IgnoresOption)
     }
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {
