@@ -116,7 +116,15 @@ async fn with_replica(groups: u64, clients: u64, span: Duration) -> Result<(f64,
     for group in 1..=groups {
         let count = |count: &mut u64, _: Vec<u8>| *count += 1;
         replicas.push(host.open(group, InMemory::new(0, count)).await?);
-        host.init(group, [1]).await?;
+    }
+    // Each founding takes a few ticks.
+    for batch in Vec::from_iter(1..=groups).chunks(64) {
+        let mut foundings = tokio::task::JoinSet::new();
+        for &group in batch {
+            let host = host.clone();
+            foundings.spawn(async move { host.init(group, [1]).await });
+        }
+        foundings.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
     }
     for replica in &replicas {
         replica.watch().wait_for(|view| view.leader == Some(1)).await?;

@@ -51,16 +51,35 @@ async fn at_rest(allocated: fn() -> usize) -> usize {
     least
 }
 
+fn options() -> HostOptions {
+    HostOptions::new().timeout(Duration::from_secs(60))
+}
+
+/// Founds the groups from 1 on, many at a time, because each founding takes a few ticks.
+async fn found_groups(host: &Host, groups: u64, voters: u64) {
+    for batch in Vec::from_iter(1..=groups).chunks(64) {
+        let mut foundings = tokio::task::JoinSet::new();
+        for &group in batch {
+            let host = host.clone();
+            foundings.spawn(async move { host.init(group, 1..=voters).await.unwrap() });
+        }
+        foundings.join_all().await;
+    }
+}
+
 /// The memory that stopping the groups frees. Starting them also makes the log's buffers grow.
 #[tokio::main(flavor = "current_thread")]
 async fn in_replicas(groups: u64, concurrent_commands: usize, allocated: fn() -> usize) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let log = RaftOptions::new().node_id(1).open(dir.path()).unwrap();
-    let host = Host::start(log, [(1, "127.0.0.1:0")]).await.unwrap();
+    let host = options().start(log, [(1, "127.0.0.1:0")]).await.unwrap();
+    let mut replicas = Vec::new();
     for group in 1..=groups {
         let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-        let replica = host.open(group, counter).await.unwrap().within(Duration::from_secs(60));
-        host.init(group, [1]).await.unwrap();
+        replicas.push(host.open(group, counter).await.unwrap());
+    }
+    found_groups(&host, groups, 1).await;
+    for replica in replicas {
         let proposals: Vec<_> =
             (0..concurrent_commands).map(|_| replica.submit(Vec::new()).unwrap()).collect();
         for mut proposal in proposals {
@@ -88,17 +107,16 @@ async fn in_three_replicas(groups: u64) -> usize {
     let mut hosts = Vec::new();
     for (id, tcp) in (1..).zip(listeners) {
         let log = RaftOptions::new().node_id(id).open(dir.path().join(id.to_string())).unwrap();
-        hosts.push(HostOptions::new().transport(tcp).start(log, (1..).zip(addresses.clone())).await.unwrap());
+        hosts.push(options().transport(tcp).start(log, (1..).zip(addresses.clone())).await.unwrap());
     }
     let mut replicas = Vec::new();
     for group in 1..=groups {
         for host in &hosts {
             let counter = InMemory::new(0, |count: &mut u64, _: Vec<u8>| *count += 1);
-            let replica = host.open(group, counter).await.unwrap();
-            replicas.push(replica.within(Duration::from_secs(60)));
+            replicas.push(host.open(group, counter).await.unwrap());
         }
-        hosts[0].init(group, 1..=3).await.unwrap();
     }
+    found_groups(&hosts[0], groups, 3).await;
     for replica in &replicas {
         replica.propose(Vec::new()).await.unwrap();
     }
