@@ -31,6 +31,7 @@ mod settings;
 mod shortages;
 mod slow_apply;
 mod snapshots;
+mod stored_groups;
 mod storms;
 mod streams;
 mod telemetry;

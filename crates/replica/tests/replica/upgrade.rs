@@ -1,11 +1,35 @@
-//! A rolling upgrade of real processes from an earlier release. `tests/upgrade/run.sh` builds the
-//! two binaries and runs this test.
+//! A rolling upgrade of real processes from the last release, and the refusal of other protocols.
+//! `tests/upgrade/run.sh` builds the two binaries and runs these tests.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use seawall::io::sim::SimDisk;
+use seawall_replica::{Transport as _, TroubleReason};
+use seawall_test_support::golden::golden_file;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::cluster::{GROUP, Journal, address, host, status_with};
+use crate::mesh::Mesh;
 use crate::over_tcp::free_address;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Build {
+    Release,
+    /// The release with its default options.
+    ReleaseWithOldProtocol,
+    Current,
+}
+
+impl Build {
+    fn binary(self) -> std::ffi::OsString {
+        let name = if self == Build::Current { "NEW_MEMBER" } else { "OLD_MEMBER" };
+        std::env::var_os(name).expect("run tests/upgrade/run.sh")
+    }
+}
 
 struct Process(Child, BufReader<ChildStdout>);
 
@@ -29,163 +53,190 @@ impl Drop for Process {
 struct Cluster {
     dir: tempfile::TempDir,
     addresses: [String; 3],
-    members: [Option<Process>; 3],
-    sum: u64,
-    /// Applies to the members that start from now on.
-    requires_init: bool,
+    members: [Mutex<Option<Process>>; 3],
+    /// The sum with which each command was acknowledged. Every command adds 1.
+    answers: Mutex<Vec<usize>>,
+}
+
+/// Ends the clients even if the test panics.
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < Duration::from_secs(60), "{what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 impl Cluster {
-    fn stopped() -> Cluster {
-        let binary = |name| std::fs::read(std::env::var_os(name).expect("run tests/upgrade/run.sh")).unwrap();
-        assert!(binary("OLD_MEMBER") != binary("NEW_MEMBER"), "the old binary is the new one");
-        let dir = tempfile::tempdir().unwrap();
-        let addresses = [(); 3].map(|()| free_address());
-        Cluster { dir, addresses, members: [None, None, None], sum: 0, requires_init: false }
-    }
-
-    fn of_old_members() -> Cluster {
-        let mut cluster = Cluster::stopped();
-        (1..=3).for_each(|id| cluster.start(id, "OLD_MEMBER"));
-        cluster.exercise();
+    /// Member 1 founds the group.
+    fn founded(builds: [Build; 3]) -> Cluster {
+        let [old, new] = [Build::Release, Build::Current].map(|build| std::fs::read(build.binary()).unwrap());
+        assert!(old != new, "the old binary is the new one");
+        let cluster = Cluster {
+            dir: tempfile::tempdir().unwrap(),
+            addresses: [(); 3].map(|()| free_address()),
+            members: Default::default(),
+            answers: Mutex::default(),
+        };
+        (1..=3).zip(builds).for_each(|(id, build)| cluster.start(id, build));
+        assert!((1..=3).all(|id| cluster.ask(id, "status").contains("awaits_init: true")));
+        assert_eq!(cluster.ask(1, "init group"), "true");
         cluster
     }
 
-    /// Restarts a member with the binary that this environment variable names.
-    fn start(&mut self, id: usize, binary: &str) {
-        self.members[id - 1] = None;
-        let mut command = Command::new(std::env::var_os(binary).expect("run tests/upgrade/run.sh"));
+    /// Kills a member between two of its own requests. Those of the others are in flight.
+    fn kill(&self, id: usize) {
+        *self.members[id - 1].lock().unwrap() = None;
+    }
+
+    fn start(&self, id: usize, build: Build) {
+        self.kill(id);
+        let mut command = Command::new(build.binary());
         command.arg(id.to_string()).arg(self.dir.path().join(id.to_string())).args(&self.addresses);
-        if self.requires_init {
-            command.env("REQUIRE_INIT", "1");
+        if build == Build::ReleaseWithOldProtocol {
+            command.env("OLD_PROTOCOL", "1");
         }
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
-        self.members[id - 1] = Some(Process(child, output));
+        *self.members[id - 1].lock().unwrap() = Some(Process(child, output));
     }
 
-    fn ask(&mut self, id: usize, request: &str) -> String {
-        self.members[id - 1].as_mut().unwrap().ask(request)
+    fn ask(&self, id: usize, request: &str) -> String {
+        self.members[id - 1].lock().unwrap().as_mut().unwrap().ask(request)
     }
 
-    fn add(&mut self, id: usize) {
-        self.sum += 1;
-        assert_eq!(self.ask(id, "add 1"), self.sum.to_string());
+    fn acknowledged(&self) -> usize {
+        self.answers.lock().unwrap().len()
     }
 
-    /// Lets every member lead, with transfers, commands and reads from every member.
-    fn exercise(&mut self) {
+    /// Runs `steps` while a client on each member sends commands. Then checks that each command was
+    /// applied once, on every member.
+    fn under_load(&self, steps: impl FnOnce()) {
+        let is_over = &AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let _stop = StopOnDrop(is_over);
+            for member in &self.members {
+                scope.spawn(move || {
+                    while !is_over.load(Ordering::Relaxed) {
+                        let answer = member.lock().unwrap().as_mut().map(|process| process.ask("add 1"));
+                        self.answers.lock().unwrap().extend(answer.map(|sum| sum.parse::<usize>().unwrap()));
+                        std::thread::sleep(Duration::from_millis(1));
+                    }
+                });
+            }
+            steps();
+        });
+        let mut answers = self.answers.lock().unwrap().clone();
+        answers.sort_unstable();
+        assert!(answers.iter().copied().eq(1..=answers.len()), "a command was lost or repeated");
+        (1..=3).for_each(|id| assert_eq!(self.ask(id, "read sum"), answers.len().to_string()));
+        println!("{} commands were acknowledged, and each member has all", answers.len());
+    }
+
+    fn await_commands(&self, count: usize) {
+        let wanted = self.acknowledged() + count;
+        wait_until("the group takes no commands", || self.acknowledged() >= wanted);
+    }
+
+    /// Lets every member lead, with transfers and linearizable reads from every member.
+    fn exercise(&self) {
         for leader in 1..=3 {
             self.ask(1 + leader % 3, &format!("lead {leader}"));
+            self.await_commands(20);
             for id in 1..=3 {
-                self.add(id);
-                assert_eq!(self.ask(1 + id % 3, "read sum"), self.sum.to_string());
+                let acknowledged = self.acknowledged();
+                assert!(self.ask(id, "read sum").parse::<usize>().unwrap() >= acknowledged);
             }
         }
     }
 
-    /// Keeps a member down until it needs a snapshot from `leader`, then starts it with `binary`.
-    fn replace(&mut self, id: usize, binary: &str, leader: usize) {
-        self.ask(leader, &format!("lead {leader}"));
-        self.members[id - 1] = None;
-        (0..60).for_each(|_| self.add(leader));
-        self.replace_stopped(id, binary);
-    }
-
-    fn replace_stopped(&mut self, id: usize, binary: &str) {
-        self.start(id, binary);
-        assert_eq!(self.ask(id, "read sum"), self.sum.to_string());
-        assert!(!self.ask(id, "status").contains("snapshots_received: 0"));
+    /// Kills a member while it leads, and keeps it down until it needs a snapshot from `sender`.
+    fn replace(&self, id: usize, build: Build, sender: usize) {
+        self.ask(id, &format!("lead {id}"));
+        self.kill(id);
+        self.await_commands(100);
+        self.ask(sender, &format!("lead {sender}"));
+        self.start(id, build);
+        wait_until("no snapshot arrives", || !self.ask(id, "status").contains("snapshots_received: 0"));
         self.exercise();
     }
 }
 
 #[test]
-#[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh"]
-fn a_running_cluster_is_upgraded_one_member_at_a_time() {
-    let old = "OLD_MEMBER";
-    let new = "NEW_MEMBER";
-    let mut cluster = Cluster::of_old_members();
+#[ignore = "needs a binary of the last release: run tests/upgrade/run.sh"]
+fn a_cluster_is_upgraded_one_member_at_a_time_under_load() {
+    let cluster = Cluster::founded([Build::Release; 3]);
+    cluster.under_load(|| {
+        // Snapshots go from old to new and from new to old. Member 1 is rolled back once.
+        cluster.replace(1, Build::Current, 2);
+        cluster.replace(2, Build::Release, 1);
+        cluster.replace(2, Build::Current, 1);
+        cluster.replace(1, Build::Release, 2);
+        cluster.replace(1, Build::Current, 3);
 
-    // Snapshots go from old to new and from new to old. Then an upgraded member is rolled back.
-    cluster.replace(1, new, 2);
-    cluster.replace(2, old, 1);
-    cluster.replace(2, new, 1);
-    cluster.replace(1, old, 2);
-    cluster.replace(1, new, 3);
-
-    // The last old member is down for a while, which must not make the upgrade final.
-    cluster.replace(3, old, 1);
-
-    cluster.replace(3, new, 1);
-    let started = Instant::now();
-    while !(1..=3).all(|id| cluster.ask(id, "status").matches("protocol: Some(4)").count() == 3) {
-        assert!(started.elapsed() < Duration::from_secs(60), "protocol 4 is not in use");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    cluster.exercise();
-    (1..=3).for_each(|id| cluster.start(id, new));
-    cluster.exercise();
-    assert!(cluster.ask(1, "status").contains("cluster_id: Some"));
-
-    // A member may now lose its directory more than once.
-    for _ in 0..2 {
-        cluster.members[2] = None;
-        std::fs::remove_dir_all(cluster.dir.path().join("3")).unwrap();
-        cluster.replace_stopped(3, new);
-    }
+        // A release's leader registers an emptied new member, and then the reverse.
+        for (id, build, leader) in [(2, Build::Current, 3), (3, Build::Release, 1)] {
+            cluster.ask(leader, &format!("lead {leader}"));
+            cluster.kill(id);
+            std::fs::remove_dir_all(cluster.dir.path().join(id.to_string())).unwrap();
+            cluster.start(id, build);
+            cluster.exercise();
+        }
+        cluster.replace(3, Build::Current, 1);
+    });
 }
 
 #[test]
-#[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh da96aa3e"]
-fn a_rolling_upgrade_adopts_require_init() {
-    let mut cluster = Cluster::of_old_members();
-    let status = cluster.ask(1, "status");
-    assert!(status.contains("is_protected: true"), "{status}");
-
-    // One restart brings both the new build and the option. Member 1 is rolled back once.
-    for (id, binary) in
-        [(1, "NEW_MEMBER"), (2, "NEW_MEMBER"), (1, "OLD_MEMBER"), (3, "NEW_MEMBER"), (1, "NEW_MEMBER")]
-    {
-        cluster.requires_init = binary == "NEW_MEMBER";
-        cluster.replace(id, binary, 1 + id % 3);
-    }
-    cluster.members = [None, None, None];
-    (1..=3).for_each(|id| cluster.start(id, "NEW_MEMBER"));
-    cluster.exercise();
-
-    // Two empty directories call `create`, which would have founded a second group.
-    cluster.members = [None, None, None];
-    let dir = |id: usize, suffix: &str| cluster.dir.path().join(format!("{id}{suffix}"));
-    let (second, unmounted) = (dir(2, ""), dir(2, ".unmounted"));
-    std::fs::remove_dir_all(dir(1, "")).unwrap();
-    std::fs::rename(&second, &unmounted).unwrap();
-    (1..=2).for_each(|id| cluster.start(id, "NEW_MEMBER"));
-    std::thread::sleep(Duration::from_secs(6));
-    assert!((1..=2).all(|id| cluster.ask(id, "status").contains("awaits_init: true")));
-
-    cluster.members[1] = None;
-    std::fs::remove_dir_all(&second).unwrap();
-    std::fs::rename(&unmounted, &second).unwrap();
-    (2..=3).for_each(|id| cluster.start(id, "NEW_MEMBER"));
-    assert_eq!(cluster.ask(1, "read sum"), cluster.sum.to_string());
-    cluster.exercise();
-}
-
-/// With the option, the old hosts speak protocol 5, and the new ones protocol 6.
-#[test]
-#[ignore = "needs a binary of an earlier commit: run tests/upgrade/run.sh 0cbfb3aa"]
+#[ignore = "needs a binary of the last release: run tests/upgrade/run.sh"]
 fn old_and_new_hosts_found_a_group_together() {
-    for founder in ["OLD_MEMBER", "NEW_MEMBER"] {
-        let mut cluster = Cluster { requires_init: true, ..Cluster::stopped() };
-        cluster.start(1, founder);
-        cluster.start(2, "OLD_MEMBER");
-        cluster.start(3, "NEW_MEMBER");
-        assert!((1..=3).all(|id| cluster.ask(id, "status").contains("awaits_init: true")));
-        assert_eq!(cluster.ask(1, "init group"), "true");
-        cluster.exercise();
+    for founder in [Build::Release, Build::Current] {
+        let cluster = Cluster::founded([founder, Build::Release, Build::Current]);
+        cluster.under_load(|| cluster.exercise());
         assert!((1..=3).all(|id| cluster.ask(id, "init group") == "false"));
-        cluster.replace(3, "OLD_MEMBER", 1);
-        (1..=3).for_each(|id| cluster.replace(id, "NEW_MEMBER", 1 + id % 3));
+    }
+}
+
+#[test]
+#[ignore = "needs a binary of the last release: run tests/upgrade/run.sh"]
+fn the_step_in_a_refusal_brings_an_old_host_back() {
+    let cluster = Cluster::founded([Build::Release; 3]);
+    cluster.under_load(|| cluster.exercise());
+    (1..=2).for_each(|id| cluster.start(id, Build::ReleaseWithOldProtocol));
+    cluster.start(3, Build::Current);
+    wait_until("the status lacks the step", || cluster.ask(3, "status").contains("require_init(true)"));
+    cluster.start(1, Build::Release);
+    cluster.start(2, Build::Current);
+    cluster.under_load(|| cluster.exercise());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_with_another_protocol_is_refused_with_the_upgrade_step() {
+    let golden = |name: &str| std::fs::read(golden_file(&format!("{name}.bin"))).unwrap();
+    let framed = |body: Vec<u8>| [&u32::try_from(body.len()).unwrap().to_le_bytes()[..], &body].concat();
+    for (after_hello, expected) in [
+        (golden("frames-1"), "member 1 speaks protocol 1, and member 2 only protocol 6. Restart member 1"),
+        (framed(golden("introduction-2")), "speaks protocol 2"),
+        (framed(golden("introduction-3")), "speaks protocol 3"),
+        (framed(vec![9, 1, 5]), "speaks protocol 5"),
+        (framed(vec![9, 7, 8]), "upgrade member 2"),
+    ] {
+        let mesh = Mesh::seeded(1);
+        let (host, _syncing) = host(&mesh, 2, &SimDisk::new()).await;
+        let replica = host.open(GROUP, Journal::default()).await.unwrap();
+        let mut stream = mesh.listen("caller").connect(&address(2)).await.unwrap();
+        stream.write_all(&[framed(golden("hello-1")), after_hello].concat()).await.unwrap();
+        let mut reply = Vec::new();
+        stream.read_to_end(&mut reply).await.unwrap();
+        assert!(String::from_utf8_lossy(&reply).contains(expected), "{expected}");
+        let status = status_with(&replica, TroubleReason::OldProtocol).await;
+        assert!(status.to_string().contains(expected), "{status}");
     }
 }

@@ -1,40 +1,28 @@
 //! One member of a replicated sum, controlled through standard input. The rolling upgrade test
-//! builds this file against the current library and against the previous release, so it may use
-//! only the API of that release.
+//! builds this file against the current library and against the last release, so it may use only
+//! the API that both have.
 //!
 //! Usage: `member ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. Each input line gets one output
-//! line. The environment variable `REQUIRE_INIT` turns that option on.
+//! line. With the environment variable `OLD_PROTOCOL`, the release runs without `require_init`.
 
 use seawall::Options;
 use seawall::raft::RaftOptions;
-use seawall_replica::{Error, Host, HostOptions, InMemory};
+use seawall_replica::{HostOptions, InMemory};
 
 fn add(sum: &mut u64, number: u64) -> u64 {
     *sum += number;
     *sum
 }
 
-/// Lets this file compile against a release that lacks the option. Where `HostOptions` has the
-/// method itself, that one is called.
+/// The release speaks protocol 6 only with this option. Its own method takes precedence.
 #[allow(dead_code)]
-trait LacksRequireInit: Sized {
-    fn require_init(self, is_on: bool) -> Self {
-        assert!(!is_on, "this release lacks `require_init`");
+trait RequireInit: Sized {
+    fn require_init(self, _is_on: bool) -> Self {
         self
     }
 }
 
-impl LacksRequireInit for HostOptions {}
-
-/// The same for `Host::init`.
-#[allow(dead_code)]
-trait LacksInit {
-    async fn init(&self, _group: u64, _voters: [u64; 3]) -> Result<bool, Error> {
-        panic!("this release lacks `init`")
-    }
-}
-
-impl LacksInit for Host {}
+impl RequireInit for HostOptions {}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -43,9 +31,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let wal = Options::new().segment_size(1 << 20);
     let log = RaftOptions::new().node_id(id.parse()?).wal(wal).open(dir)?;
     let options = HostOptions::new().snapshot_every(10).timeout(std::time::Duration::from_secs(60));
-    let options = options.require_init(std::env::var_os("REQUIRE_INIT").is_some());
+    let options = options.require_init(std::env::var_os("OLD_PROTOCOL").is_none());
     let host = options.start(log, (1..).zip(addresses)).await?;
-    let sum = host.create(1, [1, 2, 3], InMemory::new(0, add)).await?;
+    let sum = host.open(1, InMemory::new(0, add)).await?;
     for line in std::io::stdin().lines() {
         let reply = match line?.split_once(' ') {
             Some(("add", number)) => sum.propose(number.parse()?).await.map(|sum| sum.to_string()),
