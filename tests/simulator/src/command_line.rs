@@ -11,7 +11,6 @@ use crate::operator::Action;
 use crate::product_events::Verbosity;
 use crate::report::{Property, Report};
 use crate::run::Run;
-use crate::scenario::Founding;
 use crate::schedule::Mix;
 use crate::search::{CHILD_ARGUMENT, Search, child_variables, perform, shrink};
 
@@ -49,7 +48,7 @@ enum Command {
     },
     /// Runs one seed, and prints its trace.
     Replay {
-        /// Give it the same `--only`, `--without`, `--founding` and `--mix` as the search.
+        /// Give it the same `--only`, `--without` and `--mix` as the search.
         seed: u64,
         /// Performs only the steps with these numbers.
         #[arg(long, value_delimiter = ',', num_args = 0..)]
@@ -73,8 +72,6 @@ struct RunOptions {
     #[arg(long, value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Action>,
     #[arg(long, value_enum, default_value_t)]
-    founding: Founding,
-    #[arg(long, value_enum, default_value_t)]
     mix: Mix,
 }
 
@@ -89,14 +86,7 @@ impl RunOptions {
             |action: &Action| self.only.is_empty() || action.is_client() || self.only.contains(action);
         let allowed =
             Action::value_variants().iter().copied().filter(|it| is_chosen(it) && !self.without.contains(it));
-        Run {
-            seed,
-            allowed: allowed.collect(),
-            steps: None,
-            founding: self.founding,
-            mix: self.mix,
-            verbosity: Verbosity::Events,
-        }
+        Run { seed, allowed: allowed.collect(), steps: None, mix: self.mix, verbosity: Verbosity::Events }
     }
 
     /// The arguments that repeat a run.
@@ -111,11 +101,6 @@ impl RunOptions {
             format!("replay {}", run.seed),
             list("only", self.only.iter().map(Action::to_string).collect()),
             list("without", self.without.iter().map(Action::to_string).collect()),
-            match self.founding {
-                Founding::Init => " --founding init".to_owned(),
-                Founding::Create => " --founding create".to_owned(),
-                Founding::Either => String::new(),
-            },
             if self.mix == Mix::Dense { " --mix dense".to_owned() } else { String::new() },
             steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
         ]

@@ -80,8 +80,8 @@ pub enum Property {
     CallsReturn,
     /// A broken minority does not cause elections.
     StableLeader,
-    /// A group whose members all run the newest protocol registers its replicas.
-    BecomesProtected,
+    /// Each member of a healthy group says that the group has a registry.
+    Protected,
     /// An idle group with healthy members becomes quiescent.
     Quiesces,
     /// Leaders leave a drained host, go to the preferred member, and are spread over the hosts.

@@ -12,7 +12,7 @@ use crate::operator::{Action, World, check_recovery, check_steady_state, perform
 use crate::product_events::{self, Verbosity};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
-use crate::scenario::{Founding, Scenario};
+use crate::scenario::Scenario;
 use crate::schedule::{Mix, Schedule};
 
 /// A run that takes longer in simulated time makes no progress.
@@ -25,7 +25,6 @@ pub struct Run {
     pub allowed: BTreeSet<Action>,
     /// The numbers of the steps that are performed; all if `None`. The others only take their time.
     pub steps: Option<BTreeSet<usize>>,
-    pub founding: Founding,
     pub mix: Mix,
     pub verbosity: Verbosity,
 }
@@ -56,7 +55,7 @@ impl Run {
     async fn simulate(&self) {
         let schedule = self.schedule();
         let mut random = Random::new(!self.seed);
-        let mut scenario = Scenario::draw(&mut random, self.founding);
+        let mut scenario = Scenario::draw(&mut random);
         if self.mix == Mix::Dense {
             scenario = scenario.with_little_data(&mut random);
         }

@@ -5,24 +5,14 @@ use std::time::Duration;
 use seawall::raft::RaftOptions;
 use seawall::{Compression, Options};
 use seawall_replica::HostOptions;
-use serde::{Deserialize, Serialize};
 
 use crate::random::Random;
 
 /// `retained_bytes` and `max_log_bytes` of a short log.
 pub const SHORT_LOG_BYTES: u64 = 100_000;
 
-/// The software that a host runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Release {
-    /// `None` for the newest protocol.
-    pub old_protocol: Option<u8>,
-    pub application_version: u32,
-}
-
-impl Release {
-    pub const NEWEST: Release = Release { old_protocol: None, application_version: 2 };
-}
+/// The newest version of the application. Version 1 misreads some commands.
+pub const NEWEST_VERSION: u32 = 2;
 
 /// When hosts start with `HostOptions::snapshots_on_demand`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,18 +21,6 @@ pub enum OnDemand {
     Always,
     /// Each start decides anew.
     Switching,
-}
-
-/// How the groups of a run begin.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
-pub enum Founding {
-    /// With `Host::init`, on hosts with `require_init`.
-    Init,
-    /// With `Host::create`, perhaps in an old protocol.
-    Create,
-    /// The seed decides.
-    #[default]
-    Either,
 }
 
 #[derive(Clone, Debug)]
@@ -85,29 +63,12 @@ pub struct Scenario {
     /// The worker threads of each tokio runtime; with 0 it has only its main thread.
     pub workers: usize,
     pub has_cluster_name: bool,
-    pub first_release: Release,
-    /// Whether the hosts have `HostOptions::require_init`. The faults then spare no group, and the
-    /// oracle allows no second leader.
-    pub requires_init: bool,
+    /// The version of the application that all hosts begin with.
+    pub first_version: u32,
 }
 
 impl Scenario {
-    /// Whether `Partitions` can learn of every removal. Older protocols cannot ask about one.
-    pub fn deletes_strays(&self) -> bool {
-        self.uses_partitions && self.first_release.old_protocol.is_none()
-    }
-
-    pub fn draw(random: &mut Random, founding: Founding) -> Scenario {
-        let scenario = Scenario::draw_with_create(random);
-        let may_init = scenario.first_release.old_protocol.is_none() && !random.one_in(4);
-        if founding == Founding::Create || (founding == Founding::Either && !may_init) {
-            return scenario;
-        }
-        let first_release = Release { old_protocol: None, ..scenario.first_release };
-        Scenario { requires_init: true, first_release, ..scenario }
-    }
-
-    fn draw_with_create(random: &mut Random) -> Scenario {
+    pub fn draw(random: &mut Random) -> Scenario {
         let largest_command: u64 = match random.one_in(20) {
             true => 2 << 20,
             false => random.one_of([16, 16, 16, 16, 1000, 1000, 1000, 20_000, 20_000, 200_000]),
@@ -138,24 +99,9 @@ impl Scenario {
             drivers: random.one_of([1, 2, 2, 3]),
             workers: random.one_of([0, 0, 2]),
             has_cluster_name: random.one_in(2),
-            first_release: Release {
-                old_protocol: random.one_of([
-                    None,
-                    None,
-                    None,
-                    None,
-                    None,
-                    None,
-                    None,
-                    Some(1),
-                    Some(2),
-                    Some(3),
-                ]),
-                application_version: random.one_of([1, 2, 2, 2]),
-            },
+            first_version: random.one_of([1, 2, 2, 2]),
             on_demand: random.one_of([OnDemand::Never, OnDemand::Always, OnDemand::Switching]),
             stream_every: random.one_of([1, 2, u64::MAX]),
-            requires_init: false,
         }
     }
 
@@ -182,9 +128,9 @@ impl Scenario {
         group.is_multiple_of(self.stream_every) && !self.is_durable(group)
     }
 
-    /// Whether any host may start with snapshots on demand, which need the newest protocol on all.
+    /// Whether any host may start with snapshots on demand.
     pub fn has_on_demand(&self) -> bool {
-        self.on_demand != OnDemand::Never && self.first_release.old_protocol.is_none()
+        self.on_demand != OnDemand::Never
     }
 
     /// The options of a member's log, without its id.
@@ -201,17 +147,14 @@ impl Scenario {
         RaftOptions::new().node_id(member).wal(self.wal_options(member).threads(false))
     }
 
-    pub fn host_options(&self, release: Release, cluster_name: &str) -> HostOptions {
+    pub fn host_options(&self, application_version: u32, cluster_name: &str) -> HostOptions {
         let mut options = HostOptions::new()
             .timeout(self.timeout)
             .drivers(self.drivers)
             .max_pending_bytes(self.max_pending_bytes)
             .digest_interval(Duration::from_secs(2))
             .scrub(8 << 20, Duration::from_secs(15))
-            .application_version(release.application_version);
-        if let Some(protocol) = release.old_protocol {
-            options = options.max_protocol(protocol);
-        }
+            .application_version(application_version);
         if let Some(entries) = self.snapshot_every {
             options = options.snapshot_every(entries);
         }

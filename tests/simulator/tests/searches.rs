@@ -11,16 +11,14 @@ use std::process::Command;
 const RARE_STATES: &[(&str, &str)] = &[
     ("a follower needs a corrupt entry of its leader", "drill-corrupt-leader"),
     ("a member needs a corrupt entry that its peers have compacted", "drill-compacted-peers"),
-    ("a former only voter meets its group at once", "drill-former-only-voter"),
     ("a receiver breaks while another member needs a snapshot", "drill-stalled-receiver"),
     ("a host without replicas survives a restore", "restore-majority"),
     ("two hosts replace one voter", "drill-replacement"),
     ("an old member returns after a forced recovery", "drill-lost-quorum"),
-    ("a restored host lacks the option", "drill-restore"),
     ("a majority is restored after an earlier fork", "drill-restore"),
     (
         "a mistaken recovery follows an earlier fork",
-        "restore-majority,drill-mistaken-recovery --founding init --first-seed 40677",
+        "restore-majority,drill-mistaken-recovery --first-seed 40677",
     ),
     ("unequal backups are restored", "drill-restore"),
     ("two foundings meet only at their common voters", "drill-rival-inits"),
@@ -30,33 +28,30 @@ const RARE_STATES: &[(&str, &str)] = &[
     ("a fault is aimed at SnapshotBegins", "aim-at-snapshot"),
     ("a fault is aimed at Vote", "aim-at-election"),
     ("a forced recovery keeps entries beyond the commit index", "replace-disk,blackout,aim-at-commit"),
-    // Only one seed in hundreds reaches it, so the search starts near a known one.
-    ("a former only voter is emptied", "stray --founding init --first-seed 270"),
-    ("a former only voter is restored", "stray"),
+    ("a former only voter is emptied", "former-only-voter"),
+    ("a former only voter is restored", "former-only-voter"),
     ("a host is stopped on a healthy verdict", "kill"),
     ("a host starts on a copy of its files", "restore-backup,roll-back-image"),
     ("a stream fills the disk of one follower", "drill-full-follower"),
     ("a consumer is overtaken by a trim", "kill"),
     ("a producer is evicted", "kill"),
     ("an appended batch is sent again", "kill"),
-    ("an unfinished founding is repeated", "create-group,aim-at-snapshot,replace-disk --founding init"),
+    ("an unfinished founding is repeated", "create-group,aim-at-snapshot,replace-disk"),
     (
         "a host remembers a group that no host has",
-        "recreate-group,create-group,replace-disk,aim-at-snapshot,late-frames,slow-link --founding init",
+        "recreate-group,create-group,replace-disk,aim-at-snapshot,late-frames,slow-link",
     ),
     ("a log is rewritten under another key", "reencrypt"),
     ("a majority is restored", "restore-majority"),
     ("a replica fails: OldApplication", "roll-back-application"),
-    ("a replica fails: Stranded", "stray"),
+    ("a replica fails: Stranded", "drill-lost-quorum"),
     ("a snapshot cannot be saved", "break-saving"),
     ("a state machine diverges", "diverge-state-machine"),
-    ("an image from before a fork is restored", "roll-back-image,restore-majority --founding create"),
     ("an image is restored with its identity file", "roll-back-image"),
     ("an unfit leader hands over", "hang-state-machine"),
     ("bit rot on two hosts", "rot-any-file"),
     ("found a corrupt entry", "rot-sealed-data,rot-last-block,kill"),
     ("segment shrunk", "kill"),
-    ("the only voter is restored", "restore-backup --founding create"),
     ("the outcome of a command is forgotten", "churn-sessions"),
     ("this directory was rolled back", "roll-back-image"),
     ("torn tail truncated", "rot-last-block"),
@@ -196,7 +191,7 @@ fn the_selected_mutant_is_detected() {
         ("MessagesEarly", 0, "kill", &["DurableMessages"]),
         ("VoteUnsaved", 0, "kill", &["DurableMessages"]),
         ("AnyLag", 182, "kill", &["HealthyVerdict"]),
-        ("AnyVersion", 6, "upgrade,roll-back-application", &["EqualStates"]),
+        ("AnyVersion", 6, "upgrade-application,roll-back-application", &["EqualStates"]),
         ("AnyMajority", 59, "kill,remove", &["SafeMembershipChange"]),
         ("AnyCertificate", 0, "rotate-certificates", &["CertificatesRenew"]),
         ("OldCertificates", 0, "rotate-certificates", &["ElectsLeader", "CatchesUp", "Serves"]),
@@ -215,7 +210,7 @@ fn the_selected_mutant_is_detected() {
     let (_, known_seed, faults, harms) = controls.iter().find(|(name, ..)| *name == mutant).unwrap();
     let harms = harms.join(",");
     let output = simulator(&format!(
-        "search --jobs 1 --founding create --first-seed {known_seed} --seeds 2000 --only {faults} --until {harms}"
+        "search --jobs 1 --first-seed {known_seed} --seeds 2000 --only {faults} --until {harms}"
     ));
     println!("{mutant}: {}", line(&output, "found: "));
 }

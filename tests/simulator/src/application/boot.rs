@@ -9,17 +9,7 @@ use crate::environment::certificates::RotationStage;
 use crate::environment::network::Site;
 use crate::environment::{SharedConditions, Volume};
 use crate::oracle::Incarnation;
-use crate::scenario::{Release, Scenario};
-
-/// The call with which a process starts a group that it should have, but that its log lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnMissingGroup {
-    /// The call fails, and the process runs no group at all.
-    Open,
-    Join,
-    /// As a program does that calls `create` at every start.
-    Create,
-}
+use crate::scenario::Scenario;
 
 /// A command for `HostOptions::skip_command`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,9 +24,8 @@ pub struct Boot {
     pub id: u64,
     /// By member id.
     pub addresses: Vec<(u64, String)>,
-    pub release: Release,
+    pub application_version: u32,
     pub has_snapshots_on_demand: bool,
-    pub requires_init: bool,
     /// `None` in a cluster without TLS.
     pub tls: Option<Tls>,
     pub rotation_stage: RotationStage,
@@ -44,15 +33,9 @@ pub struct Boot {
     pub volume: &'static Mutex<Volume>,
     pub conditions: &'static SharedConditions,
     pub groups: Vec<&'static Incarnation>,
-    pub on_missing_group: OnMissingGroup,
 }
 
 impl Boot {
-    /// Whether `init` founds the groups of this host's cluster, even if this host lacks the option.
-    pub(super) fn has_groups_from_init(&self) -> bool {
-        self.scenario.requires_init && !matches!(self.site, Site::Foreign(_))
-    }
-
     /// The addresses in the host's configuration file.
     pub(super) fn listed_addresses(&self) -> Vec<(u64, String)> {
         let neglected = self.volume.lock().neglected_addresses.clone();

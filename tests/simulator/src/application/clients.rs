@@ -68,7 +68,7 @@ impl<'a> Call<'a> {
     fn end(&self, outcome: &Result<Position, Error>) {
         let Some(mut history) = self.handle.incarnation.live_history() else { return };
         match outcome {
-            _ if history.forks() != self.forks || history.is_stray(self.handle.boot.id) => {}
+            _ if history.forks() != self.forks => {}
             Ok(answer) => history.acknowledge(self.command.id, Some(*answer)),
             Err(Error::NoAnswer { .. }) => history.acknowledge(self.command.id, None),
             Err(e) if e.had_no_effect() => {
@@ -88,7 +88,7 @@ impl Drop for Call<'_> {
 
 /// Checks that a command which is refused at once could not have been served.
 pub(super) fn check_refusal(boot: &Boot, group: &Incarnation, refusal: AdmissionRefusal) {
-    let Some(mut history) = group.live_history().filter(|history| !history.is_stray(boot.id)) else { return };
+    let Some(mut history) = group.live_history() else { return };
     match refusal {
         AdmissionRefusal::Pending => report::reached("a command is refused as overload"),
         AdmissionRefusal::Space if kernel::now().as_secs() < MAY_LACK_SPACE_UNTIL.load(Ordering::Relaxed) => {
@@ -283,7 +283,6 @@ pub async fn read(handle: &Handle, age: Duration) -> Result<Position, Error> {
     };
     let member = handle.boot.id;
     if let Some(history) = handle.incarnation.live_history()
-        && !history.is_stray(member)
         && (age.is_zero() || !history.is_stranded(member))
     {
         history.end_read(member, start, state);

@@ -54,14 +54,13 @@ impl Cause {
             FailureReason::Command { .. } if panicked_with("a transient panic") => {
                 Some(Cause::TransientPanic)
             }
-            FailureReason::OldApplication { required } if boot.release.application_version < required => {
+            FailureReason::OldApplication { required } if boot.application_version < required => {
                 Some(Cause::OldApplication)
             }
             // A restored replica has only its snapshot to show which history it is of.
             FailureReason::OtherHistory if is_stranded || has_bit_rot => Some(Cause::Stranded),
             // A member that is not in a recovered group cannot tell whether that lacks its entries.
             FailureReason::OtherHistory if is_left_behind => Some(Cause::Stranded),
-            FailureReason::LedAfterRemoval if is_stranded => Some(Cause::Stranded),
             FailureReason::Storage if conditions.had_disk_error => Some(Cause::DiskError),
             FailureReason::Storage | FailureReason::Shortage if conditions.had_shortage => {
                 Some(Cause::Shortage)
@@ -114,7 +113,7 @@ impl Handle {
     ) -> Handle {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let proposer = Proposer(COUNT.fetch_add(1, Ordering::Relaxed));
-        // A late founder starts with the first configuration, and may have been removed since.
+        // A replica from `Partitions` may already have received its group, and a removal too.
         let is_joining = is_empty && replica.watch().borrow().voters.is_empty();
         let empty_at = if is_joining { kernel::now() } else { Duration::ZERO };
         Handle {
@@ -228,10 +227,9 @@ impl Handle {
             incarnation.membership().set_intact(*id, volume_id);
             volume.lock().impersonates.remove(&incarnation.group);
         }
-        let own_protocol = status.members.iter().find(|member| member.id == *id).and_then(|own| own.protocol);
         let are_all_current = status.members.iter().all(|member| {
             let is_up = member.id == *id || member.is_active == Some(true);
-            is_up && member.lacks == Some(0) && member.protocol == own_protocol && member.apply_lag.is_none()
+            is_up && member.lacks == Some(0) && member.apply_lag.is_none()
         });
         if confirm(&mut confirmations.established, is_healthy && are_all_current && status.is_protected) {
             incarnation.membership().set_established();
@@ -247,12 +245,7 @@ impl Handle {
             Error::Removed { .. } => {
                 note(&what);
                 report::reached("a replica learns of its removal");
-                // Before protocol 3 a member cannot ask its peers whether a removal is history.
-                let scenario = self.boot.scenario;
-                let can_ask = scenario.first_release.old_protocol.is_none()
-                    || self.incarnation.membership().is_established();
-                if can_ask && !self.incarnation.membership().may_be_removed_after(self.boot.id, self.empty_at)
-                {
+                if !self.incarnation.membership().may_be_removed_after(self.boot.id, self.empty_at) {
                     fail(Property::Removal, format!("{what}, but nobody has removed it since it joined"));
                 }
             }

@@ -133,7 +133,7 @@ impl Journal {
     fn apply_command(&mut self, index: u64, command: Command) {
         assert_ne!(command.kind, CommandKind::Poison, "{INJECTED}: a poisoned command");
         self.suffer_faults();
-        let is_misread = command.kind == CommandKind::Versioned && self.boot.release.application_version < 2;
+        let is_misread = command.kind == CommandKind::Versioned && self.boot.application_version < 2;
         let Position { commands, hash } = self.state.position;
         self.state.position =
             Position { commands: commands + 1, hash: mix(hash, command.id.0) ^ u64::from(is_misread) };

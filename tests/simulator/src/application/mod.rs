@@ -12,7 +12,7 @@ mod replicas;
 mod request;
 pub mod stream_clients;
 
-pub use self::boot::{Boot, OnMissingGroup, SkippedCommand};
+pub use self::boot::{Boot, SkippedCommand};
 pub use self::handle::{Cause, Ending, Handle};
 pub use self::journal::{INJECTED, stored_position};
 pub use self::process::Process;

@@ -41,8 +41,6 @@ impl Factory for Journals {
             report::reached("a partition starts empty");
             // A member that is removed and added again gets a new replica.
             let may_be_added = incarnation.membership().may_be_removed_after(process.id(), Duration::ZERO);
-            let volume = process.boot.volume.lock().id;
-            incarnation.history().end_stray(volume);
             let has_record = process.boot.volume.lock().has_recorded_deletion(group);
             if incarnation.is_retired() && has_record && !may_be_added {
                 fail(Property::StaysDeleted, format!("{incarnation} has returned to {}", process.boot.site));
@@ -98,10 +96,6 @@ impl Process {
         let (Some(partitions), Some(service)) = (self.partitions().await, self.service()) else {
             return false;
         };
-        if !self.boot.has_groups_from_init() && incarnation.placement().unstarted.contains(&self.id()) {
-            report::called("Partitions::create");
-            drop(partitions.create(group, incarnation.founders.clone()).await);
-        }
         report::called("Partitions::get");
         if let Some(replica) = partitions.get(group) {
             self.adopt_partition(group, replica);

@@ -112,17 +112,18 @@ impl Process {
     }
 
     async fn start_service(&self) -> Result<Service, Error> {
-        let Boot { scenario, site, id, addresses, release, skipped, volume, conditions, .. } = &self.boot;
+        let Boot { scenario, site, id, addresses, application_version, skipped, volume, conditions, .. } =
+            &self.boot;
         let inode = volume.lock().inode;
         let disk = Device::mount(volume.lock().disk.clone(), inode, conditions, scenario.sync_time);
         let log = RaftOptions::new().node_id(*id).wal(scenario.wal_options(*id));
         let (_, address) = addresses.iter().find(|(member, _)| member == id).expect("a host has an address");
         let cluster_name = if matches!(site, Site::Foreign(_)) { "staging" } else { "production" };
-        let options = scenario.host_options(*release, cluster_name).transport(Endpoint::listen(address));
+        let options =
+            scenario.host_options(*application_version, cluster_name).transport(Endpoint::listen(address));
         let options =
             skipped.iter().fold(options, |options, skip| options.skip_command(skip.group, skip.index));
         let options = options.snapshots_on_demand(self.boot.has_snapshots_on_demand);
-        let options = options.require_init(self.boot.requires_init);
         let options = self.boot.tls.iter().cloned().fold(options, HostOptions::tls);
         report::called("Host::start");
         let service = start_host(options, disk, log, self.boot.listed_addresses()).await?;

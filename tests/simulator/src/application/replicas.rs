@@ -12,7 +12,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::journal::Journal;
 use super::process::{Process, Service};
-use super::{Ending, Handle, OnMissingGroup};
+use super::{Ending, Handle};
 use crate::environment::network::Site;
 use crate::oracle::Incarnation;
 use crate::report::{self, Property, fail, note};
@@ -139,7 +139,9 @@ impl Process {
         if is_empty {
             self.complete_addresses(&service);
         }
-        match self.create_join_or_open(&service, incarnation).await {
+        self.record_start(incarnation, !is_empty);
+        report::called("Host::open");
+        match service.host.open(group, Journal::new(&self.boot, incarnation)).await {
             Ok(replica) => {
                 self.adopt(incarnation, replica, is_empty);
                 true
@@ -159,8 +161,8 @@ impl Process {
     }
 
     /// The guide's remedy for a database that has applied entries of a corrupt last block, or of a
-    /// replica whose cancelled deletion has finished during the start. With `require_init`, that
-    /// start creates an empty replica.
+    /// replica whose cancelled deletion has finished during the start, which then creates an empty
+    /// replica.
     fn empty_database_if_ahead(&self, group: u64, error: &Error) {
         let Error::Storage(NodeError::Storage(StoreError::AppliedOutOfRange { index, highest, .. })) = error
         else {
@@ -198,48 +200,11 @@ impl Process {
         }
     }
 
-    async fn create_join_or_open(
-        &'static self,
-        service: &Service,
-        incarnation: &'static Incarnation,
-    ) -> Result<Replica<Journal>, Error> {
-        let group = incarnation.group;
-        let has_data = service.log.group(group).is_some();
-        let lacks_option = self.boot.has_groups_from_init() && !self.boot.requires_init;
-        let is_first = incarnation.placement().unstarted.contains(&self.id()) && !lacks_option;
-        let volume = self.boot.volume.lock().id;
-        let is_stray = incarnation.history().is_stray_volume(volume);
-        let can_create =
-            incarnation.founders.contains(&self.id()) && (incarnation.founders.len() > 1 || is_stray);
-        let call = match self.boot.on_missing_group {
-            OnMissingGroup::Open => OnMissingGroup::Open,
-            _ if is_first => OnMissingGroup::Create,
-            OnMissingGroup::Create if can_create && self.boot.volume.lock().impersonates.contains(&group) => {
-                OnMissingGroup::Create
-            }
-            _ if has_data => OnMissingGroup::Open,
-            _ => OnMissingGroup::Join,
-        };
-        if call == OnMissingGroup::Join {
-            incarnation.history().end_stray(volume);
-        }
-        if has_data || call != OnMissingGroup::Open || self.boot.requires_init {
-            self.record_start(incarnation, has_data);
-        }
-        let journal = Journal::new(&self.boot, incarnation);
-        report::called(&format!("Host::{}", format!("{call:?}").to_lowercase()));
-        match call {
-            OnMissingGroup::Open => service.host.open(group, journal).await,
-            OnMissingGroup::Join => service.host.join(group, journal).await,
-            OnMissingGroup::Create => service.host.create(group, incarnation.founders.clone(), journal).await,
-        }
-    }
-
-    /// Joins a group whose replica was deleted, without emptying its durable state machine.
-    pub async fn join_with_database(&'static self, incarnation: &'static Incarnation) -> Option<Error> {
+    /// Opens a group whose replica was deleted, without emptying its durable state machine.
+    pub async fn open_with_database(&'static self, incarnation: &'static Incarnation) -> Option<Error> {
         let service = self.service()?;
         let journal = Journal::new(&self.boot, incarnation);
-        service.host.join(incarnation.group, journal).await.err()
+        service.host.open(incarnation.group, journal).await.err()
     }
 
     /// An empty replica has no stored addresses, so the operator gives the host all of them.
@@ -260,25 +225,17 @@ impl Process {
             volume.being_deleted.remove(&incarnation.group);
         }
         // A clone runs beside its member, which keeps its own volume.
-        if !matches!(self.boot.site, Site::Clone(_)) {
-            incarnation.history().start(self.id(), volume.id, has_data);
+        if matches!(self.boot.site, Site::Clone(_)) {
+            return;
         }
-        match self.boot.site {
-            Site::Clone(_) => {}
-            _ if self.boot.has_groups_from_init() => {
-                let is_first = incarnation.placement().unstarted.remove(&self.id());
-                // A founding by a majority may leave this replica out of its registry.
-                let is_needed = !incarnation.placement().is_founded_by_majority;
-                match is_first && is_needed && !incarnation.placement().is_founded {
-                    true => incarnation.membership().start_first(self.id(), volume.id),
-                    false => incarnation.membership().start(self.id(), volume.id, has_data),
-                }
-            }
-            // Peers cannot tell a late founder on a new volume from one that has lost its data.
-            _ if incarnation.placement().unstarted.contains(&self.id()) && !volume.had_others => {
-                incarnation.membership().start_first(self.id(), volume.id);
-            }
-            _ => incarnation.membership().start(self.id(), volume.id, has_data),
+        incarnation.history().start(self.id(), volume.id, has_data);
+        let is_first = incarnation.placement().unstarted.remove(&self.id());
+        // A founding by a majority may leave this replica out of its registry.
+        let is_needed = !incarnation.placement().is_founded_by_majority;
+        if is_first && is_needed && !incarnation.placement().is_founded {
+            incarnation.membership().start_first(self.id(), volume.id);
+        } else {
+            incarnation.membership().start(self.id(), volume.id, has_data);
         }
     }
 
@@ -300,7 +257,7 @@ impl Process {
     fn is_left_to_partitions(&self, service: &Service, group: u64) -> bool {
         let has_left =
             |stored: &Incarnation| !stored.is_retired() && !stored.membership().newest().has(self.id());
-        self.boot.scenario.deletes_strays() && self.stored_incarnation(service, group).is_some_and(has_left)
+        self.boot.scenario.uses_partitions && self.stored_incarnation(service, group).is_some_and(has_left)
     }
 
     /// Deletes a group unless it is placed on this host. Returns whether the log lacks it now.
@@ -351,7 +308,7 @@ impl Process {
         self.replicas.set(group, Err(Ending::stopped(group)));
         // A reserved replica has only its id to lose, which even an interrupted deletion takes.
         let is_empty = service.log.group(group).is_some_and(|storage| storage.recovered().last_index == 0);
-        if self.boot.has_groups_from_init() && is_empty && matches!(self.boot.site, Site::Host(_)) {
+        if is_empty && matches!(self.boot.site, Site::Host(_)) {
             stored.membership().start(self.id(), self.boot.volume.lock().id, false);
         }
         self.boot.volume.lock().being_deleted.insert(group);

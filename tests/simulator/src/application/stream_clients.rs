@@ -88,12 +88,9 @@ async fn offsets(handle: &Handle) -> Result<Range<u64>, Error> {
 }
 
 async fn check_id(handle: &Handle) -> Result<(), Error> {
-    // Otherwise the stream may get its id only after its first messages.
-    if handle.boot.requires_init {
-        let forks = handle.incarnation.history().forks();
-        let id = stream_of(handle).id().await?;
-        check(handle, forks, |history| history.check_stream_id(id));
-    }
+    let forks = handle.incarnation.history().forks();
+    let id = stream_of(handle).id().await?;
+    check(handle, forks, |history| history.check_stream_id(id));
     Ok(())
 }
 

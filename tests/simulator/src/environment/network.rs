@@ -142,14 +142,6 @@ pub fn end_congestion() {
     });
 }
 
-/// How long the last of the bytes that are on their way will still take.
-pub fn longest_backlog() -> Duration {
-    with_network(|network| {
-        let last = network.pipes.iter().flat_map(|pipe| &pipe.packets).map(|packet| packet.due).max();
-        last.unwrap_or_default().saturating_sub(kernel::now())
-    })
-}
-
 /// An upper bound of the time that a short message takes on any link.
 pub fn longest_delay() -> Duration {
     with_network(|network| {

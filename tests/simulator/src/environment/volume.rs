@@ -38,9 +38,7 @@ pub struct Volume {
     pub incarnations: BTreeMap<u64, usize>,
     /// By group.
     pub databases: BTreeMap<u64, Database>,
-    /// The groups in which this volume pretends to have kept its member's promises: it is a
-    /// restored copy, or `create` is called on it again. A majority of such volumes would be a new
-    /// cluster.
+    /// The groups of which this volume has a restored replica that no leader has registered yet.
     pub impersonates: BTreeSet<u64>,
     /// By member, the outdated address in the configuration file, or `None` if it lists none.
     pub neglected_addresses: BTreeMap<u64, Option<String>>,
@@ -55,10 +53,6 @@ pub struct Volume {
     pub has_bit_rot: bool,
     /// A bit was flipped in the log's last block, whose entries a database may have applied.
     pub has_rotten_tail: bool,
-    /// A bit was flipped while no leader had accepted one of the groups in `impersonates`.
-    pub has_rotted_as_impostor: bool,
-    /// Whether the machine has ever run on another volume.
-    pub had_others: bool,
 }
 
 impl Volume {
@@ -78,8 +72,6 @@ impl Volume {
             is_drained: Some(false),
             has_bit_rot: false,
             has_rotten_tail: false,
-            has_rotted_as_impostor: false,
-            had_others: false,
         }
     }
 
@@ -109,7 +101,7 @@ impl Volume {
         self.deleted.clear();
     }
 
-    /// Makes an image a copy of its files, which a host with `require_init` notices by itself.
+    /// Makes an image a copy of its files, which a host notices by itself.
     pub fn renumber_files(&mut self) {
         self.inode = self.id.0;
         self.deleted.clear();

@@ -62,17 +62,6 @@ fn is_last_source_of_snapshots(status: &Status, running_voters: &[u64]) -> bool 
     is_any_down && others.peek().is_some() && others.all(|id| withholds_snapshot(status, id))
 }
 
-/// A limit of hosts without `require_init`, for a restored member that was removed. An only voter
-/// whose group was once taken back in time may be a stray, so it tells only a replica that knows it
-/// of its removal. The question of a restored replica does not show that it does.
-fn gets_no_answer(world: &World, group: &Incarnation, asker: u64) -> bool {
-    let is_restored = world.server(asker).volume().impersonates.contains(&group.group);
-    !world.do_all_require_init()
-        && is_restored
-        && group.membership().newest().voters.len() == 1
-        && group.history().forks() > 0
-}
-
 pub async fn assess(
     world: &'static World,
     group: &'static Incarnation,
@@ -90,7 +79,7 @@ pub async fn assess(
         Assessment::Unsettled(Violation { property, detail })
     };
 
-    if awaits_init(world, group) || is_unfinished(world, group, healthy) {
+    if awaits_init(group) || is_unfinished(world, group, healthy) {
         if healthy.len() < world.servers.len() {
             return Assessment::NoQuorum;
         }
@@ -137,14 +126,9 @@ pub async fn assess(
     let is_unaware = |it: &&Observation| {
         let knows_a_member = it.status.members.iter().any(|member| members.contains(&member.id));
         let is_outsider = !newest.has(it.status.id) && !group.history().is_stranded(it.status.id);
-        // `Partitions` would delete the replica, on the word of what may be another group.
-        let lacks_proof = world.scenario.uses_partitions && it.status.cluster_id.is_none();
-        let can_learn = knows_a_member && !lacks_proof && !gets_no_answer(world, group, it.status.id);
-        is_outsider && it.status.node.membership != Role::None && can_learn
+        is_outsider && it.status.node.membership != Role::None && knows_a_member
     };
-    // Before protocol 3 a member cannot ask its peers whether it was removed.
-    let can_ask = world.are_all_upgraded();
-    if let Some(removed) = seen.values().find(is_unaware).filter(|_| can_ask) {
+    if let Some(removed) = seen.values().find(is_unaware) {
         return unsettled(
             Property::Removal,
             format!("member {} has not learned of its removal", removed.status.id),

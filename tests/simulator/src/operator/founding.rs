@@ -81,15 +81,14 @@ fn have_founders_kept_their_data(world: &World) -> bool {
     !world.has_begun(takes_entries) && world.servers.iter().all(|server| !server.volume().has_bit_rot)
 }
 
-pub(super) fn awaits_init(world: &World, group: &Incarnation) -> bool {
-    world.scenario.requires_init && !group.is_retired() && !group.placement().is_founded
+pub(super) fn awaits_init(group: &Incarnation) -> bool {
+    !group.is_retired() && !group.placement().is_founded
 }
 
 /// Whether an `init` has not finished, so that none of these hosts has received the group. It has
 /// then committed nothing. Once a call has returned `Ok(true)`, that takes the loss of a majority.
 pub(super) fn is_unfinished(world: &World, group: &Incarnation, hosts: &BTreeSet<u64>) -> bool {
-    world.scenario.requires_init
-        && !group.is_retired()
+    !group.is_retired()
         && !group.placement().has_init_finished
         && group.history().last_index() <= FIRST_ENTRIES
         && group.membership().newest().index() <= FIRST_ENTRIES
@@ -126,7 +125,7 @@ async fn call_init(
     caller: &Server,
     call: FoundingCall,
 ) -> Option<bool> {
-    let process = caller.process().filter(|process| process.boot.requires_init)?;
+    let process = caller.process()?;
     let calling = async move {
         match call {
             FoundingCall::Init => process.init(group.group, group.founders.clone()).await,
@@ -145,16 +144,12 @@ async fn call_init(
     if has_no_founder && matches!(result, Ok(false)) && !group.is_retired() {
         fail(Property::FoundedOnce, format!("each call of `init` says that another has founded {group}"));
     }
-    if result.is_ok() && awaits_init(world, group) && have_founders_kept_their_data(world) {
+    if result.is_ok() && awaits_init(group) && have_founders_kept_their_data(world) {
         check_success(world, group);
     }
     group.placement().has_init_finished |= matches!(result, Ok(true));
-    if let Err(e) = &result
-        && let Some(server) = host_named_in(world, &e.to_string(), "runs without")
-    {
-        runbooks::adopt_require_init(world, server);
-    } else if let Err(Error::Refused { why, .. }) = &result
-        && awaits_init(world, group)
+    if let Err(Error::Refused { why, .. }) = &result
+        && awaits_init(group)
     {
         reset_replica_named_in(world, group, why).await;
     } else if result.is_err() {
@@ -167,13 +162,9 @@ async fn call_init(
     result.ok()
 }
 
-fn host_named_in(world: &'static World, error: &str, fault: &str) -> Option<&'static Server> {
-    world.servers.iter().find(|server| error.contains(&format!("host {} {fault}", server.id)))
-}
-
 /// Follows the advice for a host that has met the deleted predecessor, or a founding that was lost.
 async fn reset_replica_named_in(world: &'static World, group: &'static Incarnation, why: &str) -> Option<()> {
-    let server = host_named_in(world, why, "has met")?;
+    let server = world.servers.iter().find(|server| why.contains(&format!("host {} has met", server.id)))?;
     report::reached("a host remembers a group that no host has");
     if world.scenario.uses_partitions {
         note(format_args!("{group} is abandoned, because it needs another id"));
@@ -193,10 +184,8 @@ pub(super) async fn try_to_found(
     caller: &'static Server,
 ) {
     let is_stored = is_written(world, group);
-    if !is_stored && awaits_init(world, group) {
+    if !is_stored && awaits_init(group) {
         group.membership().forget_leaders();
-        // Its call would fail, and ask for the option.
-        runbooks::adopt_require_init(world, caller);
     }
     let is_by_majority = group.placement().is_founded_by_majority;
     let call = if is_by_majority { FoundingCall::InitNew } else { FoundingCall::Init };
@@ -212,7 +201,7 @@ pub(super) async fn found(world: &'static World, group: &'static Incarnation, mu
     // `init_new` may found a group twice if one voter loses its reservation while another is down.
     let is_by_majority = group.placement().is_founded_by_majority;
     let _voters = if is_by_majority { witnesses() } else { Vec::new() };
-    while awaits_init(world, group) {
+    while awaits_init(group) {
         // Its volume may return, with the first entries of an earlier attempt.
         if coordinators.iter().any(|server| server.state().unmounted.is_some()) {
             sleep(Duration::from_secs(1)).await;
@@ -226,8 +215,8 @@ pub(super) async fn found(world: &'static World, group: &'static Incarnation, mu
                 try_to_found(world, group, callers[1]).await;
             }
         });
-        if has_second_caller || awaits_init(world, group) {
-            sleep(if awaits_init(world, group) { AFTERMATH } else { Duration::from_secs(1) }).await;
+        if has_second_caller || awaits_init(group) {
+            sleep(if awaits_init(group) { AFTERMATH } else { Duration::from_secs(1) }).await;
             if is_written(world, group) {
                 group.placement().is_founded = true;
             }

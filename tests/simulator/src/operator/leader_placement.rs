@@ -16,7 +16,6 @@ use crate::report::{self, Property, fail};
 #[derive(Debug)]
 struct HostState {
     is_drained: bool,
-    has_old_protocol: bool,
     views: BTreeMap<u64, View>,
     share: f64,
     surplus: f64,
@@ -33,13 +32,7 @@ async fn state_of(process: &'static Process) -> Option<HostState> {
         let share: f64 = as_voter.map(|view| 1.0 / view.voters.len() as f64).sum();
         let leaders = views.values().filter(|view| view.leader == Some(id)).count();
         report::called("Host::is_drained");
-        Some(HostState {
-            is_drained: host.is_drained(),
-            has_old_protocol: process.boot.release.old_protocol.is_some(),
-            surplus: leaders as f64 - share,
-            share,
-            views,
-        })
+        Some(HostState { is_drained: host.is_drained(), surplus: leaders as f64 - share, share, views })
     };
     process.call(host_state).await?
 }
@@ -57,10 +50,7 @@ fn misplacement(group: &Incarnation, hosts: &BTreeMap<u64, HostState>) -> Option
     let follows = |id: &&u64| **id != leader && view_of(id).is_some_and(|it| it.leader == Some(leader));
     let others = view.voters.iter().filter(follows).map(|id| (*id, &hosts[id]));
     let mut willing = others.filter(|(_, other)| !other.is_drained);
-    // Hosts of older protocols do not tell each other whether they are drained, nor their load.
-    let is_exempt = !group.placement().tainted.is_empty()
-        || view.voters.iter().any(|id| hosts.get(id).is_some_and(|it| it.has_old_protocol));
-    if is_exempt {
+    if !group.placement().tainted.is_empty() {
         return None;
     }
     if host.is_drained {

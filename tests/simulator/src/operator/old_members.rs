@@ -10,7 +10,6 @@ use super::world::World;
 use crate::environment::network::Death;
 use crate::kernel;
 use crate::oracle::Incarnation;
-use crate::random::mix;
 use crate::report::{self, Property, fail, note};
 
 /// Long enough for the hosts to meet, and for several questions of the replica and of `Partitions`.
@@ -23,8 +22,7 @@ pub(super) fn may_return(world: &World, server: &Server, group: &Incarnation) ->
     let was_member = group.is_placed_on(server.id)
         && !group.membership().may_be_removed_after(server.id, Duration::ZERO)
         && !group.history().is_stranded(server.id);
-    // An older protocol has no question about a removal.
-    if !was_member || volume.has_bit_rot || !world.are_all_upgraded() {
+    if !was_member || volume.has_bit_rot {
         return false;
     }
     let Some((_, replica)) = survey(world, server.id, &volume, group) else { return false };
@@ -55,19 +53,13 @@ pub(super) async fn check_return(
     }
     group.history().set_stranded(old.id, true);
     group.placement().hosts.insert(old.id);
-    let have_lacked_option = [recovered, old].map(|server| server.state().lacks_option);
     for _ in 0..2 {
         for server in [recovered, old] {
-            let may_switch = world.scenario.requires_init && server.has_own_volume();
-            if may_switch {
-                server.state().lacks_option = mix(kernel::schedule_hash(), server.id).is_multiple_of(3);
-            }
             world.restart(server);
         }
         sleep(VISIT).await;
         check_is_kept(world, group, old);
     }
-    [recovered.state().lacks_option, old.state().lacks_option] = have_lacked_option;
     group.unplace(old.id);
     if let Some(process) = old.process() {
         process.call(process.delete_replica(group.group)).await;

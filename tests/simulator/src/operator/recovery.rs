@@ -29,7 +29,7 @@ use crate::kernel;
 use crate::oracle::{Change, Incarnation, TrimRequest};
 use crate::random::Random;
 use crate::report::{self, Property, fail, note};
-use crate::scenario::Release;
+use crate::scenario::NEWEST_VERSION;
 
 pub(super) const POLL: Duration = Duration::from_secs(1);
 
@@ -72,7 +72,7 @@ pub async fn check_recovery(world: &'static World, random: &mut Random) {
 }
 
 /// Waits until all groups serve. One without a quorum must say so, and gets a forced recovery.
-pub(super) async fn recover_lost_groups(world: &'static World, all: &BTreeSet<u64>, random: &mut Random) {
+async fn recover_lost_groups(world: &'static World, all: &BTreeSet<u64>, random: &mut Random) {
     for _ in 0..3 {
         let lost = converge(world, all, random).await;
         if lost.is_empty() {
@@ -139,7 +139,6 @@ fn is_configured(world: &'static World, process: &Process, server: &'static Serv
             .lock()
             .iter()
             .all(|(id, address)| world.server(*id).state().address == *address)
-        && process.boot.on_missing_group == boot.on_missing_group
         && !process.is_stopping()
 }
 
@@ -242,18 +241,15 @@ pub(super) async fn follow_advice(world: &'static World, healthy: &BTreeSet<u64>
     if healthy.len() == world.servers.len() {
         // The coordinator has lost the first entries, and the statuses ask for `init` again.
         for group in world.groups() {
-            if !awaits_init(world, group) && is_unfinished(world, group, healthy) {
+            if !awaits_init(group) && is_unfinished(world, group, healthy) {
                 report::reached("an unfinished founding is repeated");
                 world.discard_copies();
                 group.placement().is_founded = false;
             }
         }
-        for group in world.groups().into_iter().filter(|group| awaits_init(world, group)) {
-            // A refusal makes the operator restart a host with the option.
-            let lacking = || world.servers.iter().filter(|server| server.state().lacks_option).count();
-            let lacked = lacking();
+        for group in world.groups().into_iter().filter(|group| awaits_init(group)) {
             try_to_found(world, group, world.favourite_server()).await;
-            has_acted |= !awaits_init(world, group) || lacking() < lacked;
+            has_acted |= !awaits_init(group);
         }
     }
     has_acted
@@ -281,10 +277,7 @@ fn may_be_needed(world: &World, server: &Server) -> bool {
     let is_needed = |group: &Incarnation| group.founders.len() <= 2 || group.membership().changes_begun() > 0;
     // The log also has the groups that were retired for lack of a survivor.
     let stored: Vec<_> = server.volume().incarnations.values().map(|it| Incarnation::numbered(*it)).collect();
-    let takes_groups_for_new = server.volume().has_rotted_as_impostor;
-    takes_groups_for_new
-        || world.plans(Action::changes_groups)
-        || world.groups_on(server).into_iter().chain(stored).any(is_needed)
+    world.plans(Action::changes_groups) || world.groups_on(server).into_iter().chain(stored).any(is_needed)
 }
 
 async fn follow_advice_for(
@@ -323,8 +316,7 @@ async fn follow_advice_for(
         Some((_, Error::Removed { .. })) if !group.membership().newest().has(server.id) => return false,
         None | Some((_, Error::Stopped { .. } | Error::Removed { .. })) => {
             runbooks::start_replica(server, group).await;
-            // A host with `Partitions` gets no replica before it speaks the group's protocol.
-            return !process.replicas.runs(group) && upgrade_if_asked(world, server, group).await;
+            return false;
         }
         Some((ending, _)) => ending,
     };
@@ -332,7 +324,7 @@ async fn follow_advice_for(
     match Cause::of(&process.boot, group, ending) {
         Some(Cause::TransientPanic | Cause::DiskError) => {}
         Some(Cause::Poison(command)) => _ = world.skipped.lock().insert(command),
-        Some(Cause::OldApplication) => server.state().release.application_version = 2,
+        Some(Cause::OldApplication) => server.state().application_version = NEWEST_VERSION,
         Some(Cause::Stranded) => {
             return process.call(process.delete_replica(group.group)).await == Some(true);
         }
@@ -406,26 +398,18 @@ async fn relieve_diverged_last_copy(
     Some(())
 }
 
-/// Upgrades a host if a status of its group asks for that.
+/// Upgrades the application on a host if a status of its group asks for that.
 async fn upgrade_if_asked(
     world: &'static World,
     server: &'static Server,
     group: &'static Incarnation,
 ) -> bool {
-    let release = server.state().release;
-    if release == Release::NEWEST {
+    if server.state().application_version == NEWEST_VERSION {
         return false;
     }
     for process in world.processes().filter(|process| process.replicas.runs(group)).collect::<Vec<_>>() {
-        let needs_application =
-            release.application_version < 2 && reports(process, group, TroubleReason::OldApplication).await;
-        // A member that joins an upgraded group needs its protocol. A founder was asked before.
-        let is_founder = group.founders.contains(&server.id) && group.membership().changes_begun() == 0;
-        let needs_protocol = release.old_protocol.is_some()
-            && !is_founder
-            && reports(process, group, TroubleReason::OldProtocol).await;
-        if needs_application || needs_protocol {
-            server.state().release = Release::NEWEST;
+        if reports(process, group, TroubleReason::OldApplication).await {
+            server.state().application_version = NEWEST_VERSION;
             world.restart(server);
             return true;
         }

@@ -90,15 +90,6 @@ pub async fn retire_member(
     }
 }
 
-/// Restarts a host with `require_init`, if it lacks the option.
-pub fn adopt_require_init(world: &'static World, server: &'static Server) {
-    let has_lacked_option = std::mem::take(&mut server.state().lacks_option);
-    if has_lacked_option {
-        note(format_args!("{} gets `require_init` again", server.site));
-        world.restart(server);
-    }
-}
-
 /// Deletes a group on all hosts. Returns whether no mounted volume has it any more.
 pub async fn delete_everywhere(world: &'static World, group: &'static Incarnation) -> bool {
     note(format_args!("{group} is deleted everywhere"));
@@ -190,8 +181,7 @@ fn recover_on(world: &World, survivor: &Server, group: &Incarnation, survey: &Su
     }
     let learners = replica.members.learners.iter().copied().filter(|learner| *learner != survivor.id);
     let undo_dir: Arc<dyn Disk> = Arc::new(SimDisk::new());
-    let members = NewMembers::voters([survivor.id]).drop_learners(learners);
-    let members = if world.scenario.requires_init { members.restored() } else { members };
+    let members = NewMembers::voters([survivor.id]).drop_learners(learners).restored();
     let recovered =
         replica.recovery(&members).and_then(|recovery| survey.apply(&[recovery], Some(&undo_dir)));
     match recovered {

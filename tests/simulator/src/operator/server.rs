@@ -1,17 +1,15 @@
 //! One machine of the cluster, with its volume and its process.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::application::{OnMissingGroup, Process};
+use crate::application::Process;
 use crate::environment::certificates::RotationStage;
 use crate::environment::network::{self, Death, Site};
 use crate::environment::{SharedConditions, Volume};
 use crate::kernel;
 use crate::report::note;
-use crate::scenario::Release;
 
 pub type SharedVolume = &'static Mutex<Volume>;
 
@@ -19,28 +17,18 @@ pub fn share(volume: Volume) -> SharedVolume {
     Box::leak(Box::new(Mutex::new(volume)))
 }
 
-/// A copy of a volume that the operator keeps.
-pub struct VolumeCopy {
-    pub volume: Volume,
-    /// By incarnation, the number of membership changes that had been requested.
-    pub changes: BTreeMap<usize, u64>,
-}
-
 pub struct ServerState {
     pub address: String,
     pub former_address: Option<String>,
     /// Whether the groups of this machine have been told its present address.
     pub is_address_stored: bool,
-    pub release: Release,
-    /// The next process starts without `require_init`, although the scenario has that option.
-    pub lacks_option: bool,
+    pub application_version: u32,
     /// The stage of the certificates that the next process starts with.
     pub rotation_stage: RotationStage,
     pub volume: SharedVolume,
     /// The real volume, while the machine runs without it.
     pub unmounted: Option<SharedVolume>,
-    pub backup: Option<VolumeCopy>,
-    pub on_missing_group: OnMissingGroup,
+    pub backup: Option<Volume>,
     /// The latest process, which may be dead.
     pub process: Option<&'static Process>,
     /// Since when the operator has had the machine stopped.
@@ -55,18 +43,16 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(id: u64, site: Site, release: Release) -> Server {
+    pub fn new(id: u64, site: Site, application_version: u32) -> Server {
         let state = ServerState {
             address: site.to_string().replace(' ', "-"),
             former_address: None,
             is_address_stored: true,
-            release,
-            lacks_option: false,
+            application_version,
             rotation_stage: RotationStage::default(),
             volume: share(Volume::empty()),
             unmounted: None,
             backup: None,
-            on_missing_group: OnMissingGroup::Join,
             process: None,
             stopped_at: Some(Duration::ZERO),
         };
@@ -112,10 +98,7 @@ impl Server {
     /// Stops the machine and gives it another volume. Returns the old one.
     pub fn swap_volume(&self, volume: SharedVolume) -> SharedVolume {
         self.stop(Death::PowerFailure);
-        volume.lock().had_others = true;
         volume.lock().neglected_addresses.clear();
-        let mut state = self.state();
-        state.on_missing_group = OnMissingGroup::Join;
-        std::mem::replace(&mut state.volume, volume)
+        std::mem::replace(&mut self.state().volume, volume)
     }
 }

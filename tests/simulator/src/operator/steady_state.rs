@@ -7,7 +7,7 @@ use std::time::Duration;
 use seawall_replica::Status;
 use tokio::time::{sleep, timeout};
 
-use super::actions::{Action, shut_down};
+use super::actions::shut_down;
 use super::assessment::observe;
 use super::recovery::{POLL, SOON, follow_advice, retry};
 use super::server::Server;
@@ -43,16 +43,10 @@ pub async fn check_steady_state(world: &'static World, random: &mut Random) {
         // A leader keeps calling a member whose host is up, but was told to delete the group.
         let lacks_replica = |status: &Status| status.members.iter().any(|it| !group.is_placed_on(it.id));
         let is_at_rest = |status: &Status| {
-            status.is_quiescent
-                || status.cluster_id.is_none()
-                || (status.leader == Some(status.id) && lacks_replica(status))
+            status.is_quiescent || (status.leader == Some(status.id) && lacks_replica(status))
         };
         await_members(world, group, Property::Quiesces, SOON, is_at_rest).await;
-        // Most faults that destroy data wait for this, so a run without it would pass unharmed.
-        if world.processes().all(|process| process.boot.release.old_protocol.is_none()) {
-            let is_protected = |status: &Status| status.is_protected || lacks_replica(status);
-            await_members(world, group, Property::BecomesProtected, SOON, is_protected).await;
-        }
+        await_members(world, group, Property::Protected, SOON, |status| status.is_protected).await;
     }
     check_restart(world, random).await;
     super::leader_placement::check_leader_placement(world).await;
@@ -88,11 +82,7 @@ async fn check_location(
     server: &'static Server,
 ) -> Option<()> {
     // A host with an earlier history may be refused by the others until an operator resets it.
-    let may_be_apart = match world.scenario.requires_init {
-        true => world.forks() > 0,
-        false => world.plans(|action| action == Action::Stray || action.replaces_volumes()),
-    };
-    if may_be_apart || !world.are_all_upgraded() {
+    if world.forks() > 0 {
         return None;
     }
     let process = server.process()?;
@@ -136,7 +126,7 @@ async fn supply_address(world: &'static World, server: &Server) -> bool {
 
 /// `Partitions` deletes the replicas of the groups that a host has left, without the operator.
 async fn check_strays(world: &'static World) {
-    if !world.scenario.deletes_strays() {
+    if !world.scenario.uses_partitions {
         return;
     }
     // An empty replica is deleted only after 30 s without a leader.
@@ -145,7 +135,7 @@ async fn check_strays(world: &'static World) {
         for server in world.servers.iter() {
             while let Some(state) = stray_replica(server, group).filter(|_| world.leader_of(group).is_some())
             {
-                if let Some(process) = server.process().filter(|_| needs_operator(world, server, group)) {
+                if let Some(process) = server.process().filter(|_| needs_operator(server, group)) {
                     process.call(process.delete_replica(group.group)).await;
                 }
                 if kernel::now() > deadline {
@@ -159,27 +149,14 @@ async fn check_strays(world: &'static World) {
 }
 
 /// Whether the guide leaves it to the operator to delete a replica that is no member's.
-fn needs_operator(world: &World, server: &Server, group: &Incarnation) -> bool {
+fn needs_operator(server: &Server, group: &Incarnation) -> bool {
     if server.process().is_some_and(|process| is_left_behind(process, group)) {
         return true;
     }
     // A recovered group cannot prove that it has what a rebuilt replica's database has. That
     // replica's status tells the operator to delete it once its member is removed.
     let is_rebuilt = || server.volume().disk.files().iter().any(|name| name.starts_with("corrupt-"));
-    if group.history().is_stranded(server.id) && is_rebuilt() {
-        return true;
-    }
-    if world.do_all_require_init() {
-        return false;
-    }
-    // Without a cluster id, a replica cannot tell its own group from another with that id.
-    if !world.scenario.requires_init && group.membership().was_removed_early(server.id) {
-        return true;
-    }
-    // A restored only voter disowns nobody of its earlier history.
-    let has_one_voter = group.membership().newest().voters.len() == 1;
-    let history = group.history();
-    (has_one_voter && history.is_stranded(server.id)) || history.is_settled_stray(server.id)
+    group.history().is_stranded(server.id) && is_rebuilt()
 }
 
 /// Whether a replica has failed because a recovery has abandoned its history. It may be the only

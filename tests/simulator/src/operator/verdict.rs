@@ -22,9 +22,6 @@ use crate::scenario::Scenario;
 /// The limit that the CLI gives a host.
 const OVERVIEW_TIME: Duration = Duration::from_secs(5);
 
-/// The status reports a connection on which an entry would wait for this long.
-const CONGESTED: Duration = Duration::from_secs(1);
-
 /// As `status --wait`.
 const WAIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
@@ -69,29 +66,13 @@ async fn ask(server: &'static Server) -> Result<AnsweringHost, SilentEndpoint> {
     }
 }
 
-/// The result of `seawall cluster status`, which must name each host that lacks `require_init`.
-pub(super) async fn ask_cluster(world: &'static World) -> Cluster {
+/// The result of `seawall cluster status`, if its verdict is "healthy".
+pub(super) async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
     let asking: JoinSet<_> = world.servers.iter().map(ask).collect();
     let (hosts, silent): (Vec<_>, Vec<_>) = asking.join_all().await.into_iter().partition(Result::is_ok);
     let silent = silent.into_iter().filter_map(Result::err).collect();
     let cluster =
         Cluster::merge(hosts.into_iter().flatten().collect(), silent).expect("the hosts are one cluster");
-    let answering = world.processes().filter(|process| cluster.hosts.contains_key(&process.id()));
-    let (with_option, lacking): (Vec<_>, Vec<_>) = answering.partition(|process| process.boot.requires_init);
-    if !with_option.is_empty() {
-        let troubles = summarize(&cluster, None).troubles;
-        for process in lacking {
-            let expected = format!("host {} runs without", process.id());
-            if !troubles.iter().any(|trouble| trouble.text.starts_with(&expected)) {
-                fail(Property::HealthyVerdict, format!("{expected} `require_init`, but: {troubles:?}"));
-            }
-        }
-    }
-    cluster
-}
-
-async fn healthy_cluster(world: &'static World) -> Option<Cluster> {
-    let cluster = ask_cluster(world).await;
     (summarize(&cluster, None).verdict == Verdict::Healthy).then_some(cluster)
 }
 
@@ -132,9 +113,6 @@ pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Ra
             None => return,
         }
     };
-    if has_unseen_congestion(world) {
-        return;
-    }
     let stopped = world.pick_server(random);
     note(format_args!("THE STATUS IS HEALTHY, so {} is stopped", stopped.site));
     report::reached("a host is stopped on a healthy verdict");
@@ -154,12 +132,6 @@ pub(super) async fn check_healthy_verdict(world: &'static World, random: &mut Ra
         }
     }
     commands.join_all().await;
-}
-
-/// Before protocol 4, the status has no question by which it could measure congestion.
-fn has_unseen_congestion(world: &World) -> bool {
-    let is_old = |process: &Process| process.boot.release.old_protocol.is_some_and(|protocol| protocol < 4);
-    world.processes().any(is_old) && network::longest_backlog() > network::longest_delay() + CONGESTED
 }
 
 /// Whether a round trip, with the ticks around it, nearly takes an election timeout.
@@ -189,11 +161,6 @@ async fn check_command(process: &'static Process, group: &'static Incarnation, t
         // A removal that was under way has left a group that cannot lose a voter.
         let voters = status.iter().flat_map(|status| &status.members).filter(|member| member.votes).count();
         if matches!(voters, 1 | 2) {
-            return;
-        }
-        // In protocol 1, two followers exchange nothing by which they could notice a broken link.
-        let has_broken_link = network::change_faults(|faults| !faults.blocked.is_empty());
-        if has_broken_link && status.as_ref().is_some_and(|status| status.required_protocol == 1) {
             return;
         }
         let status = status.map(|status| status.to_string()).unwrap_or_default();

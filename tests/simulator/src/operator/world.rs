@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::server::Server;
 use super::{Action, founding, runbooks};
-use crate::application::{Boot, Handle, OnMissingGroup, Process, SkippedCommand};
+use crate::application::{Boot, Handle, Process, SkippedCommand};
 use crate::environment::network::{self, Death, Site};
 use crate::kernel;
 use crate::oracle::Incarnation;
@@ -42,11 +42,11 @@ pub struct World {
 }
 
 impl World {
-    /// Starts all hosts, which create the first groups.
+    /// Starts all hosts, and founds the first groups.
     pub fn start(scenario: Scenario, actions: &[Action], random: &mut Random) -> &'static World {
         network::set_latency(scenario.latency);
         let servers = |count, site: fn(u64) -> Site| {
-            (1..=count).map(|id| Server::new(id, site(id), scenario.first_release)).collect()
+            (1..=count).map(|id| Server::new(id, site(id), scenario.first_version)).collect()
         };
         let world: &World = Box::leak(Box::new(World {
             servers: servers(scenario.hosts, Site::Host),
@@ -87,8 +87,7 @@ impl World {
     pub(super) fn plan_group(&self, group: u64, random: &mut Random) -> &'static Incarnation {
         let founders = random.sample(1..=self.scenario.hosts, self.scenario.voters);
         let incarnation = self.plan_group_on(group, founders.into_iter().collect());
-        let has_partitions = self.scenario.requires_init && self.scenario.uses_partitions;
-        incarnation.placement().is_founded_by_majority = has_partitions && random.one_in(2);
+        incarnation.placement().is_founded_by_majority = self.scenario.uses_partitions && random.one_in(2);
         incarnation
     }
 
@@ -138,8 +137,7 @@ impl World {
             site: server.site,
             id: server.id,
             addresses,
-            release: state.release,
-            requires_init: self.scenario.requires_init && !is_foreign && !state.lacks_option,
+            application_version: state.application_version,
             has_snapshots_on_demand: self.scenario.has_on_demand()
                 && (self.scenario.on_demand == OnDemand::Always || kernel::schedule_hash().is_multiple_of(2)),
             tls: self.scenario.has_tls.then(|| state.rotation_stage.tls_of(server.id)),
@@ -148,7 +146,6 @@ impl World {
             volume: state.volume,
             conditions: &server.conditions,
             groups: self.groups_on(server),
-            on_missing_group: state.on_missing_group,
         }
     }
 
@@ -217,12 +214,7 @@ impl World {
 
     /// A process that runs a replica of the group.
     pub(super) fn pick_member(&self, group: &Incarnation, random: &mut Random) -> Option<&'static Process> {
-        let is_member = |it: &&Process| it.replicas.runs(group) && !group.history().is_stray(it.id());
-        random.choose(self.processes().filter(is_member))
-    }
-
-    pub(super) fn has_stray(&self, host: u64) -> bool {
-        self.groups().iter().any(|group| group.history().is_stray(host))
+        random.choose(self.processes().filter(|process| process.replicas.runs(group)))
     }
 
     /// Whether a member runs the group, and has all that it ever promised to it.
@@ -235,39 +227,14 @@ impl World {
         is_running && !volume.has_bit_rot && !is_stranded && group.membership().is_intact(member, volume.id)
     }
 
-    pub(super) fn are_all_upgraded(&self) -> bool {
-        self.servers.iter().all(|server| server.state().release.old_protocol.is_none())
-    }
-
-    /// Whether every host has had `require_init` so far.
-    pub(super) fn do_all_require_init(&self) -> bool {
-        self.scenario.requires_init && !self.has_begun(|action| action == Action::DropRequireInit)
-    }
-
     /// Whether the guide's promises about lost directories apply to all groups of a host.
     pub(super) fn may_lose_data(&self, server: &Server) -> bool {
         let is_mounted = server.state().unmounted.is_none();
-        let is_protected = |group: &&Incarnation| {
-            group.membership().is_established() && group.placement().unstarted.is_empty()
-        };
-        if self.scenario.requires_init {
-            return is_mounted && !self.is_init_witness(server);
-        }
-        is_mounted && self.are_all_upgraded() && self.groups_on(server).iter().all(is_protected)
+        is_mounted && !self.is_init_witness(server)
     }
 
     fn is_init_witness(&self, server: &Server) -> bool {
         self.groups().iter().any(|group| group.placement().init_witnesses.contains(&server.id))
-    }
-
-    /// Whether a host may start on a backup or a copy, or call `create` on an empty volume.
-    pub(super) fn may_impersonate(&self, server: &Server) -> bool {
-        if self.scenario.requires_init {
-            let lacks_option = server.state().lacks_option;
-            !lacks_option && self.may_lose_data(server)
-        } else {
-            self.may_pass_for_original(server)
-        }
     }
 
     /// Whether a host may start on a volume that it cannot tell from its own. A majority of such
@@ -296,9 +263,7 @@ impl World {
         for server in &self.servers {
             let mut state = server.state();
             state.backup = None;
-            if state.unmounted.take().is_some() {
-                state.on_missing_group = OnMissingGroup::Join;
-            }
+            state.unmounted = None;
         }
     }
 }

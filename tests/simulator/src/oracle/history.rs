@@ -88,12 +88,6 @@ pub struct History {
     may_precede_fork: BTreeSet<u64>,
     /// The volumes that stranded members have left, which may return.
     stranded_volumes: BTreeSet<VolumeId>,
-    /// The volumes on which a former only voter may lead a history of its own.
-    stray_volumes: BTreeSet<VolumeId>,
-    /// The number of starts on each volume since it became one of those.
-    stray_starts: BTreeMap<VolumeId, u64>,
-    /// The number of commands that were submitted before the last of those volumes was added.
-    submitted_at_stray: u64,
     /// By `Stream::id`, the number of forks at which a member has shown it.
     stream_ids: BTreeMap<u64, u64>,
     /// By member, the volume of its last start.
@@ -143,34 +137,6 @@ impl History {
         self.stranded.contains(&member)
     }
 
-    /// Whether the guide's exception for a former only voter covers this member's answers.
-    pub fn is_stray(&self, member: u64) -> bool {
-        self.is_stranded(member)
-            && self.volumes.get(&member).is_some_and(|it| self.stray_volumes.contains(it))
-    }
-
-    /// Whether a stray has restarted, after which it may no longer look for its group.
-    pub fn is_settled_stray(&self, member: u64) -> bool {
-        let starts = self.volumes.get(&member).and_then(|volume| self.stray_starts.get(volume));
-        self.is_stray(member) && starts.is_some_and(|starts| *starts > 1)
-    }
-
-    pub fn is_stray_volume(&self, volume: VolumeId) -> bool {
-        self.stray_volumes.contains(&volume)
-    }
-
-    /// Records that a member is about to start on a volume that makes it the only voter again.
-    pub fn add_stray(&mut self, volume: VolumeId) {
-        self.stray_volumes.insert(volume);
-        self.stray_starts.remove(&volume);
-        self.submitted_at_stray = self.submitted.len() as u64;
-    }
-
-    /// Records that a member joins the group with an empty replica.
-    pub fn end_stray(&mut self, volume: VolumeId) {
-        self.stray_volumes.remove(&volume);
-    }
-
     pub fn submit(&mut self, proposer: Proposer, bytes: u64) -> CommandId {
         self.bytes += bytes;
         self.admitted += 1;
@@ -201,7 +167,7 @@ impl History {
     pub fn apply(&mut self, member: u64, command: CommandId, log_index: u64, state: Position) {
         self.backlog();
         self.progress.insert(member, state.commands);
-        self.notice_rejoin(member, command, state);
+        self.notice_rejoin(member, command);
         if self.is_stranded(member) {
             return;
         }
@@ -227,15 +193,9 @@ impl History {
     }
 
     /// Ends a member's time as a stranded one if only the real group can have sent it this command.
-    fn notice_rejoin(&mut self, member: u64, command: CommandId, state: Position) {
-        if command.0 < self.submitted_at_fork || !self.may_precede_fork.contains(&member) {
-            return;
-        }
-        if self.stray_volumes.is_empty() {
+    fn notice_rejoin(&mut self, member: u64, command: CommandId) {
+        if command.0 >= self.submitted_at_fork && self.may_precede_fork.contains(&member) {
             self.stranded.remove(&member);
-        } else if command.0 >= self.submitted_at_stray {
-            // A stray also applies commands of its own, but those are not in the history.
-            self.rejoin(member, state);
         }
     }
 
@@ -364,7 +324,6 @@ impl History {
     pub fn rejoin(&mut self, member: u64, state: Position) {
         if self.may_precede_fork.contains(&member) && self.contains(state) {
             self.stranded.remove(&member);
-            self.stray_volumes.retain(|volume| self.volumes.get(&member) != Some(volume));
         }
     }
 
@@ -372,12 +331,7 @@ impl History {
     pub fn start(&mut self, member: u64, volume: VolumeId, has_data: bool) {
         let left = self.volumes.insert(member, volume).filter(|left| *left != volume);
         let was_stranded = self.stranded_volumes.remove(&volume);
-        if self.stray_volumes.contains(&volume) {
-            *self.stray_starts.entry(volume).or_default() += 1;
-            self.stranded.insert(member);
-        } else if left.is_some_and(|left| self.stray_volumes.contains(&left)) && !was_stranded {
-            self.stranded.remove(&member);
-        } else if !has_data && self.stranded.remove(&member) {
+        if !has_data && self.stranded.remove(&member) {
             self.stranded_volumes.extend(left);
         } else if has_data && was_stranded {
             self.stranded.insert(member);

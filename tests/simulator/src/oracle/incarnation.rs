@@ -27,7 +27,7 @@ pub struct Incarnation {
 pub struct Placement {
     /// The hosts that are to run it.
     pub hosts: BTreeSet<u64>,
-    /// The founders that have yet to call `create`.
+    /// The founders that have yet to start their empty replicas.
     pub unstarted: BTreeSet<u64>,
     /// Whether any replica has been seen with the group's members.
     pub is_founded: bool,
@@ -42,8 +42,8 @@ pub struct Placement {
     pub init_witnesses: Vec<u64>,
     /// The group is being deleted everywhere, and no promise holds for it any more.
     pub is_retired: bool,
-    /// A step `Stray` is shrinking or growing the group.
-    pub is_preparing_stray: bool,
+    /// A step `FormerOnlyVoter` is shrinking or growing the group.
+    pub is_being_regrown: bool,
     /// A command was proposed on which every state machine panics.
     pub is_poisoned: bool,
     /// The member whose state machine is to get a command wrong.

@@ -91,8 +91,7 @@ impl Change {
 pub struct Membership {
     newest: Configuration,
     standings: BTreeMap<u64, Standing>,
-    /// Whether all members were seen up to date with the newest protocol. The guide promises
-    /// nothing about lost directories before that.
+    /// Whether a leader has shown all members as up to date.
     is_established: bool,
     changes_begun: u64,
     /// The changes that were requested, and neither confirmed nor refused.
@@ -103,8 +102,6 @@ pub struct Membership {
     succeeded: BTreeMap<u64, Change>,
     /// By member, when its last removal was confirmed.
     removed_at: BTreeMap<u64, Duration>,
-    /// The members whose removal was requested before the group was established.
-    removed_early: BTreeSet<u64>,
     /// By member, since when its own status names it, and no other, as diverged.
     named_at: BTreeMap<u64, Duration>,
     /// By term.
@@ -215,16 +212,6 @@ impl Membership {
         self.changes_begun += 1;
         self.confirmed = None;
         self.undecided.push(change);
-        if let Change::Remove(member) = change
-            && !self.is_established
-        {
-            self.removed_early.insert(member);
-        }
-    }
-
-    /// Whether a member may have left before it had its group's cluster id.
-    pub fn was_removed_early(&self, member: u64) -> bool {
-        self.removed_early.contains(&member)
     }
 
     /// Records the success of a change, which was number `count` among those begun.

@@ -1,17 +1,18 @@
 //! Addresses that move, are crossed, or are missing from a host's list.
 
-use std::time::Duration;
-
 use tokio::time::sleep;
 
 use super::processes::GRACE_PERIOD;
 use super::{Action, Step, shut_down};
 use crate::application::{Boot, CommandKind, Process, clients};
+use crate::environment::Volume;
 use crate::environment::network::Death;
-use crate::operator::server::Server;
+use crate::kernel;
+use crate::operator::recovery::{POLL, SOON};
+use crate::operator::server::{Server, share};
 use crate::operator::world::with_replica;
 use crate::oracle::Incarnation;
-use crate::report;
+use crate::report::{self, Property, fail};
 
 async fn set_address(process: &'static Process, member: u64, address: String) -> Option<()> {
     report::called("Host::set_address");
@@ -19,6 +20,20 @@ async fn set_address(process: &'static Process, member: u64, address: String) ->
     process
         .call(async move { process.service().map(|service| service.host.set_address(member, address)) })
         .await?
+}
+
+/// No fault hits the other cluster, so its founding must succeed.
+async fn found_foreign_group(caller: &'static Process, group: &'static Incarnation) -> Option<()> {
+    let deadline = kernel::now() + SOON;
+    loop {
+        match caller.call(caller.init(group.group, group.founders.clone())).await?? {
+            Ok(_) => return Some(()),
+            Err(e) if e.is_transient() && kernel::now() < deadline => sleep(POLL).await,
+            Err(e) => {
+                fail(Property::HealthyProcedure, format!("{} cannot found {group}: {e}", caller.boot.site))
+            }
+        }
+    }
 }
 
 impl Step {
@@ -112,13 +127,8 @@ impl Step {
     pub(super) async fn cross_address(&mut self) -> Option<()> {
         let world = self.world;
         let victim = self.pick_server();
-        // Without a name, neither an empty directory nor an only voter can tell which cluster is
-        // its own.
-        let is_alone = |group: &&Incarnation| group.membership().newest().voters.len() == 1;
-        let may_lack_option =
-            !world.scenario.requires_init || world.plans(|action| action == Action::DropRequireInit);
-        let is_exposed = world.plans(Action::starts_empty_replicas)
-            || (may_lack_option && world.groups_on(victim).iter().any(is_alone));
+        // Without a name, an empty directory cannot tell which cluster is its own.
+        let is_exposed = world.plans(Action::starts_empty_replicas);
         let is_safe = world.scenario.has_cluster_name || !is_exposed;
         let is_first = world.foreign.iter().all(|server| server.process().is_none());
         (is_safe
@@ -129,11 +139,13 @@ impl Step {
         .then(|| self.begin(victim.site))?;
         let group = Incarnation::new(1, [1, 2, 3].into());
         for server in &world.foreign {
-            server.state().release = victim.state().release;
+            let application_version = victim.state().application_version;
+            server.state().application_version = application_version;
+            server.swap_volume(share(Volume::empty()));
             world.start_with(server, Boot { groups: vec![group], skipped: [].into(), ..world.boot(server) });
         }
         let leader = world.foreign[victim.id as usize % 3].process()?;
-        sleep(Duration::from_secs(1)).await;
+        found_foreign_group(leader, group).await?;
         with_replica(leader, group, move |handle| async move {
             for id in (1..=3).cycle().take(7).chain([leader.id()]) {
                 drop(handle.replica.transfer_leader(id).await);

@@ -32,9 +32,8 @@ pub(super) struct Continuation {
     index: u64,
 }
 
-/// The hosts whose volumes are replaced, and the history that each group then has.
+/// The history that each group has after the hosts' volumes are replaced.
 pub(super) struct Restore {
-    pub(super) restored: Vec<&'static Server>,
     /// The host that keeps its directory.
     pub(super) original: Option<&'static Server>,
     pub(super) continuations: Vec<Continuation>,
@@ -63,12 +62,7 @@ impl Backups {
         }
         let voters = replicas.iter().filter(|(id, _)| members.voters.contains(id));
         let (&host, best) = voters.max_by_key(|(_, replica)| (replica.progress(), replica.state.commit))?;
-        let is_contained = |other: &Replica| match world.scenario.requires_init {
-            true => other.progress() <= best.progress(),
-            // These hosts elect any of them.
-            false => other.progress() == best.progress() && other.state.commit == best.state.last_index,
-        };
-        if !replicas.values().all(is_contained) {
+        if replicas.values().any(|other| other.progress() > best.progress()) {
             return None;
         }
         if replicas.values().any(|other| other.progress() != best.progress()) {
@@ -100,7 +94,7 @@ impl Step {
         let is_settled = |group: &Incarnation| {
             let is_poisoned = group.placement().is_poisoned;
             let is_changing = group.membership().has_undecided_change();
-            !is_poisoned && !is_changing && !awaits_init(world, group) && !group.is_retired()
+            !is_poisoned && !is_changing && !awaits_init(group) && !group.is_retired()
         };
         world.servers.iter().all(is_ordinary)
             && world.groups().into_iter().all(is_settled)
@@ -120,7 +114,7 @@ impl Step {
             return None;
         }
         let changes = self.changes();
-        let is_in_use = world.scenario.requires_init && self.random.one_in(2);
+        let is_in_use = self.random.one_in(2);
         let mut volumes = BTreeMap::new();
         for server in self.random.sample(&world.servers, usize::MAX) {
             volumes.insert(server.id, self.back_up(server).await?);
@@ -180,13 +174,12 @@ impl Step {
             volume.renumber_files();
             volume.impersonates = volume.incarnations.keys().copied().collect();
             server.swap_volume(share(volume));
-            server.state().lacks_option = false;
         }
         if original.is_some_and(|server| server.volume().incarnations.is_empty()) {
             // Such a host tells the first restored one of the others' former directories.
             report::reached("a host without replicas survives a restore");
         }
-        Some(Restore { restored, original, continuations })
+        Some(Restore { original, continuations })
     }
 
     /// Starts all hosts in a random order, at once or one by one.
@@ -203,9 +196,7 @@ impl Step {
         for _ in 0..self.random.one_of([1, 1, 2]) {
             sleep(self.random.millis(100..=10_000)).await;
             let restore = self.restore_cluster(&mut backups)?;
-            if self.world.scenario.requires_init {
-                restore.recover(self.world);
-            }
+            restore.recover(self.world);
             self.start_in_any_order().await;
         }
         Some(())

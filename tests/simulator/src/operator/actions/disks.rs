@@ -212,10 +212,7 @@ impl Step {
         if self.world.servers.iter().any(|other| other.id != server.id && other.volume().has_bit_rot) {
             report::reached("bit rot on two hosts");
         }
-        let mut volume = server.volume();
-        volume.has_bit_rot = true;
-        volume.has_rotted_as_impostor |= !volume.impersonates.is_empty();
-        drop(volume);
+        server.volume().has_bit_rot = true;
         let file = disk.open(name, Access::ReadWrite).ok()?;
         let byte = disk.contents(name)?[offset] ^ (1 << self.random.between(0..=7));
         file.write_at(&[byte], offset as u64).and_then(|_| file.sync_data()).ok()

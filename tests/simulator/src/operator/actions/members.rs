@@ -168,7 +168,7 @@ impl Step {
         // The option that skips a poisoned command would also skip one of the next incarnation.
         let group = self.world.pick_group(&mut self.random).filter(|group| !group.placement().is_poisoned)?;
         // A call of `init` that outlived the group would found its successor.
-        if founding::awaits_init(self.world, group) || !group.placement().init_witnesses.is_empty() {
+        if founding::awaits_init(group) || !group.placement().init_witnesses.is_empty() {
             return None;
         }
         self.begin(group);
@@ -179,7 +179,6 @@ impl Step {
 
     pub(super) async fn recreate_group(&mut self) -> Option<()> {
         (!self.world.scenario.uses_partitions).then_some(())?;
-        self.world.are_all_upgraded().then_some(())?;
         let group = self.delete_group().await?;
         sleep(self.random.millis(1..=3000)).await;
         self.create(group).await
@@ -205,7 +204,7 @@ impl Step {
 
     pub(super) async fn repeat_init(&mut self) -> Option<()> {
         let world = self.world;
-        let group = world.pick_group(&mut self.random).filter(|_| world.scenario.requires_init)?;
+        let group = world.pick_group(&mut self.random)?;
         // Any other host need not answer, or may be missing from the address lists.
         let asks_only_voters =
             world.scenario.uses_partitions || world.plans(|action| action == Action::NeglectAddresses);

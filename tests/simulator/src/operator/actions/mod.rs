@@ -8,12 +8,12 @@ mod clients;
 mod cluster_restore;
 mod disks;
 mod drills;
+mod former_only_voter;
 mod members;
 mod networks;
 mod placement;
 mod processes;
 mod state_machines;
-mod strays;
 mod streams;
 mod volumes;
 
@@ -85,7 +85,7 @@ pub enum Action {
     /// Delivers the last frames of a killed process after those of its successor.
     LateFrames,
     /// Lets a group grow from one voter, and then takes that voter back to the time before.
-    Stray,
+    FormerOnlyVoter,
 
     Kill,
     PowerFailure,
@@ -98,11 +98,8 @@ pub enum Action {
     DropHost,
     Pause,
     ClockJump,
-    Upgrade,
-    RollBackLibrary,
+    UpgradeApplication,
     RollBackApplication,
-    /// Restarts a host without `require_init`, and later with it.
-    DropRequireInit,
     /// Rotates a running host's key, as `seawall cluster rotate-key` does.
     Reencrypt,
 
@@ -156,7 +153,7 @@ pub enum Action {
     RotateCertificates,
 
     // The drills, of which those with the rarest preconditions come first.
-    /// Like `Stray`, on a healthy network.
+    /// Like `FormerOnlyVoter`, and checks that the member does not lead.
     DrillFormerOnlyVoter,
     /// Fills the disk of one follower of a stream, and then trims the stream.
     DrillFullFollower,
@@ -176,7 +173,7 @@ pub enum Action {
     DrillLostQuorum,
     /// Recovers one member, although the others continue without it.
     DrillMistakenRecovery,
-    /// Like `RestoreMajority`, and the hosts may run before the recovery, one without the option.
+    /// Like `RestoreMajority`, and the hosts may run before the recovery.
     DrillRestore,
     /// Offers five times the commands that the state machines can apply.
     DrillOverload,
@@ -218,11 +215,11 @@ impl Action {
             self,
             Pause | DropHost | Shutdown | StopGroup | ChurnSessions | DeleteReplica | MissingVolume
         );
-        of_processes || self >= FullDisk || (AimAtRegistration..=Stray).contains(&self)
+        of_processes || self >= FullDisk || (AimAtRegistration..=FormerOnlyVoter).contains(&self)
     }
 
     pub(super) fn changes_groups(self) -> bool {
-        (Action::AddLearner..=Action::Stray).contains(&self)
+        (Action::AddLearner..=Action::FormerOnlyVoter).contains(&self)
     }
 
     pub(super) fn replaces_volumes(self) -> bool {
@@ -285,7 +282,7 @@ impl Action {
             Action::AimAtElection => step.aim_at_election().await,
             Action::AimAtCommit => step.aim_at_commit().await,
             Action::LateFrames => step.late_frames().await,
-            Action::Stray => step.stray().await,
+            Action::FormerOnlyVoter => step.former_only_voter().await,
             Action::RestoreMajority => step.restore_majority().await,
             Action::RotLastBlock => step.rot_last_block().await,
             Action::Kill => step.kill().await,
@@ -298,10 +295,8 @@ impl Action {
             Action::DropHost => step.drop_host().await,
             Action::Pause => step.pause().await,
             Action::ClockJump => step.clock_jump(),
-            Action::Upgrade => step.upgrade().await,
-            Action::RollBackLibrary => step.roll_back_library().await,
+            Action::UpgradeApplication => step.upgrade_application().await,
             Action::RollBackApplication => step.roll_back_application().await,
-            Action::DropRequireInit => step.drop_require_init().await,
             Action::ReplaceDisk => step.replace_disk().await,
             Action::MissingVolume => step.missing_volume().await,
             Action::Backup => step.backup().await.map(drop),

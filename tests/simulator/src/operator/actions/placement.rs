@@ -93,7 +93,7 @@ impl Step {
         call(process, AdminCall::CatchUp { group: group.group }, STEP_TIMEOUT).await?;
         let applied =
             with_replica(process, group, |it| async move { local_state(&it).await }).await??.commands;
-        let is_current = !group.is_retired() && group.history().forks() == forks && !world.has_stray(member);
+        let is_current = !group.is_retired() && group.history().forks() == forks;
         if is_current && applied < commands {
             fail(
                 Property::FreshReads,
@@ -109,8 +109,7 @@ impl Step {
         let world = self.world;
         let old = self.pick_server().id;
         let new = self.random.choose((1..=world.scenario.hosts).filter(|id| *id != old))?;
-        let process: &Process =
-            self.random.choose(world.processes().filter(|it| !world.has_stray(it.id())))?;
+        let process: &Process = self.random.choose(world.processes())?;
         self.begin(format_args!("host {old} by host {new}, at host {}", process.id()));
         for group in world.groups_on(world.server(old)) {
             self.place(group, new).await?;

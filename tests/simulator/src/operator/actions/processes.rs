@@ -8,10 +8,9 @@ use super::{Step, remount};
 use crate::application::clients::expect_apply_time;
 use crate::environment::network::{self, Death};
 use crate::kernel;
-use crate::operator::runbooks;
 use crate::operator::server::Server;
 use crate::report::note;
-use crate::scenario::Release;
+use crate::scenario::NEWEST_VERSION;
 
 /// A process that does not exit within this time after `SIGTERM` is killed.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(30);
@@ -117,54 +116,24 @@ impl Step {
         Some(())
     }
 
-    pub(super) async fn upgrade(&mut self) -> Option<()> {
-        let old = self.world.servers.iter().filter(|server| server.state().release != Release::NEWEST);
+    pub(super) async fn upgrade_application(&mut self) -> Option<()> {
+        let old =
+            self.world.servers.iter().filter(|server| server.state().application_version < NEWEST_VERSION);
         let count = self.random.one_of([1, usize::MAX]);
         for server in self.random.sample(old, count) {
             self.begin(server.site);
             shut_down(server, GRACE_PERIOD).await;
-            server.state().release = Release::NEWEST;
+            server.state().application_version = NEWEST_VERSION;
             self.world.start_server(server);
             sleep(self.random.millis(100..=3000)).await;
         }
         Some(())
     }
 
-    /// Returns a host to the old protocol. It stops while its groups still have an old member, so
-    /// the upgrade is not final.
-    pub(super) async fn roll_back_library(&mut self) -> Option<()> {
-        let world = self.world;
-        let server = self.pick_server();
-        let old_protocol = world.scenario.first_release.old_protocol?;
-        let is_old = |id: u64| id != server.id && world.server(id).state().release.old_protocol.is_some();
-        let can_roll_back = world.groups_on(server).iter().all(|group| {
-            let membership = group.membership();
-            membership.changes_begun() == 0 && membership.newest().members().any(is_old)
-        });
-        can_roll_back.then(|| self.begin(server.site))?;
-        server.stop(Death::Kill);
-        server.state().release.old_protocol = Some(old_protocol);
-        self.return_later(server).await
-    }
-
-    pub(super) async fn drop_require_init(&mut self) -> Option<()> {
-        let world = self.world;
-        let server = self.pick_server();
-        if !world.scenario.requires_init || !server.has_own_volume() {
-            return None;
-        }
-        self.begin(server.site);
-        server.state().lacks_option = true;
-        world.restart(server);
-        self.fault_lasts().await;
-        runbooks::adopt_require_init(world, server);
-        Some(())
-    }
-
     pub(super) async fn roll_back_application(&mut self) -> Option<()> {
         let server = self.hit_server();
         server.stop(Death::Kill);
-        server.state().release.application_version = 1;
+        server.state().application_version = 1;
         self.return_later(server).await
     }
 }

@@ -8,61 +8,39 @@ use seawall_replica::admin::check_restorable;
 use tokio::time::sleep;
 
 use super::{Action, Step};
-use crate::application::{Boot, OnMissingGroup, Process};
+use crate::application::{Boot, Process};
 use crate::environment::network::{self, Death, Site};
 use crate::environment::{Device, SharedConditions, Volume, VolumeId};
 use crate::kernel::Pid;
-use crate::operator::runbooks::{survey, uncommitted_commands};
-use crate::operator::server::{Server, SharedVolume, VolumeCopy, share};
+use crate::operator::server::{Server, SharedVolume, share};
 use crate::oracle::Incarnation;
 use crate::report::{self, note};
 
 /// Hosts that are up and connected for this long have met.
 const MEETING: Duration = Duration::from_secs(4);
 
-/// Whether a member's replica has no command, and was never seen caught up on its present volume.
-fn may_be_empty(server: &Server, group: &Incarnation) -> bool {
-    let is_intact = group.membership().is_intact(server.id, server.volume().id);
-    !is_intact && group.history().progress_of(server.id) == Some(0)
-}
-
 impl Step {
-    /// Gives a server an empty volume, and decides how its program treats the missing groups.
-    pub(super) fn mount_empty_volume(
-        &mut self,
-        server: &'static Server,
-        call: OnMissingGroup,
-    ) -> SharedVolume {
-        let mut volume = Volume::empty();
-        if call == OnMissingGroup::Create {
-            volume.impersonates = self.world.groups_on(server).iter().map(|group| group.group).collect();
-        }
-        self.begin(format_args!("{}, which then calls {call:?}", server.site));
-        let old = server.swap_volume(share(volume));
-        server.state().on_missing_group = call;
-        old
-    }
-
-    fn draw_join_or_create(&mut self, server: &Server) -> Option<OnMissingGroup> {
-        if self.random.one_in(2) && self.world.may_impersonate(server) {
-            return Some(OnMissingGroup::Create);
-        }
-        self.world.may_lose_data(server).then_some(OnMissingGroup::Join)
+    /// Stops a server and gives it an empty volume. Returns the old one.
+    pub(super) fn mount_empty_volume(&mut self, server: &'static Server) -> SharedVolume {
+        self.begin(format_args!("{}, which gets an empty volume", server.site));
+        server.swap_volume(share(Volume::empty()))
     }
 
     pub(super) async fn replace_disk(&mut self) -> Option<()> {
         let server = self.pick_server();
-        let call = self.draw_join_or_create(server)?;
-        self.mount_empty_volume(server, call);
+        if !self.world.may_lose_data(server) {
+            return None;
+        }
+        self.mount_empty_volume(server);
         self.return_later(server).await
     }
 
     pub(super) async fn missing_volume(&mut self) -> Option<()> {
         let server = self.pick_server();
-        server.state().unmounted.is_none().then_some(())?;
-        self.world.may_lose_data(server).then_some(())?;
-        let call = self.draw_join_or_create(server).filter(|_| !self.random.one_in(3));
-        let real = self.mount_empty_volume(server, call.unwrap_or(OnMissingGroup::Open));
+        if !self.world.may_lose_data(server) {
+            return None;
+        }
+        let real = self.mount_empty_volume(server);
         server.state().unmounted = Some(real);
         self.world.start_server(server);
         self.fault_lasts().await;
@@ -72,11 +50,10 @@ impl Step {
 
     pub(super) async fn backup(&mut self) -> Option<&'static Server> {
         let server = self.pick_server();
-        server.process().filter(|_| self.world.may_impersonate(server))?;
+        server.process().filter(|_| self.world.may_lose_data(server))?;
         self.begin(server.site);
-        let changes = self.changes();
-        let volume = self.back_up(server).await.filter(|_| self.world.may_impersonate(server))?;
-        server.state().backup = Some(VolumeCopy { volume, changes });
+        let volume = self.back_up(server).await.filter(|_| self.world.may_lose_data(server))?;
+        server.state().backup = Some(volume);
         Some(server)
     }
 
@@ -122,11 +99,10 @@ impl Step {
     pub(super) async fn roll_back_image(&mut self) -> Option<()> {
         let world = self.world;
         let server = self.pick_server();
-        world.may_impersonate(server).then_some(())?;
-        let mut image = VolumeCopy { volume: server.volume().image(), changes: self.changes() };
+        world.may_lose_data(server).then_some(())?;
+        let mut image = server.volume().image();
+        let changes = self.changes();
         let forks = world.forks();
-        let forks_by_group: Vec<_> =
-            world.groups().into_iter().map(|group| (group, group.history().forks())).collect();
         // Such an image is the very directory that `recover` has left, so no host can tell it from
         // a second restore of the cluster. The guide forbids it.
         let may_have_recovery = forks > 0 && !server.has_own_volume();
@@ -139,24 +115,18 @@ impl Step {
         sleep(self.random.millis(100..=10_000)).await;
         let has_peers = |group: &&Incarnation| group.membership().newest().voters.len() > 1;
         let is_noticeable = witnesses == Some(self.volume_ids())
-            && image.changes == self.changes()
+            && changes == self.changes()
             && world.groups_on(server).iter().all(has_peers)
             && world.may_pass_for_original(server);
-        if world.scenario.requires_init && (forks != world.forks() || may_have_recovery) {
+        if forks != world.forks() || may_have_recovery {
             return None;
         }
         if is_noticeable {
             self.restore(server, image, "an image with its identity file")?;
             report::reached("an image is restored with its identity file");
         } else {
-            self.turn_into_copy(&mut image.volume);
+            self.turn_into_copy(&mut image);
             self.restore(server, image, "an image")?;
-        }
-        for (group, forks) in forks_by_group {
-            if group.history().forks() != forks {
-                report::reached("an image from before a fork is restored");
-                group.history().set_stranded(server.id, true);
-            }
         }
         self.return_later(server).await
     }
@@ -183,61 +153,12 @@ impl Step {
         self.world.servers.iter().map(|server| server.volume().id).collect()
     }
 
-    pub(super) fn restore(&mut self, server: &'static Server, copy: VolumeCopy, what: &str) -> Option<()> {
-        let world = self.world;
-        let VolumeCopy { mut volume, changes } = copy;
-        world.may_impersonate(server).then_some(())?;
-        let mut forks = Vec::new();
-        let mut strays = Vec::new();
-        // With `require_init`, a restored replica leads nothing by itself.
-        let may_lead = volume.incarnations.values().filter(|_| !world.scenario.requires_init);
-        for group in may_lead.map(|number| Incarnation::numbered(*number)) {
-            let Some((_, replica)) = survey(world, server.id, &volume, group) else {
-                // Without a survey, the oracle cannot tell whether the group goes back in time.
-                (!volume.has_bit_rot).then_some(())?;
-                continue;
-            };
-            let voters = [&replica.members.voters, &replica.state.conf_state.voters];
-            if voters.iter().any(|voters| voters[..] == [server.id]) {
-                let membership = group.membership();
-                (!membership.has_undecided_change() && !group.placement().is_poisoned).then_some(())?;
-                let voters = &membership.newest().voters;
-                if voters.iter().any(|voter| *voter != server.id) {
-                    // Its learners would follow it, and leave the history that the oracle knows.
-                    (replica.members.learners.is_empty() && replica.changes.is_empty()).then_some(())?;
-                    strays.push(group);
-                } else {
-                    // The only voter takes its group back in time.
-                    let is_unchanged = changes.get(&group.number) == Some(&membership.changes_begun());
-                    (is_unchanged && !voters.is_empty()).then_some(())?;
-                    forks.push((group, replica));
-                }
-            }
+    pub(super) fn restore(&mut self, server: &'static Server, mut volume: Volume, what: &str) -> Option<()> {
+        if !self.world.may_lose_data(server) {
+            return None;
         }
         self.begin(format_args!("{} from {what}", server.site));
         server.stop(Death::PowerFailure);
-        for group in strays {
-            report::reached("a former only voter is restored");
-            group.history().add_stray(volume.id);
-        }
-        for (group, replica) in &forks {
-            report::reached("the only voter is restored");
-            // An image may have unsynced entries that a later power failure took from the original.
-            let kept = if volume.has_bit_rot {
-                replica.state.last_index
-            } else {
-                let uncommitted = uncommitted_commands(world, server.id, &volume, replica);
-                group.history().common_index(replica.state.commit, &uncommitted)
-            };
-            let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
-            group.history().fork(kept, 0, others.collect());
-            for other in world.servers.iter().filter(|other| may_be_empty(other, group)) {
-                group.history().set_may_precede_fork(other.id);
-            }
-            let configuration = group.membership().newest().clone();
-            group.membership().rewind(configuration);
-            world.discard_copies();
-        }
         for number in volume.incarnations.values() {
             Incarnation::numbered(*number).history().set_may_precede_fork(server.id);
         }
@@ -250,15 +171,17 @@ impl Step {
     pub(super) async fn clone_host(&mut self) -> Option<()> {
         let world = self.world;
         let server = self.pick_server();
-        // The clone of an only voter is a cluster by itself.
+        // An image of an only voter is a cluster by itself.
         let has_peers = |group: &&Incarnation| {
             let membership = group.membership();
             group.founders.len() > 1 && membership.changes_begun() == 0
         };
+        if !world.may_lose_data(server) {
+            return None;
+        }
         let may_be_image =
             world.may_pass_for_original(server) && world.groups_on(server).iter().all(has_peers);
-        let may_be_copy = world.scenario.requires_init && world.may_impersonate(server);
-        (may_be_image || may_be_copy).then(|| self.begin(server.site))?;
+        self.begin(server.site);
         let mut volume = server.volume().image();
         if !may_be_image || self.random.one_in(2) {
             self.turn_into_copy(&mut volume);

@@ -104,8 +104,7 @@ impl Step {
         let scenario = &world.scenario;
         let can_spare_voter = scenario.hosts >= 3 && scenario.voters >= 3;
         // A host with an earlier history may be refused by the others until an operator resets it.
-        if !world.do_all_require_init() || !scenario.uses_partitions || !can_spare_voter || world.forks() > 0
-        {
+        if !scenario.uses_partitions || !can_spare_voter || world.forks() > 0 {
             return None;
         }
         if world.plans(Action::replaces_volumes) {

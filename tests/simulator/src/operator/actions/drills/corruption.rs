@@ -104,8 +104,8 @@ impl Step {
         self.begin(format_args!("{group} on {}", server.site));
         write(world, group, 1).await?;
         process.call(process.delete_replica(group.group)).await?.then_some(())?;
-        if process.call(process.join_with_database(group)).await?.is_none() {
-            let what = format!("{} joins {group} with a database that is ahead of its log", server.site);
+        if process.call(process.open_with_database(group)).await?.is_none() {
+            let what = format!("{} opens {group} with a database that is ahead of its log", server.site);
             fail(Property::HealthyProcedure, what);
         }
         server.volume().databases.remove(&group.group);

@@ -1,16 +1,13 @@
-//! A former only voter never leads a history of its own if its group's leader can reach it.
+//! A former only voter never leads a history of its own .
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::super::Step;
-use crate::report::{self, Property, fail};
+use crate::report::{Property, fail};
 
-/// On a slower network, the hosts may take more than the promised 2 s to meet.
-const MAX_LATENCY: Duration = Duration::from_millis(40);
-
-/// Longer than the member's probation and an election.
+/// Long enough for several elections.
 const WATCH: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(20);
 
@@ -20,18 +17,16 @@ impl Step {
         let scenario = &world.scenario;
         // A restore concerns all groups of a host, and needs snapshot files.
         let can_restore = world.groups().len() == 1 && !scenario.has_on_demand();
-        (can_restore && scenario.hosts >= 3 && scenario.latency <= MAX_LATENCY).then_some(())?;
-        // The guide promises less after a forced recovery.
-        let group = self.pick_sound_group(|group| group.history().forks() == 0)?;
-        let server = self.start_stray(group, 2).await?;
-        // Only a leader calls the member, and an election can outlast the member's wait.
-        world.leader_of(group)?;
-        report::reached("a former only voter meets its group at once");
+        if !can_restore || scenario.hosts < 3 {
+            return None;
+        }
+        let group = self.pick_sound_group(|_| true)?;
+        let server = self.regrow_and_revert(group, 2).await?;
         let process = server.process()?;
         for _ in 0..WATCH.div_duration_f64(POLL) as u32 {
             sleep(POLL).await;
             if process.replicas.leads_alone(group.group) {
-                let what = format!("{} leads {group} alone, although it can reach the others", server.site);
+                let what = format!("{} leads {group} alone, although the group has grown", server.site);
                 fail(Property::HealthyProcedure, what);
             }
         }

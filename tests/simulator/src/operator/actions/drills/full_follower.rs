@@ -48,9 +48,7 @@ impl Step {
             }
         }
         sleep(self.random.millis(1..=10_000)).await;
-        // Only protocol 5 tells a follower of a trim that leaves its next entry.
-        let kept =
-            if world.do_all_require_init() { self.random.between(0..=scenario.segment_size / 8) } else { 0 };
+        let kept = self.random.between(0..=scenario.segment_size / 8);
         let request = TrimRequest::KeepBytes(kept);
         let trimming = with_replica(leader, stream, move |handle| async move {
             stream_clients::trim(&handle.within(Duration::from_secs(60)), request).await

@@ -26,7 +26,7 @@ use crate::operator::world::World;
 use crate::oracle::Incarnation;
 use crate::random::Random;
 use crate::report::{Property, fail};
-use crate::scenario::Release;
+use crate::scenario::NEWEST_VERSION;
 
 /// Waiting for more groups to settle again would take most of a run's time.
 const MAX_GROUPS: usize = 4;
@@ -54,7 +54,8 @@ pub async fn perform_drill(world: &'static World, allowed: &BTreeSet<Action>, ra
 }
 
 fn is_unharmed(server: &Server) -> bool {
-    let has_current_process = server.process().is_some_and(|it| it.boot.release == Release::NEWEST);
+    let has_current_process =
+        server.process().is_some_and(|it| it.boot.application_version == NEWEST_VERSION);
     let had_disk_fault = server.conditions.with(|now| now.had_disk_error || now.had_shortage);
     let volume = server.volume();
     has_current_process && !had_disk_fault && !volume.has_bit_rot && volume.neglected_addresses.is_empty()

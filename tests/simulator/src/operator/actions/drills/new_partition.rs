@@ -42,7 +42,7 @@ impl Step {
         let can_spare_host =
             scenario.hosts > scenario.voters as u64 || (scenario.hosts >= 3 && scenario.voters >= 3);
         // A host with an earlier history may be refused by the others until an operator resets it.
-        if !world.do_all_require_init() || !scenario.uses_partitions || !can_spare_host || world.forks() > 0 {
+        if !scenario.uses_partitions || !can_spare_host || world.forks() > 0 {
             return None;
         }
         let group = world.plan_group(world.groups().len() as u64 + 1, &mut self.random);

@@ -9,9 +9,9 @@ use super::super::cluster_restore::Restore;
 use super::is_sound;
 use crate::environment::network::Death;
 use crate::operator::old_members::{VISIT, check_is_kept};
-use crate::operator::recovery::{converge, recover_lost_groups};
-use crate::operator::verdict::ask_cluster;
-use crate::report::{self, Property, fail};
+use crate::operator::recovery::converge;
+use crate::operator::verdict::healthy_cluster;
+use crate::report::{Property, fail};
 
 /// Long enough for several elections.
 const WAIT: Duration = Duration::from_secs(6);
@@ -22,7 +22,7 @@ impl Step {
         let world = self.world;
         let are_all_sound = world.groups().into_iter().all(|group| is_sound(world, group));
         // Most runs meet the preconditions, and the later drills need their share.
-        if !world.scenario.requires_init || !are_all_sound || !self.random.one_in(2) {
+        if !are_all_sound || !self.random.one_in(2) {
             return None;
         }
         let all = (1..=world.scenario.hosts).collect();
@@ -30,7 +30,6 @@ impl Step {
         for _ in 0..self.random.one_of([1, 2]) {
             self.write_to_any_group().await;
             let restore = self.restore_cluster(&mut backups)?;
-            let lacks_option = self.drop_option_of_one(&restore).is_some();
             if self.random.one_in(2) {
                 self.check_that_none_leads(&restore).await;
             }
@@ -41,12 +40,6 @@ impl Step {
                 let groups = world.groups_on(original);
                 groups.into_iter().for_each(|group| check_is_kept(world, group, original));
             }
-            // Without the option, a restored replica that has met an original one votes no more.
-            // Running both is a second mistake, after which the status asks for a recovery.
-            if lacks_option && restore.original.is_some() {
-                recover_lost_groups(world, &all, &mut self.random).await;
-                break;
-            }
             if let Some(group) = converge(world, &all, &mut self.random).await.first() {
                 fail(Property::ElectsLeader, format!("{group} has no leader after `recover --restored`"));
             }
@@ -55,19 +48,6 @@ impl Step {
                 backups = self.back_up_cluster().await?;
             }
         }
-        Some(())
-    }
-
-    /// Perhaps takes the option from one host, if it is no group's only voter.
-    fn drop_option_of_one(&mut self, restore: &Restore) -> Option<()> {
-        let server = self.random.choose(restore.restored.iter().copied())?;
-        let groups = self.world.groups_on(server);
-        let has_peers = groups.iter().all(|group| group.membership().newest().voters.len() > 1);
-        if !has_peers || self.random.one_in(3) {
-            return None;
-        }
-        report::reached("a restored host lacks the option");
-        server.state().lacks_option = true;
         Some(())
     }
 
@@ -84,7 +64,9 @@ impl Step {
                 }
             }
         }
-        ask_cluster(world).await;
+        if healthy_cluster(world).await.is_some() {
+            fail(Property::HealthyVerdict, "a restored cluster is healthy without a recovery");
+        }
         world.servers.iter().for_each(|server| server.stop(Death::Kill));
     }
 }

@@ -70,7 +70,7 @@ fn start_among(world: &'static World, server: &'static Server, circles: &[BTreeS
 impl Step {
     pub(in super::super) async fn drill_rival_inits(&mut self) -> Option<()> {
         let world = self.world;
-        if !world.scenario.requires_init || world.scenario.hosts < 2 {
+        if world.scenario.hosts < 2 {
             return None;
         }
         let calls = [self.draw_rival_call(), self.draw_rival_call()];
@@ -133,7 +133,6 @@ impl Step {
         }
         for server in &world.servers {
             server.swap_volume(share(Volume::empty()));
-            server.state().lacks_option = false;
         }
     }
 

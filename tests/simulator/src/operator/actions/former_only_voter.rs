@@ -1,38 +1,38 @@
-//! A former only voter that is restored or emptied, and so may lead a history of its own.
+//! A former only voter that is restored or emptied, and must not lead a history of its own.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::Step;
-use crate::application::OnMissingGroup;
 use crate::operator::membership_calls::{Insistence, request};
 use crate::operator::runbooks;
-use crate::operator::server::{Server, VolumeCopy};
+use crate::operator::server::Server;
 use crate::oracle::{Change, Incarnation};
 use crate::report;
 
-/// The oracle knows of a change, and of a registry, after this time.
+/// The oracle knows of a change after this time.
 const OBSERVATION: Duration = Duration::from_secs(3);
 
 impl Step {
-    pub(super) async fn stray(&mut self) -> Option<()> {
+    pub(super) async fn former_only_voter(&mut self) -> Option<()> {
         let group = self.world.pick_group(&mut self.random)?;
         let new_voters = self.random.one_of([1, 2, 2]);
         // Each of two such steps would remove the voters that the other one adds.
-        if std::mem::replace(&mut group.placement().is_preparing_stray, true) {
+        if std::mem::replace(&mut group.placement().is_being_regrown, true) {
             return None;
         }
-        let server = self.start_stray(group, new_voters).await;
-        group.placement().is_preparing_stray = false;
+        let server = self.regrow_and_revert(group, new_voters).await;
+        group.placement().is_being_regrown = false;
         // Its network may come up late.
         let links = self.links_of(server?.site);
         self.random.one_in(2).then_some(())?;
         self.block(links).await
     }
 
-    /// Shrinks a group to one voter, lets it grow, and starts that voter as it was before.
-    pub(super) async fn start_stray(
+    /// Shrinks a group to one voter, lets it grow, and starts that voter on a backup from before,
+    /// or on an empty volume.
+    pub(super) async fn regrow_and_revert(
         &mut self,
         group: &'static Incarnation,
         new_voters: usize,
@@ -45,7 +45,7 @@ impl Step {
             runbooks::retire_member(world, group, other, &mut self.random).await.then_some(())?;
         }
         let forks = world.forks();
-        let copy = VolumeCopy { changes: self.changes(), volume: self.back_up(server).await? };
+        let backup = self.back_up(server).await?;
 
         let others = (1..=world.scenario.hosts).filter(|id| *id != server.id);
         for id in self.random.sample(others, new_voters) {
@@ -56,33 +56,18 @@ impl Step {
             request(world, group, removal, Insistence::Checked, &mut self.random).await.then_some(())?;
         }
         sleep(OBSERVATION).await;
-        if world.scenario.requires_init && forks != world.forks() {
+        if forks != world.forks() || !world.may_lose_data(server) {
             return None;
         }
 
-        if group.founders.iter().eq([&server.id]) && self.random.one_in(2) {
-            self.empty_founder(server, group)?;
+        if self.random.one_in(3) {
+            self.mount_empty_volume(server);
+            report::reached("a former only voter is emptied");
         } else {
-            self.restore(server, copy, "a backup")?;
+            self.restore(server, backup, "a backup")?;
+            report::reached("a former only voter is restored");
         }
         world.start_server(server);
         Some(server)
-    }
-
-    /// Makes a group's only founder repeat its `create` on an empty volume.
-    fn empty_founder(&mut self, server: &'static Server, group: &'static Incarnation) -> Option<()> {
-        let world = self.world;
-        let has_grown = group.membership().newest().voters.iter().any(|voter| *voter != server.id);
-        let is_decided = !group.membership().has_undecided_change();
-        (has_grown && is_decided && !world.scenario.uses_partitions && world.may_impersonate(server))
-            .then_some(())?;
-        report::reached("a former only voter is emptied");
-        self.mount_empty_volume(server, OnMissingGroup::Create);
-        if !world.scenario.requires_init {
-            let volume = server.volume().id;
-            group.history().add_stray(volume);
-        }
-        group.history().set_may_precede_fork(server.id);
-        Some(())
     }
 }
