@@ -56,6 +56,7 @@ enum Command {
         /// First leaves out the steps that the failure does not need.
         #[arg(long)]
         shrink: bool,
+        /// Selects the lines of the trace. The run is the same.
         #[arg(long, value_enum, default_value_t)]
         show: Verbosity,
         #[command(flatten)]
@@ -182,7 +183,7 @@ pub fn main() -> ExitCode {
             failed > 0
         }
         Command::Replay { seed, steps, shrink: must_shrink, show, options } => {
-            let mut run = Run { steps: steps.map(BTreeSet::from_iter), verbosity: show, ..options.run(seed) };
+            let mut run = Run { steps: steps.map(BTreeSet::from_iter), ..options.run(seed) };
             let count = run.schedule().steps.len();
             if run.steps.iter().flatten().any(|step| *step >= count) {
                 eprintln!("error: the steps of seed {seed} are numbered from 0 to {}", count - 1);
@@ -191,7 +192,7 @@ pub fn main() -> ExitCode {
             if must_shrink && let Some(violation) = perform(&run).violation {
                 run = shrink(&run, violation.property);
             }
-            options.explain(&run).violation.is_some()
+            options.explain(&Run { verbosity: show, ..run }).violation.is_some()
         }
     };
     ExitCode::from(u8::from(has_failed))

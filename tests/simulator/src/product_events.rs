@@ -1,4 +1,8 @@
 //! Puts the product's `tracing` events and panics into the trace.
+//!
+//! The fields of an event may read the clock and allocate, and either would change the run. The
+//! macros of `tracing` evaluate them between `enabled` and `event`, so the thread is an
+//! [observer](kernel::begin_observation) from the one call to the end of the other.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -6,6 +10,7 @@ use std::fmt::{self, Write as _};
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
+use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::application::INJECTED;
@@ -37,12 +42,44 @@ pub fn install(verbosity: Verbosity) {
 /// The number of times that this warning has been seen.
 fn count_repetition(text: &str) -> u64 {
     static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
-    kernel::unaccounted(|| *COUNTS.lock().entry(text.to_owned()).and_modify(|count| *count += 1).or_insert(1))
+    *COUNTS.lock().entry(text.to_owned()).and_modify(|count| *count += 1).or_insert(1)
 }
 
 /// Shrinking is routine for the log, but a rare state that the search must reach.
 fn is_about_shrinking(metadata: &Metadata<'_>) -> bool {
     metadata.module_path() == Some("seawall::wal::manager::shrink")
+}
+
+impl Verbosity {
+    fn shows(self, metadata: &Metadata<'_>) -> bool {
+        let is_wanted = match (self, metadata.target()) {
+            (Verbosity::Messages, "seawall::node" | "seawall::raft" | "seawall::replica") => true,
+            (_, "seawall::raft") => false,
+            (_, "seawall::replica") => *metadata.level() <= Level::INFO,
+            _ => *metadata.level() <= Level::WARN,
+        };
+        metadata.is_event() && (is_wanted || is_about_shrinking(metadata))
+    }
+}
+
+fn record(event: &Event<'_>) {
+    let mut line = Line::default();
+    event.record(&mut line);
+    let site = network::site_of(kernel::current_process());
+    let text = format!("    {site}: {}{}", line.message, line.fields);
+    let is_detail = !Verbosity::Events.shows(event.metadata());
+    if !is_detail {
+        report::reached(&line.message);
+    }
+    let is_warning = *event.metadata().level() <= Level::WARN;
+    if is_warning && !count_repetition(&text).is_power_of_two() {
+        return;
+    }
+    if is_detail {
+        report::note_detail(text);
+    } else {
+        report::note(text);
+    }
 }
 
 struct TraceSubscriber(Verbosity);
@@ -64,30 +101,22 @@ impl Visit for Line {
 }
 
 impl Subscriber for TraceSubscriber {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
+        // With `always`, the macros would not call `enabled`.
+        if self.0.shows(metadata) { Interest::sometimes() } else { Interest::never() }
+    }
+
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let is_wanted = match (self.0, metadata.target()) {
-            (Verbosity::Messages, "seawall::node" | "seawall::raft" | "seawall::replica") => true,
-            (_, "seawall::raft") => false,
-            (_, "seawall::replica") => *metadata.level() <= Level::INFO,
-            _ => *metadata.level() <= Level::WARN,
-        };
-        metadata.is_event() && (is_wanted || is_about_shrinking(metadata))
+        let is_shown = self.0.shows(metadata);
+        if is_shown {
+            kernel::begin_observation();
+        }
+        is_shown
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut line = Line::default();
-        event.record(&mut line);
-        let metadata = event.metadata();
-        let is_notable = *metadata.level() <= Level::INFO && metadata.target() != "seawall::raft";
-        if is_notable || is_about_shrinking(metadata) {
-            report::reached(&line.message);
-        }
-        let site = network::site_of(kernel::current_process());
-        let text = format!("    {site}: {}{}", line.message, line.fields);
-        let is_warning = *event.metadata().level() <= Level::WARN;
-        if !is_warning || count_repetition(&text).is_power_of_two() {
-            report::note(text);
-        }
+        record(event);
+        kernel::end_observation();
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -124,7 +124,8 @@ impl Display for Violation {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub violation: Option<Violation>,
-    /// A hash of the trace's lines, the bytes on the network and the order of all threads.
+    /// A hash of the trace's lines without its details, the bytes on the network and the order of
+    /// all threads.
     pub trace_hash: u64,
     pub simulated_seconds: u64,
     pub trace: Vec<String>,
@@ -144,9 +145,20 @@ fn update(change: impl FnOnce(&mut Report)) {
 
 /// Adds a line to the trace.
 pub fn note(event: impl Display) {
-    let line = kernel::unaccounted(|| format!("{:8.3}  {event}", kernel::now().as_secs_f64()));
-    hash(line.as_bytes());
-    update(|report| report.trace.push(line));
+    kernel::observe(|| {
+        let line = timed(event);
+        hash(line.as_bytes());
+        update(|report| report.trace.push(line));
+    });
+}
+
+/// Adds a line that only some replays show, and that therefore does not count for the hash.
+pub fn note_detail(event: impl Display) {
+    kernel::observe(|| update(|report| report.trace.push(timed(event))));
+}
+
+fn timed(event: impl Display) -> String {
+    format!("{:8.3}  {event}", kernel::now().as_secs_f64())
 }
 
 /// Adds bytes to the hash of the trace. Only the length and the first bytes count.

@@ -137,6 +137,32 @@ fn a_seed_reproduces_its_run() {
 }
 
 #[test]
+fn showing_messages_does_not_change_a_run() {
+    for seed in 0..4 {
+        let plain = simulator(&format!("replay {seed} --mix dense"));
+        let detailed = simulator(&format!("replay {seed} --mix dense --show messages"));
+        assert!(detailed.contains("message out") && !plain.contains("message out"), "seed {seed}");
+        // The lines have their times, and the last ones have the hash of the run and its verdict.
+        let mut remaining = detailed.lines();
+        for line in plain.lines() {
+            assert!(remaining.any(|other| other == line), "seed {seed} has only without messages: {line}");
+        }
+    }
+}
+
+/// A shrunk run names its steps, so a run with all steps named must be the seed's own.
+#[test]
+fn naming_all_steps_does_not_change_a_run() {
+    for seed in 0..2 {
+        let plain = simulator(&format!("replay {seed} --mix dense"));
+        let steps: Vec<_> =
+            line(&plain, "steps: ").split(", ").map(|step| step.split(' ').next().unwrap()).collect();
+        let named = simulator(&format!("replay {seed} --mix dense --steps {}", steps.join(",")));
+        assert_eq!(line(&plain, "trace hash: "), line(&named, "trace hash: "), "seed {seed}");
+    }
+}
+
+#[test]
 #[ignore = "takes minutes; `.ci/run simulator-long` runs it"]
 fn fixed_seeds_pass_and_reach_every_action_and_rare_state() {
     let outputs =

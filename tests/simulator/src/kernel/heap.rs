@@ -6,7 +6,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::arena;
-use super::scheduler::{Pid, current_process, current_thread, replace_current_process};
+use super::scheduler::{Pid, current_process, current_thread, is_observing, replace_current_process};
 
 const MAX_PROCESSES: usize = 1 << 14;
 
@@ -44,13 +44,14 @@ fn with_header(layout: Layout) -> Option<Layout> {
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let Some(whole) = with_header(layout) else { return std::ptr::null_mut() };
-        let small = current_thread().and_then(|_| arena::allocate(whole));
+        let is_simulated = current_thread().is_some() && !is_observing();
+        let small = if is_simulated { arena::allocate(whole) } else { None };
         // SAFETY: a layout with a header is not empty.
         let block = small.unwrap_or_else(|| unsafe { System.alloc(whole) });
         if block.is_null() {
             return block;
         }
-        let owner = current_process();
+        let owner = if is_simulated { current_process() } else { Pid::default() };
         BYTES[owner.0].fetch_add(layout.size(), Ordering::Relaxed);
         // SAFETY: the block begins with a header that is large and aligned enough for a `Pid`.
         unsafe {

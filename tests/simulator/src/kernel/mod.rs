@@ -24,8 +24,8 @@ use std::time::Duration;
 
 pub use self::heap::{heap_bytes, unaccounted};
 pub use self::libc_hooks::{disable_address_randomization, exit, pin_to_one_cpu};
-pub use self::scheduler::Pid;
 use self::scheduler::with_scheduler;
+pub use self::scheduler::{Pid, begin_observation, end_observation};
 
 /// Makes the calling thread the first simulated one.
 pub fn boot(seed: u64) {
@@ -36,6 +36,14 @@ pub fn boot(seed: u64) {
 /// The simulated time since the start of the run.
 pub fn now() -> Duration {
     with_scheduler(|scheduler| scheduler.now())
+}
+
+/// Runs `call` between [`begin_observation`] and [`end_observation`].
+pub fn observe<T>(call: impl FnOnce() -> T) -> T {
+    begin_observation();
+    let result = call();
+    end_observation();
+    result
 }
 
 /// A hash of every scheduling decision so far.

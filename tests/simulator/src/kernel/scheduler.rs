@@ -81,6 +81,8 @@ static SCHEDULER: Mutex<Option<Scheduler>> = Mutex::new(None);
 thread_local! {
     static CURRENT_THREAD: Cell<Option<ThreadId>> = const { Cell::new(None) };
     static CURRENT_PROCESS: Cell<Pid> = const { Cell::new(Pid(0)) };
+/// The number of observations that this thread has begun and not ended.
+static OBSERVATIONS: Cell<u32> = const { Cell::new(0) };
 }
 
 pub fn with_scheduler<T>(call: impl FnOnce(&mut Scheduler) -> T) -> T {
@@ -98,6 +100,21 @@ pub fn current_process() -> Pid {
 
 pub fn replace_current_process(pid: Pid) -> Pid {
     CURRENT_PROCESS.replace(pid)
+}
+
+/// Takes the calling thread out of the simulation until [`end_observation`]. Its readings of the
+/// clock then take no time, and its memory belongs to no process and is not in the arena, so the
+/// run is the same with and without the observation. The thread must not block meanwhile.
+pub fn begin_observation() {
+    OBSERVATIONS.set(OBSERVATIONS.get() + 1);
+}
+
+pub fn end_observation() {
+    OBSERVATIONS.set(OBSERVATIONS.get() - 1);
+}
+
+pub fn is_observing() -> bool {
+    OBSERVATIONS.get() > 0
 }
 
 /// Puts the calling thread, and all that it starts from now on, under the scheduler.
@@ -148,6 +165,7 @@ fn reap_exiting() {
 
 /// Blocks the calling thread until `key` is woken or the deadline has passed.
 pub fn block(me: ThreadId, key: Option<WaitKey>, deadline: Option<Duration>) -> WakeReason {
+    assert!(!is_observing(), "an observation blocks, and so changes the run");
     let switch = with_scheduler(|scheduler| {
         scheduler.suspend(me, key, deadline);
         let next = scheduler.pick_next();
@@ -166,6 +184,9 @@ pub fn sleep(me: ThreadId, time: Duration) {
 
 /// The time for a thread that reads the clock.
 pub fn read_clock(me: ThreadId) -> Duration {
+    if is_observing() {
+        return super::now();
+    }
     let is_slice_over = with_scheduler(|scheduler| {
         scheduler.now += CLOCK_READ;
         scheduler.clock_reads += 1;
