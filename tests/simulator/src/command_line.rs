@@ -11,7 +11,6 @@ use crate::operator::Action;
 use crate::product_events::Verbosity;
 use crate::report::{Property, Report};
 use crate::run::Run;
-use crate::scenario::Founding;
 use crate::schedule::Mix;
 use crate::search::{CHILD_ARGUMENT, Search, child_variables, perform, shrink};
 
@@ -49,7 +48,7 @@ enum Command {
     },
     /// Runs one seed, and prints its trace.
     Replay {
-        /// Give it the same `--only`, `--without`, `--founding` and `--mix` as the search.
+        /// Give it the same `--only`, `--without` and `--mix` as the search.
         seed: u64,
         /// Performs only the steps with these numbers.
         #[arg(long, value_delimiter = ',', num_args = 0..)]
@@ -57,6 +56,7 @@ enum Command {
         /// First leaves out the steps that the failure does not need.
         #[arg(long)]
         shrink: bool,
+        /// Selects the lines of the trace. The run is the same.
         #[arg(long, value_enum, default_value_t)]
         show: Verbosity,
         #[command(flatten)]
@@ -73,8 +73,6 @@ struct RunOptions {
     #[arg(long, value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Action>,
     #[arg(long, value_enum, default_value_t)]
-    founding: Founding,
-    #[arg(long, value_enum, default_value_t)]
     mix: Mix,
 }
 
@@ -89,14 +87,7 @@ impl RunOptions {
             |action: &Action| self.only.is_empty() || action.is_client() || self.only.contains(action);
         let allowed =
             Action::value_variants().iter().copied().filter(|it| is_chosen(it) && !self.without.contains(it));
-        Run {
-            seed,
-            allowed: allowed.collect(),
-            steps: None,
-            founding: self.founding,
-            mix: self.mix,
-            verbosity: Verbosity::Events,
-        }
+        Run { seed, allowed: allowed.collect(), steps: None, mix: self.mix, verbosity: Verbosity::Events }
     }
 
     /// The arguments that repeat a run.
@@ -111,11 +102,6 @@ impl RunOptions {
             format!("replay {}", run.seed),
             list("only", self.only.iter().map(Action::to_string).collect()),
             list("without", self.without.iter().map(Action::to_string).collect()),
-            match self.founding {
-                Founding::Init => " --founding init".to_owned(),
-                Founding::Create => " --founding create".to_owned(),
-                Founding::Either => String::new(),
-            },
             if self.mix == Mix::Dense { " --mix dense".to_owned() } else { String::new() },
             steps.map(|steps| format!(" --steps {steps}")).unwrap_or_default(),
         ]
@@ -197,7 +183,7 @@ pub fn main() -> ExitCode {
             failed > 0
         }
         Command::Replay { seed, steps, shrink: must_shrink, show, options } => {
-            let mut run = Run { steps: steps.map(BTreeSet::from_iter), verbosity: show, ..options.run(seed) };
+            let mut run = Run { steps: steps.map(BTreeSet::from_iter), ..options.run(seed) };
             let count = run.schedule().steps.len();
             if run.steps.iter().flatten().any(|step| *step >= count) {
                 eprintln!("error: the steps of seed {seed} are numbered from 0 to {}", count - 1);
@@ -206,7 +192,7 @@ pub fn main() -> ExitCode {
             if must_shrink && let Some(violation) = perform(&run).violation {
                 run = shrink(&run, violation.property);
             }
-            options.explain(&run).violation.is_some()
+            options.explain(&Run { verbosity: show, ..run }).violation.is_some()
         }
     };
     ExitCode::from(u8::from(has_failed))
