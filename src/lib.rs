@@ -67,8 +67,6 @@ pub mod error;
 #[doc(hidden)]
 pub mod format;
 pub mod groups;
-#[doc(hidden)] // a released path
-pub mod guide;
 mod inspect;
 pub mod io;
 mod lsn;

@@ -76,13 +76,6 @@ mod store;
 pub use drivers::node;
 pub use offline::{lost_quorum, migration, repair};
 
-/// The earlier name of [`lost_quorum`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `lost_quorum`")]
-pub mod recover {
-    pub use super::lost_quorum::*;
-}
-
 /// The protobuf crate that encodes the messages of raft 0.7, in the version that raft uses.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub use ::protobuf;

@@ -209,14 +209,6 @@ impl Options {
         self
     }
 
-    /// A deprecated alias of [`Options::max_staged_size`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `max_staged_size`")]
-    #[must_use]
-    pub const fn max_staged_bytes(self, bytes: u64) -> Self {
-        self.max_staged_size(bytes)
-    }
-
     /// The maximum number of released segment files kept for recycling, in addition to the
     /// preallocated next segment.
     ///
@@ -245,14 +237,6 @@ impl Options {
     pub const fn idle_marker(mut self, after: Duration) -> Self {
         self.idle_marker = after;
         self
-    }
-
-    /// A deprecated alias of [`Options::idle_marker`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `idle_marker`")]
-    #[must_use]
-    pub const fn idle_mark(self, after: Duration) -> Self {
-        self.idle_marker(after)
     }
 
     /// The longest time that a batch from [`Wal::write`](crate::Wal::write) stays unsynced. 100 ms

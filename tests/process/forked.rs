@@ -394,7 +394,6 @@ mod raft_layer {
                 raft_refused(log.remove_group(7));
                 raft_refused(log.purge().map(drop));
                 raft_refused(log.space().map(drop));
-                #[allow(deprecated)]
                 raft_refused(log.recount_space().map(drop));
                 raft_refused(log.backup("/nowhere").map(drop));
                 raft_refused(log.background_purge_error().map_or(Ok(()), Err));

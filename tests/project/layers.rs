@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["inspect"],
     &["repair"],
     &["groups"],
-    &["raft", "streams", "guide", "manual"],
+    &["raft", "streams", "manual"],
 ];
 
 /// Files that only add methods to `Wal`, and so count as the module `wal` itself.

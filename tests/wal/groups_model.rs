@@ -348,7 +348,6 @@ fn seen(log: &GroupLog) -> Models {
     Models { groups: log.groups().into_iter().map(of).collect(), log_keys: keys_of(log, KeyScope::Log) }
 }
 
-#[allow(deprecated)] // `recount_space`, which only tests need.
 fn check(log: &GroupLog, disk: &SimDisk, models: &Models) {
     assert_eq!(&seen(log), models);
     // Flush first: a `LogView` does not see staged data, and no segment accounts for it yet.

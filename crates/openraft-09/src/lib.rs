@@ -16,9 +16,6 @@
 
 mod adaptor;
 mod generated;
-/// Earlier releases showed a page of the manual here.
-#[doc(hidden)] // a released path
-pub mod guide {}
 mod machine;
 mod traits;
 mod version;

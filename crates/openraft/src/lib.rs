@@ -52,9 +52,6 @@
 mod codec;
 mod copy;
 mod error;
-/// Earlier releases showed a page of the manual here.
-#[doc(hidden)] // a released path
-pub mod guide {}
 mod log;
 #[cfg(feature = "durable-snapshots")]
 mod machine;

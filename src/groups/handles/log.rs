@@ -243,7 +243,6 @@ impl GroupLog {
     /// # Errors
     /// [`Error::Log`].
     #[doc(hidden)]
-    #[deprecated(note = "`space` gives the same, and need not read every record")]
     pub fn recount_space(&self) -> Result<Space> {
         self.shared.store().check_opener()?;
         Ok(recount(self.shared.store())?.space(self.wal()))

@@ -262,14 +262,6 @@ impl RaftLog {
         self.shared.sweep_snapshots()
     }
 
-    /// The earlier name of [`RaftLog::remove_obsolete_snapshots`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `remove_obsolete_snapshots`")]
-    #[must_use]
-    pub fn obsolete_snapshots(&self) -> usize {
-        self.remove_obsolete_snapshots()
-    }
-
     /// The error of the last purge by [`RaftOptions::purge_in_background`], if it failed. No data
     /// is lost, and the purge is retried.
     #[must_use]
@@ -299,8 +291,6 @@ impl RaftLog {
     /// # Errors
     /// [`Error::Log`].
     #[doc(hidden)]
-    #[deprecated(note = "`space` gives the same, and need not read every record")]
-    #[allow(deprecated)]
     pub fn recount_space(&self) -> Result<Space> {
         Ok(self.shared.log().recount_space()?)
     }

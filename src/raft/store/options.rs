@@ -119,14 +119,6 @@ impl RaftOptions {
         self
     }
 
-    /// The earlier name of [`RaftOptions::max_relocated_size`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `max_relocated_size`")]
-    #[must_use]
-    pub fn relocate_bytes(self, bytes: u64) -> Self {
-        self.max_relocated_size(bytes)
-    }
-
     /// [`RaftLog::purge`](crate::raft::RaftLog::purge) reports groups with more live bytes than
     /// this, so that they can be made to compact: see [`GroupOptions::group_limit`].
     #[must_use]

@@ -181,14 +181,6 @@ impl GroupStorage {
             .map_or_else(|| Recovered::of(&GroupContents::default()), |group| Recovered::of(&group))
     }
 
-    /// The earlier name of [`GroupStorage::recovered`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `recovered`")]
-    #[must_use]
-    pub fn recover(&self) -> Recovered {
-        self.recovered()
-    }
-
     /// The HardState.
     #[must_use]
     pub fn hard_state(&self) -> HardState {

@@ -226,7 +226,6 @@ pub fn check_space(log: &RaftLog) {
 }
 
 /// The space that a log takes, counted from the header of every record.
-#[allow(deprecated)] // Only tests need it.
 pub fn recount(log: &RaftLog) -> seawall::raft::Space {
     log.recount_space().unwrap()
 }

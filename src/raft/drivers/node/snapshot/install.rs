@@ -25,16 +25,6 @@ pub(in crate::raft::drivers::node) enum Taken {
 }
 
 impl Node {
-    /// The earlier name of [`Node::report_applied`].
-    ///
-    /// # Errors
-    /// As [`Node::report_applied`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `report_applied`")]
-    pub fn applied(&mut self, index: u64) -> NodeResult<()> {
-        self.report_applied(index)
-    }
-
     /// The next Ready, unless the state machine must install a snapshot first.
     pub(in crate::raft::drivers::node) fn take_ready(&mut self) -> NodeResult<Taken> {
         self.finish_adoption()?;
