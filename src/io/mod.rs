@@ -39,7 +39,6 @@ use std::sync::Arc;
 
 use crate::error::{Error, SYNC_NAMES};
 use crate::util::size_conversions::at_most;
-#[doc(hidden)]
 pub use journal_probe::{Unprobed, disable_journal_probe};
 pub use process::{Opener, Process};
 pub use real::leads_to;

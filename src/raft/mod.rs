@@ -1,7 +1,7 @@
 //! Storage and drivers for tikv/raft 0.7. All groups of a node share one log, and each fsync.
 //!
-//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. The module [`node`] has a
-//! driver that owns the `RawNode`, and also tracks proposals and reads.
+//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. [`Node`] is a driver that
+//! owns the `RawNode`, and also tracks proposals and reads. The module [`node`] explains it.
 //!
 //! # The storage
 //!
@@ -90,7 +90,7 @@ pub use crate::groups::{
 pub use drivers::Refusal;
 pub use drivers::ready_loop::{ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Work};
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
-#[doc(hidden)] // a released path
+#[doc(inline)]
 pub use node::{
     Applied, Apply, CorruptEntry, Driven, Driving, DrivingAll, IncomingSnapshot, Membership, Node,
     NodeConfig, NodeError, NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal,
