@@ -102,7 +102,7 @@ impl Contents {
     pub(super) fn worst_checkpoints(&self, groups: u64) -> u64 {
         let worst = groups * (CHECKPOINTS + SMALL_SNAPSHOT as u64) + interruptions(groups * FINAL_COMMITS);
         let for_snapshots = self.log_len / SNAPSHOT_FRACTION;
-        worst.min(plain_checkpoints(groups) + for_snapshots)
+        worst.min(least_checkpoints(groups) + for_snapshots)
     }
 
     /// The space for commits that delete keys. They are the newest blocks of the log, so a purge
@@ -136,12 +136,6 @@ impl Contents {
 /// for each group.
 pub(super) fn least_checkpoints(groups: u64) -> u64 {
     groups * CHECKPOINTS + interruptions(groups)
-}
-
-/// The same, but the only group of a log may be restarted before each commit.
-fn plain_checkpoints(groups: u64) -> u64 {
-    let of_one = groups.min(1) * (CHECKPOINTS + interruptions(FINAL_COMMITS));
-    of_one.max(least_checkpoints(groups))
 }
 
 /// The space that so many restarts between final writes take. Each also ends a piece.
