@@ -3,7 +3,6 @@
 mod corruption;
 mod hint;
 mod key_id;
-pub(crate) mod note;
 mod os_error_codes;
 mod remedy;
 mod repair_problem;
@@ -78,9 +77,10 @@ pub enum Error {
     #[error(
         "{op} {path}: {source}{note}{hint}",
         path = path.display(),
-        note = note::of(source),
+        note = note_in_message(note.as_deref()),
         hint = hint::of(op, source)
     )]
+    #[non_exhaustive]
     Io {
         /// The operation: "write", "fdatasync", "open", ...
         op: &'static str,
@@ -89,6 +89,8 @@ pub enum Error {
         /// The OS error.
         #[source]
         source: Arc<io::Error>,
+        /// What the log adds to the OS's message, such as the free space that a write needs.
+        note: Option<Arc<str>>,
     },
 
     /// Data that is proven to have been durable is corrupt or missing. Nothing was changed.
@@ -356,9 +358,27 @@ impl fmt::Debug for Error {
 }
 
 impl Error {
-    /// An I/O error with operation and path.
-    pub(crate) fn io(op: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
-        Error::Io { op, path: path.into(), source: Arc::new(source) }
+    /// An [`Error::Io`] for the operation `op` on `path`.
+    #[must_use]
+    pub fn io(op: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
+        Error::Io { op, path: path.into(), source: Arc::new(source), note: None }
+    }
+
+    /// Sets the note of an I/O error. Any other error stays as it is.
+    pub(crate) fn with_note(mut self, text: impl Into<Arc<str>>) -> Self {
+        if let Error::Io { note, .. } = &mut self {
+            *note = Some(text.into());
+        }
+        self
+    }
+
+    /// If the disk is full, says in the message that the write needs this many bytes.
+    pub(crate) fn needing_space(self, bytes: u64) -> Self {
+        if self.is_full() {
+            self.with_note(format!("the write needs {bytes} bytes of free space"))
+        } else {
+            self
+        }
     }
 
     /// Like [`Error::io`], as a closure for `map_err`.
@@ -379,7 +399,7 @@ impl Error {
     /// The error that all later calls return after `self` has poisoned the log in `dir`.
     pub(crate) fn poison(&self, dir: &Path) -> Self {
         match self {
-            Error::Io { op, path, source } => Error::Poisoned {
+            Error::Io { op, path, source, .. } => Error::Poisoned {
                 op,
                 path: path.clone(),
                 kind: source.kind(),
@@ -482,6 +502,14 @@ impl From<Corruption> for Error {
     }
 }
 
+/// The text that follows the OS's message.
+pub(crate) fn note_in_message(note: Option<&str>) -> String {
+    match note {
+        Some(note) => format!("; {note}"),
+        None => String::new(),
+    }
+}
+
 fn codec_hint(id: NonZeroU16) -> &'static str {
     if id.get() < 256 {
         " (numbers below 256 are this crate's: 1 is `Lz4`, with the feature `lz4`)"
@@ -554,5 +582,17 @@ impl serde::Serialize for LogUuid {
 impl fmt::Debug for LogUuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_follows_the_os_message_and_keeps_its_code() {
+        let noted = Error::io("open", "dir", io::Error::from_raw_os_error(2)).with_note("a note");
+        assert!(noted.to_string().contains("(os error 2); a note"), "{noted}");
+        assert!(matches!(&noted, Error::Io { source, .. } if source.raw_os_error() == Some(2)));
     }
 }

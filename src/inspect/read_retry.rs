@@ -179,7 +179,7 @@ impl Location {
         let gone = |kind| matches!(kind, std::io::ErrorKind::NotFound | std::io::ErrorKind::UnexpectedEof);
         match e {
             Error::Corruption(c) => Some(Location::of(c)),
-            Error::Io { op, path, source } if *op != crate::error::FIND_LOG && gone(source.kind()) => {
+            Error::Io { op, path, source, .. } if *op != crate::error::FIND_LOG && gone(source.kind()) => {
                 Some(Location { file: path.clone(), offset: 0, reason: None, missing: None })
             }
             _ => None,

@@ -222,7 +222,7 @@ impl Error {
 
     /// Wraps an I/O error on a file of a log.
     pub(crate) fn io(op: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
-        move |e| Error::Log(seawall::Error::Io { op, path: path.into(), source: Arc::new(e) })
+        move |e| Error::Log(seawall::Error::io(op, path, e))
     }
 
     pub(crate) fn damaged(name: &str, what: &'static str) -> Error {

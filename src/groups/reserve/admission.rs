@@ -388,9 +388,9 @@ impl<'a> Admission<'a> {
 
     /// Adds to the error of a write that was refused on a full disk what the application must do.
     pub(in crate::groups) fn explain(self, error: LogError) -> LogError {
-        let LogError::Io { op, path, source } = &error else { return error };
+        let LogError::Io { op, path, source, note } = &error else { return error };
         let holders = self.with_bound(LiveBound::describe_holders);
-        let needed = crate::error::note::of(source);
+        let needed = crate::error::note_in_message(note.as_deref());
         let message = format!(
             "{source}{needed}, and the rest of the reserve is needed to free a segment. Purge, and repeat the write. If it is \
          refused again, drop more in the same commit: the oldest segment is held by {holders}"

@@ -423,7 +423,7 @@ impl Batch {
     #[cold]
     fn why_incomplete(&self, dir: &Path) -> Error {
         match self.encryptor.failure() {
-            Some(source) => Error::Io { op: ENCRYPT, path: dir.to_owned(), source },
+            Some(source) => Error::Io { op: ENCRYPT, path: dir.to_owned(), source, note: None },
             None => Error::io("allocate memory for a batch of", dir, ErrorKind::OutOfMemory.into()),
         }
     }

@@ -68,7 +68,7 @@ impl FilesBeside for Snapshots {
     }
 
     fn open(&self, name: &str) -> seawall::Result<(Arc<dyn File>, u64)> {
-        let failed = |e| seawall::Error::Io { op: "open", path: name.into(), source: Arc::new(e) };
+        let failed = |e| seawall::Error::io("open", name, e);
         Ok((self.files.open(name, Access::Read).map_err(failed)?, name.len() as u64))
     }
 

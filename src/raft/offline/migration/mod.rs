@@ -142,9 +142,9 @@ fn with_advice_for_new_node(e: crate::Error) -> crate::Error {
     if !is_missing(&e) {
         return e;
     }
-    let advice = ". Without groups, `RaftOptions::migrate` never creates a log. If this is a new node, call \
+    let advice = "without groups, `RaftOptions::migrate` never creates a log. If this is a new node, call \
                   `RaftOptions::open` instead. If the node has run before, its data is missing";
-    e.with_note(advice.to_owned())
+    e.with_note(advice)
 }
 
 /// Returns the opened log if it is the one that the migration record names.

@@ -222,7 +222,7 @@ impl FileWriter {
         }
         // The file will be removed, and the final size of a streamed snapshot is not known yet.
         let so_far = self.at.max(at + bytes.len() as u64);
-        Err(error.with_note(format!("; the write needs at least {so_far} bytes of free space")))
+        Err(error.with_note(format!("the write needs at least {so_far} bytes of free space")))
     }
 }
 
