@@ -103,10 +103,16 @@ pub enum RepairProblem {
     WrittenSince,
     /// A volume has less free space than the repair needs.
     #[error(
-        "this volume has less free space than the plan needs, so the log was not changed. Free some space, or keep \
-         the undo copies on another volume (`--undo-dir`)"
+        "the plan needs {needed} bytes on this volume, but only {free} are free, so the log was not changed. Free \
+         some space, or keep the undo copies on another volume (`--undo-dir`)"
     )]
-    NoSpace,
+    #[non_exhaustive]
+    NoSpace {
+        /// The free space that the repair needs on this volume, in bytes.
+        needed: u64,
+        /// The free space that the volume has for this process, in bytes.
+        free: u64,
+    },
 }
 
 impl RepairProblem {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::{PAGE, align_up};
 use crate::io::{Access, Dirs, Disk, Side};
-use crate::util::trace::event;
 
 /// The free space that a repair needs, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,9 +38,8 @@ fn require(disk: &Arc<dyn Disk>, bytes: u64) -> Result<()> {
     if let Ok(free) = usable_space(disk)
         && free < bytes
     {
-        // The released error has no field for these numbers.
-        event!(warn, needed = bytes, free = free, "a repair needs more free space");
-        return Err(Error::Repair { path: disk.path().to_owned(), problem: RepairProblem::NoSpace });
+        let problem = RepairProblem::NoSpace { needed: bytes, free };
+        return Err(Error::Repair { path: disk.path().to_owned(), problem });
     }
     Ok(())
 }

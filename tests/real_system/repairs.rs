@@ -123,7 +123,9 @@ fn root_uses_its_blocks() -> Result<(), Failed> {
     let needed = plan()?.space_needed(Consent::Lossless)?.undo;
     site.leave_for_root(needed / 2)?;
     let refusal = plan()?.apply(Consent::Lossless, None).unwrap_err();
-    let seawall::groups::Error::Log(seawall::Error::Repair { problem: RepairProblem::NoSpace, .. }) = refusal
+    let seawall::groups::Error::Log(seawall::Error::Repair {
+        problem: RepairProblem::NoSpace { .. }, ..
+    }) = refusal
     else {
         return Err(refusal.into());
     };

@@ -165,16 +165,7 @@ impl Planned {
         consent: Consent,
         undo_dir: Option<&Arc<dyn Disk>>,
     ) -> Result<Repaired, Failure> {
-        use seawall::groups::Error::Log;
-        self.plan.apply(consent, undo_dir).map_err(|e| match (&e, self.space) {
-            (Log(seawall::Error::Repair { problem: RepairProblem::NoSpace, .. }), Some(SpaceNeeded { undo, log })) => {
-                Failure::Undone(format!(
-                    "{e}. The plan needs {} bytes: {undo} for the undo copies, and {log} for new files of the log",
-                    undo.saturating_add(log)
-                ))
-            }
-            _ => with_codec_advice(e),
-        })
+        self.plan.apply(consent, undo_dir).map_err(with_codec_advice)
     }
 
     pub(super) fn plan(&self) -> &RepairPlan {

@@ -35,7 +35,7 @@ fn repair_in(world: &World, disk: &SimDisk, free: u64, undo_dir: Option<&SimDisk
     let before = disk.files();
     match first.apply(Consent::Loss, undo_dir.as_ref()) {
         Ok(_) => return Outcome { was_refused: false, has_purged: first.purges() },
-        Err(Error::Log(seawall::Error::Repair { problem: RepairProblem::NoSpace, .. })) => {}
+        Err(Error::Log(seawall::Error::Repair { problem: RepairProblem::NoSpace { .. }, .. })) => {}
         Err(e) => panic!("{free} bytes are free, and the plan needs {needed:?}: {e}"),
     }
     assert_eq!(disk.files(), before, "a refused repair has written");
@@ -172,6 +172,10 @@ fn an_undo_directory_on_the_logs_volume_is_refused_before_the_first_copy() {
     leave_free(&disk, needed.undo.max(needed.log));
     let before = disk.files();
     let refusal = plan.apply(Consent::Loss, Some(&undo_dir)).unwrap_err();
-    assert!(matches!(refusal, Error::Log(seawall::Error::Repair { problem: RepairProblem::NoSpace, .. })));
+    let Error::Log(seawall::Error::Repair { problem, .. }) = &refusal else { panic!("{refusal}") };
+    let RepairProblem::NoSpace { needed: total, free, .. } = *problem else { panic!("{refusal}") };
+    assert_eq!((total, free), (needed.undo + needed.log, needed.undo.max(needed.log)));
+    let sizes = format!("needs {total} bytes on this volume, but only {free} are free");
+    assert!(refusal.to_string().contains(&sizes), "{refusal}");
     assert_eq!(disk.files(), before);
 }
