@@ -129,8 +129,6 @@ enum Command {
     /// `seawall-archive`.
     #[command(subcommand)]
     Archive(archive::Command),
-    /// The same as `archive restore`; without DIR, list the restore points
-    Restore(archive::restore::EarlierArgs),
     /// Convert a log from the legacy format that precedes format version 1; later versions need no
     /// conversion
     ///
@@ -231,7 +229,6 @@ fn run(args: &Args) -> Result<Health, Failure> {
         Command::Cluster(_) => Err(disabled_commands::command("cluster", "cluster")),
         Command::Repair(repair) => repair::run(repair, format),
         Command::Archive(command) => archive::run(command, format),
-        Command::Restore(restore) => archive::restore::run_earlier(restore, format),
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
         Command::Recover(recover) => recover::run(recover, format),
         #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]

@@ -4,9 +4,10 @@
 mod cloud;
 mod compare;
 pub(crate) mod keys;
+mod list;
 mod location;
 mod print;
-pub(crate) mod restore;
+mod restore;
 mod restored_member_check;
 mod status;
 mod verify;
@@ -34,6 +35,11 @@ pub(crate) enum Command {
         /// Exit with status 1 unless the archiver completed a run within this time, such as 10m
         #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
         max_age: Option<u64>,
+    },
+    /// List the restore points, each with its time and the LSN at which it ends
+    List {
+        #[command(flatten)]
+        location: Location,
     },
     /// Read every object, check its checksum, and show the time ranges that can be restored
     ///
@@ -87,6 +93,7 @@ pub(crate) enum Command {
 pub(crate) fn run(command: &Command, format: Format) -> Result<Health, Failure> {
     match command {
         Command::Status { location, max_age } => status::run(location, *max_age, format),
+        Command::List { location } => list::run(location, format),
         Command::Verify { location } => verify::run(location, format),
         Command::Keys { location } => keys::run(location, format),
         Command::Compare(args) => compare::run(args, format),

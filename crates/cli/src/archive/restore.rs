@@ -1,4 +1,4 @@
-//! `seawall archive restore`, and its older name `seawall restore`.
+//! `seawall archive restore`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use indicatif::HumanBytes;
 use seawall::Lsn;
 use seawall::error::quoted;
-use seawall_archive::{Error, Moment, Plan, Restored, moments};
+use seawall_archive::{Error, Moment, Plan, Restored};
 use serde_json::{Value, json};
 
 use super::location::Location;
@@ -27,66 +27,37 @@ pub(crate) struct Args {
     location: Location,
     /// The directory of the restored log: missing or empty
     dir: PathBuf,
-    #[command(flatten)]
-    options: Options,
-}
-
-/// The arguments of `seawall restore`, which can also list the restore points.
-#[derive(clap::Args)]
-pub(crate) struct EarlierArgs {
-    #[command(flatten)]
-    location: Location,
-    /// The directory of the restored log: missing or empty; without it, the restore points are
-    /// listed
-    dir: Option<PathBuf>,
-    #[command(flatten)]
-    options: Options,
-}
-
-#[derive(clap::Args)]
-struct Options {
     /// Restore the log as it was at the end of this second, instead of the latest restore point
     ///
     /// For example "2026-12-21 03:00:00" (UTC), 2026-12-21T04:00:00+01:00, @1797822000, or "10
     /// minutes ago". The output of `date`, git, systemd and --json works too.
-    #[arg(long, value_name = "TIME", value_parser = time::parse, requires = "dir")]
+    #[arg(long, value_name = "TIME", value_parser = time::parse)]
     at: Option<u64>,
     /// Restore the records below this LSN; give the first LSN of a batch
-    #[arg(long, value_name = "LSN", requires = "dir", conflicts_with = "at")]
+    #[arg(long, value_name = "LSN", conflicts_with = "at")]
     below: Option<u64>,
     /// Restore from this timeline instead of the current one
-    #[arg(long, value_name = "NUMBER", requires = "dir")]
+    #[arg(long, value_name = "NUMBER")]
     timeline: Option<u32>,
     /// Restore the log for this NODE of a Raft cluster whose nodes are ALL restored from this
     /// archive, to the same time
     ///
     /// Its members vote at once. Without this option they wait until the other members have brought
     /// them up to date. The guide's chapter on restoring Raft members has the steps.
-    #[arg(long, value_name = "NODE", requires = "dir")]
+    #[arg(long, value_name = "NODE")]
     whole_cluster: Option<u64>,
     /// Restore even if --below splits a batch, or a Raft group lacks its snapshot
-    #[arg(long, requires = "dir")]
+    #[arg(long)]
     force: bool,
     /// The memory for objects that are being downloaded, in MiB [default: 64]
     ///
     /// An object takes up to 16 MiB, and one is always read. More memory allows more parallel reads
     /// from a distant bucket.
-    #[arg(long, value_name = "MIB", requires = "dir")]
+    #[arg(long, value_name = "MIB")]
     max_memory_mib: Option<u32>,
     /// Show the plan without writing anything
-    #[arg(long, requires = "dir")]
+    #[arg(long)]
     dry_run: bool,
-}
-
-pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    restore(&args.location, &args.dir, &args.options, format)
-}
-
-pub(crate) fn run_earlier(args: &EarlierArgs, format: Format) -> Result<Health, Failure> {
-    match &args.dir {
-        Some(dir) => restore(&args.location, dir, &args.options, format),
-        None => list(&args.location, format),
-    }
 }
 
 /// The state at the end of a second since 1970.
@@ -94,26 +65,27 @@ pub(super) fn end_of(second: u64) -> Moment {
     Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999))
 }
 
-fn restore(location: &Location, dir: &Path, options: &Options, format: Format) -> Result<Health, Failure> {
+pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
+    let Args { location, dir, .. } = args;
     let store = &*location.open()?;
-    let moment = match (options.at, options.below) {
+    let moment = match (args.at, args.below) {
         (Some(second), _) => end_of(second),
         (_, Some(lsn)) => Moment::Below(Lsn::new(lsn)),
         _ => Moment::Latest,
     };
-    if let Some(second) = options.at.filter(|_| format == Format::Text) {
+    if let Some(second) = args.at.filter(|_| format == Format::Text) {
         say!("restoring to {}", time::utc(second));
     }
     let plan =
-        options.timeline.map_or_else(|| Plan::new(store, moment), |n| Plan::on_timeline(store, n, moment));
+        args.timeline.map_or_else(|| Plan::new(store, moment), |n| Plan::on_timeline(store, n, moment));
     let mut plan = plan.map_err(|e| location.failed(store, e))?;
-    if let Some(node) = options.whole_cluster {
+    if let Some(node) = args.whole_cluster {
         plan = plan.for_node(node);
     }
-    if let Some(mib) = options.max_memory_mib {
+    if let Some(mib) = args.max_memory_mib {
         plan = plan.max_memory(u64::from(mib) << 20);
     }
-    if options.force {
+    if args.force {
         plan = plan.force();
     }
     if let Some(free) = free_space(dir).filter(|free| *free < plan.bytes()) {
@@ -127,9 +99,9 @@ fn restore(location: &Location, dir: &Path, options: &Options, format: Format) -
     }
     let mut document = json!({
         "segments": plan.segments(), "bytes": plan.bytes(), "done": false, "from": point_json(plan.saved()),
-        "timeline": plan.timeline(), "archive_end": point_json(plan.archive_end()), "at": options.at,
+        "timeline": plan.timeline(), "archive_end": point_json(plan.archive_end()), "at": args.at,
     });
-    if options.dry_run {
+    if args.dry_run {
         Site::check(dir, &location.permissions_template(), STAGING)?;
         dry_run(&plan, dir, (format == Format::Json).then_some(&document));
         return Ok(Health::Good);
@@ -138,15 +110,15 @@ fn restore(location: &Location, dir: &Path, options: &Options, format: Format) -
     let new = NewLog::beside(dir, &location.permissions_template(), STAGING)?;
     let restored = with_progress("restoring", format, |progress| plan.restore(new.at(), progress));
     let restored = restored.map_err(|e| location.failed(store, e))?;
-    let replicas = prepare(new.at(), plan.is_raft(), options.whole_cluster)?;
-    accept(restored, &replicas, options)?;
+    let replicas = prepare(new.at(), plan.is_raft(), args.whole_cluster)?;
+    accept(restored, &replicas, args)?;
     new.place()?;
     let result = json!({
         "end_lsn": restored.end.get(), "segments": restored.segments, "bytes": restored.bytes, "done": true,
         "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
         "may_split_batch": restored.may_split_batch,
         "missing_snapshots": restored.missing_snapshots.max(replicas.lacking_snapshots.len()),
-        "marked_restored": options.whole_cluster.is_none(),
+        "marked_restored": args.whole_cluster.is_none(),
     });
     match (document.as_object_mut(), result) {
         (Some(fields), Value::Object(result)) if format == Format::Json => {
@@ -160,8 +132,8 @@ fn restore(location: &Location, dir: &Path, options: &Options, format: Format) -
 
 /// Warns of a state that may not be consistent. With the log's codec, opening the log can find a
 /// missing snapshot that the restore itself could not.
-fn accept(restored: Restored, replicas: &Replicas, options: &Options) -> Result<(), Failure> {
-    if !replicas.lacking_snapshots.is_empty() && !options.force {
+fn accept(restored: Restored, replicas: &Replicas, args: &Args) -> Result<(), Failure> {
+    if !replicas.lacking_snapshots.is_empty() && !args.force {
         return Err(Error::MissingSnapshots { groups: replicas.lacking_snapshots.clone() }.into());
     }
     let missing = restored.missing_snapshots.max(replicas.lacking_snapshots.len());
@@ -217,17 +189,4 @@ fn dry_run(plan: &Plan<'_>, dir: &Path, json: Option<&Value>) {
 fn free_space(dir: &Path) -> Option<u64> {
     let dir = std::path::absolute(dir).ok()?;
     fs2::available_space(dir.ancestors().find(|above| above.is_dir())?).ok()
-}
-
-fn list(location: &Location, format: Format) -> Result<Health, Failure> {
-    let store = &*location.open()?;
-    let points = moments(store)?;
-    if format == Format::Json {
-        say!("{:#}", json!({ "moments": points.into_iter().map(point_json).collect::<Vec<_>>() }));
-    } else if points.is_empty() {
-        say!("{}", location.why_empty(store));
-    } else {
-        points.into_iter().for_each(|saved| say!("{}", point(saved)));
-    }
-    Ok(Health::Good)
 }

@@ -42,7 +42,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "yes")]
     pub(super) dry_run: bool,
     /// Apply the recovery
-    #[arg(long, visible_alias = "apply", requires = "voters")]
+    #[arg(long, requires = "voters")]
     pub(super) yes: bool,
     /// With a single DIR: the directory for the undo copies; by default DIR/repair-<n>
     #[arg(long)]

@@ -27,7 +27,7 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "yes")]
     pub(super) dry_run: bool,
     /// Apply the steps that lose nothing, or the step that the repair is restricted to
-    #[arg(long, visible_alias = "apply")]
+    #[arg(long)]
     pub(super) yes: bool,
     /// With --yes: also apply the steps that lose data. With --undo: discard what was written since
     /// the repair

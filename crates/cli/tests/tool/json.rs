@@ -419,10 +419,9 @@ fn a_comparison_of_archives() {
 fn an_archive() {
     let archive = crate::restore::archive();
     let above = TempDir::new().unwrap();
-    let [one, two] = ["one", "two"].map(|new| above.path().join(new).to_str().unwrap().to_owned());
-    let found = [documents(&["restore", at(&archive)]), documents(&["restore", at(&archive), &one])];
-    check("restore", found.into_iter().flatten(), [(".at", json!(1))], &[]);
-    let restore = ["archive", "restore", at(&archive), &two];
+    let new = above.path().join("new");
+    check("archive list", documents(&["archive", "list", at(&archive)]), [], &[]);
+    let restore = ["archive", "restore", at(&archive), new.to_str().unwrap()];
     let found = [documents(&[&restore[..], &["--dry-run"]].concat()), documents(&restore)];
     check("archive restore", found.into_iter().flatten(), [(".at", json!(1))], &[]);
     // A restored log starts a second timeline, which has a parent.

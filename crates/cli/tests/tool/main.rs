@@ -44,7 +44,6 @@ mod raft_archives;
 #[cfg(feature = "raft-protobuf")]
 mod recover;
 #[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
-mod released_flags;
 #[cfg(feature = "raft-protobuf")]
 mod repair;
 #[cfg(feature = "raft-protobuf")]

@@ -63,7 +63,7 @@ impl Cluster {
 
 /// The time of node 1's first restore point.
 pub(crate) fn first_restore_point(above: &Path) -> String {
-    let moments = text(&seawall(&["restore", above.join("mnt/backup/node-1").to_str().unwrap()]));
+    let moments = text(&seawall(&["archive", "list", above.join("mnt/backup/node-1").to_str().unwrap()]));
     moments.split("  up to").next().unwrap().to_owned()
 }
 

@@ -1,4 +1,4 @@
-//! `seawall restore`: restores a log from an archive to a point in time.
+//! `seawall archive restore`: restores a log from an archive to a point in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,12 +36,12 @@ fn a_log_is_restored_as_it_was_at_a_time() {
     let archive = archive();
     let above = TempDir::new().unwrap();
     let of = archive.path().to_str().unwrap();
-    let points = text(&seawall(&["restore", of]));
+    let points = text(&seawall(&["archive", "list", of]));
     assert_eq!(points.lines().count(), 6, "{points}");
     assert!(points.starts_with("2023-11-14 22:22:20 UTC  up to LSN "), "{points}");
     for (at, records) in [(None, 60), (Some("2023-11-14 22:13:20"), 1), (Some("2023-11-14T22:40:00Z"), 27)] {
         let new = above.path().join(records.to_string());
-        let mut args = vec!["restore", of, new.to_str().unwrap()];
+        let mut args = vec!["archive", "restore", of, new.to_str().unwrap()];
         at.iter().for_each(|at| args.extend(["--at", at]));
         let output = seawall(&args);
         assert!(output.status.success(), "{}", text(&output));
@@ -51,10 +51,10 @@ fn a_log_is_restored_as_it_was_at_a_time() {
     }
     let taken = above.path().join("60");
     for (args, why) in [
-        (&["restore", "/nowhere/at/all"][..], "there is no such directory"),
-        (&["restore", of, taken.to_str().unwrap()], "is not empty"),
-        (&["restore", of, "new", "--at", "yesterday"], "give a time in UTC"),
-        (&["restore", of, "--at", "2023-11-14"], "required arguments"),
+        (&["archive", "list", "/nowhere/at/all"][..], "there is no such directory"),
+        (&["archive", "restore", of, taken.to_str().unwrap()], "is not empty"),
+        (&["archive", "restore", of, "new", "--at", "yesterday"], "give a time in UTC"),
+        (&["archive", "restore", of, "--at", "2023-11-14"], "required arguments"),
     ] {
         let refused = seawall(args);
         assert!(refused.status.code() == Some(2) && text(&refused).contains(why), "{}", text(&refused));
@@ -66,7 +66,7 @@ fn a_log_is_restored_as_it_was_at_a_time() {
     let mut bytes = std::fs::read(&part).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&part, bytes).unwrap();
-    let damaged = seawall(&["restore", of, above.path().join("damaged").to_str().unwrap()]);
+    let damaged = seawall(&["archive", "restore", of, above.path().join("damaged").to_str().unwrap()]);
     assert!(
         damaged.status.code() == Some(1) && text(&damaged).contains("not what was saved"),
         "{}",
