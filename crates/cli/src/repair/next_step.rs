@@ -71,10 +71,8 @@ impl NextStep {
                      `start_in` instead: it repairs or rebuilds the log from its peers."
                 );
                 say!(
-                    "After this repair, the host keeps its member id. Start it as usual. Without \
-                     `require_init`, call `Host::join` for each group that the log no longer has. Its replicas vote \
-                     again once a leader has registered them. Only a cluster that still uses protocol 1 or 2 must \
-                     replace the member."
+                    "After this repair, the host keeps its member id. Start it as usual. Its replicas \
+                     vote again once a leader has registered them."
                 );
             }
         }

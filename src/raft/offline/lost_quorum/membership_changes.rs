@@ -32,7 +32,7 @@ impl NewMembers {
     }
 
     /// Recovers the group even if the new voters are a majority of the present ones. Restored or
-    /// copied replicas of `seawall-replica` with `require_init` elect no leader without that.
+    /// copied replicas of `seawall-replica` elect no leader without that.
     #[must_use]
     pub fn restored(mut self) -> Self {
         self.are_restored = true;
