@@ -427,7 +427,7 @@ fn an_archive() {
     // A restored log starts a second timeline, which has a parent.
     let store = std::sync::Arc::new(seawall_archive::Directory::open(archive.path()).unwrap());
     let part = crate::archive::a_part(archive.path());
-    seawall_archive::Archiver::new(&seawall::Wal::open(&two).unwrap(), store).save().unwrap();
+    seawall_archive::Archiver::new(&seawall::Wal::open(&new).unwrap(), store).save().unwrap();
     check("archive promote", documents(&["archive", "promote", at(&archive), "2"]), [], &[]);
     // A log need not have an owner.
     let status = documents(&["archive", "status", at(&archive)]);
