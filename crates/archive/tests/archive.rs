@@ -274,9 +274,8 @@ fn a_directory_keeps_an_archive_until_it_expires() {
 #[cfg(feature = "object-store")]
 #[test]
 fn a_bucket_is_a_store() {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
     let bucket = Arc::new(object_store::memory::InMemory::new());
-    let of = |prefix: &str| seawall_archive::Bucket::new(bucket.clone(), prefix, runtime.handle().clone());
+    let of = |prefix: &str| seawall_archive::Bucket::open(bucket.clone(), prefix);
     let dir = tempfile::tempdir().unwrap();
     for log in ["logs/a", "logs/ab"] {
         let wal = Wal::open(dir.path().join(log)).unwrap();
@@ -308,7 +307,7 @@ fn a_bucket_needs_no_second_thread() {
     wal.append("a record").unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let saved = runtime.block_on(async {
-        let store = seawall_archive::Bucket::new(bucket, "log", tokio::runtime::Handle::current());
+        let store = seawall_archive::Bucket::open(bucket, "log");
         Archiver::new(&wal, Arc::new(store)).every(Duration::from_secs(3600)).stop()
     });
     assert_eq!(saved.unwrap().end, wal.durable_lsn());

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, PutMode};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Runtime};
 
 use super::{Store, get_then_put};
 
@@ -59,13 +59,6 @@ impl Bucket {
         let mut runtime = Builder::new_multi_thread();
         runtime.worker_threads(1).thread_name("seawall-bucket").enable_all();
         Bucket { store, prefix: prefix.into(), runtime: Some(runtime.build()) }
-    }
-
-    /// The same as [`Bucket::open`]. `runtime` is not used.
-    #[must_use]
-    pub fn new(store: Arc<dyn ObjectStore>, prefix: impl Into<String>, runtime: Handle) -> Bucket {
-        drop(runtime);
-        Bucket::open(store, prefix)
     }
 
     /// Runs a request on the private runtime, and waits for it. `block_on` would panic inside

@@ -86,7 +86,7 @@ fn an_unreliable_bucket_restores_the_log_exactly() {
     std::fs::create_dir_all(dir.path().join("server/archives")).unwrap();
     let (server, address) = Server::start(runtime.handle(), &dir.path().join("server"), 11);
     let bucket = Arc::new(client::bucket(&address, "archives", KEYS));
-    let store = Arc::new(Bucket::new(bucket, "logs/1", runtime.handle().clone()));
+    let store = Arc::new(Bucket::open(bucket, "logs/1"));
 
     let log = open(&dir.path().join("log"));
     (0..GROUPS).for_each(|id| drop(log.create_group(id, None).unwrap()));

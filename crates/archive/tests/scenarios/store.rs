@@ -201,7 +201,7 @@ fn a_bucket_outlives_the_runtime_of_its_caller() {
     for is_owned_by_a_task in [false, true] {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let store = Arc::new(seawall_archive::Bucket::new(bucket.clone(), "log", runtime.handle().clone()));
+        let store = Arc::new(seawall_archive::Bucket::open(bucket.clone(), "log"));
         let mut running = Some(Archiver::new(&wal, store.clone()).every(Duration::from_secs(3600)));
         let owned = running.take_if(|_| is_owned_by_a_task);
         runtime.spawn(async move {
