@@ -22,37 +22,19 @@ const CHUNK: u64 = 256;
 impl Log {
     /// Copies a group from another log store: its entries, its vote, and its committed and last
     /// purged log ids. The copy is decoded and compared before the group becomes usable, and a
-    /// crash leaves either the whole group or none.
-    ///
-    /// Shut the group's `Raft` down first, and never start it on the source store again: the member
-    /// would exist twice.
-    ///
-    /// **Do not call this at every start-up.** It leaves no record with the source, so if the log's
-    /// volume is not mounted, it copies the stale source again. [`Log::migrate_group`] is for that
-    /// use.
-    ///
-    /// # Errors
-    /// [`Error::Exists`]; [`Error::OtherStore`]; [`Error::Differs`]; [`Error::InUse`];
-    /// [`Error::Codec`]; [`Error::Log`].
-    pub async fn copy_group<C, S>(&self, id: u64, from: &mut S) -> Result<GroupStore<C>>
-    where
-        C: RaftTypeConfig,
-        S: RaftLogStorage<C>,
-    {
-        self.copy_group_with_codec(id, from).await
-    }
-
-    /// Like [`Log::copy_group`], with another [`Codec`].
-    ///
-    /// # Errors
-    /// As [`Log::copy_group`].
-    pub async fn copy_group_with_codec<C, K, S>(&self, id: u64, from: &mut S) -> Result<GroupStore<C, K>>
+    /// crash leaves either the whole group or none. Returns `None` if the group already exists.
+    pub(crate) async fn copy_if_missing<C, K, S>(
+        &self,
+        id: u64,
+        from: &mut S,
+    ) -> Result<Option<GroupStore<C, K>>>
     where
         C: RaftTypeConfig,
         K: Codec,
         S: RaftLogStorage<C>,
     {
-        let store = GroupStore::<C, K>::new(self, self.begin_copy(id, K::NAME).await?);
+        let Some(unfinished) = self.begin_copy(id, K::NAME).await? else { return Ok(None) };
+        let store = GroupStore::<C, K>::new(self, unfinished);
         let state = from.get_log_state().await.map_err(|e| failed(id, e))?;
         // A snapshot may have replaced the source's log, with a power loss before the source
         // removed its old entries.
@@ -83,7 +65,7 @@ impl Log {
             return Err(Error::Differs { group: id, what: "last log ids" });
         }
         store.finish_copy(vote, committed).await?;
-        Ok(store)
+        Ok(Some(store))
     }
 }
 

@@ -52,15 +52,8 @@ pub enum Error {
         asked: &'static str,
     },
 
-    /// The target of a copy already exists.
-    #[error("group {group} already exists: remove it first if its data is not needed")]
-    Exists {
-        /// The group.
-        group: u64,
-    },
-
     /// A copy of the group was interrupted.
-    #[error("the copy of group {group} was interrupted: copy it again")]
+    #[error("the copy of group {group} was interrupted: call `Log::migrate_group` again")]
     HalfCopied {
         /// The group.
         group: u64,

@@ -134,18 +134,23 @@ impl Log {
     }
 
     /// Creates a group that cannot be opened until the copy from another log store into it is
-    /// finished. Removes the remains of an earlier, unfinished copy.
-    pub(crate) async fn begin_copy(&self, id: u64, codec: &'static str) -> Result<(RawLog, WriterLease)> {
+    /// finished. Removes the remains of an earlier, unfinished copy. Returns `None` if a usable
+    /// group has this id.
+    pub(crate) async fn begin_copy(
+        &self,
+        id: u64,
+        codec: &'static str,
+    ) -> Result<Option<(RawLog, WriterLease)>> {
         let lease = WriterLease::take(&self.leased, id)?;
         let mut batch = self.groups.batch();
         if let Some(group) = self.groups.group(id) {
             if !kind_of(&group)?.starts_with(UNFINISHED) {
-                return Err(Error::Exists { group: id });
+                return Ok(None);
             }
             batch.remove_group(id)?;
         }
         let group = self.create(batch, id, UNFINISHED, codec).await?;
-        Ok((self.raw_log(group), lease))
+        Ok(Some((self.raw_log(group), lease)))
     }
 
     /// Stages the creation of a group.

@@ -33,10 +33,15 @@ impl Log {
     /// Returns the store of a group that used to be in the log store `old`, and is safe to call at
     /// every start-up.
     ///
-    /// The first call copies the group as [`Log::copy_group`] does, and then writes the file
-    /// `seawall-migrated-group-<id>` into `old_dir`. That directory must exist, and must be on the
-    /// old store's volume; use the old store's own directory. Later calls read the file and never
-    /// copy again, because the old store is stale by then. `old` itself is not modified.
+    /// The first call copies the group's entries, its vote, and its committed and last purged log
+    /// ids. The copy is decoded and compared before the group becomes usable, and a crash leaves
+    /// either the whole group or none. The call then writes the file `seawall-migrated-group-<id>`
+    /// into `old_dir`. That directory must exist, and must be on the old store's volume; use the
+    /// old store's own directory. Later calls read the file and never copy again, because the old
+    /// store is stale by then. `old` itself is not modified.
+    ///
+    /// Shut the group's `Raft` down first, and never start it on the old store again: the member
+    /// would exist twice.
     ///
     /// # Opening the old store
     ///
@@ -52,7 +57,8 @@ impl Log {
     /// # Errors
     /// [`Error::AlreadyMigrated`] if this log does not hold the copy, typically because its volume
     /// is not mounted; [`Error::SourceChanged`] if the old store was used again;
-    /// [`Error::MigrationRecord`]; the errors of [`Log::copy_group`] and [`Log::group`].
+    /// [`Error::MigrationRecord`]; [`Error::OtherStore`]; [`Error::Differs`]; [`Error::Codec`]; the
+    /// errors of [`Log::group`].
     pub async fn migrate_group<C, S>(
         &self,
         id: u64,
@@ -97,9 +103,9 @@ impl Log {
             }
             return self.group_with_codec(id).await;
         }
-        let store = match self.copy_group_with_codec(id, old).await {
-            Err(Error::Exists { .. }) => self.adopt(id, old, &source).await?,
-            copied => copied?,
+        let store = match self.copy_if_missing(id, old).await? {
+            Some(copy) => copy,
+            None => self.adopt(id, old, &source).await?,
         };
         let path = wal.disk().path().display().to_string();
         let record = Record { log, path, term: source.term(), end: source.end };
@@ -109,7 +115,7 @@ impl Log {
     }
 
     /// Opens a group that exists although no migration was recorded: after a crash before the
-    /// migration record was written, or after [`Log::copy_group`] or [`Log::group`].
+    /// migration record was written, or after [`Log::group`].
     async fn adopt<C, K, S>(&self, id: u64, old: &mut S, source: &Source<C>) -> Result<GroupStore<C, K>>
     where
         C: RaftTypeConfig,
@@ -122,7 +128,8 @@ impl Log {
         if vote.is_none() && end == 0 {
             drop(store);
             self.remove_group(id).await?;
-            return self.copy_group_with_codec(id, old).await;
+            // If the group exists again, another task has opened it meanwhile.
+            return self.copy_if_missing(id, old).await?.ok_or(Error::InUse { group: id });
         }
         let source_is_ahead = match (&vote, &source.vote) {
             (None, Some(_)) => true,

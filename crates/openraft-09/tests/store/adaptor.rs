@@ -142,7 +142,8 @@ async fn copy_ignores_entries_before_the_purge_point() {
     let (mut old, _) = Adaptor::new(Both { log: store, machine: Machine::default(), left: None });
     old.clone().storage_mut().await.left = Some(id(1, 1, 9));
     assert_eq!(old.storage().await.left, Some(id(1, 1, 9)));
-    let mut copy = log.copy_group::<Nodes, _>(2, &mut old).await.unwrap();
+    let old_dir = tempfile::tempdir().unwrap();
+    let mut copy = log.migrate_group::<Nodes, _>(2, &mut old, old_dir.path()).await.unwrap();
     let state = copy.get_log_state().await.unwrap();
     assert_eq!([state.last_purged_log_id, state.last_log_id], [Some(id(2, 1, 50)); 2]);
     assert_eq!(copy.read_vote().await.unwrap(), Some(Vote::new_committed(2, 1)));

@@ -38,6 +38,12 @@ pub async fn other(log: &Log) -> GroupStore<Nodes> {
     store
 }
 
+/// Migrates a group and discards the record, as a crash before the record is written does.
+pub async fn copy(log: &Log, id: u64, from: &mut GroupStore<Nodes>) -> Result<GroupStore<Nodes>, Error> {
+    let old_dir = tempfile::tempdir().unwrap();
+    log.migrate_group(id, from, old_dir.path()).await
+}
+
 /// Cuts the power at each disk call of a copy.
 #[tokio::test]
 async fn copy_is_atomic_across_power_loss() {
@@ -52,7 +58,7 @@ async fn copy_is_atomic_across_power_loss() {
         let disk = SimDisk::new();
         let log = open(&disk).unwrap();
         disk.plan(FaultPlan::power_off_at(call));
-        let copied = log.copy_group::<Nodes, _>(7, &mut other).await.is_ok();
+        let copied = copy(&log, 7, &mut other).await.is_ok();
         let log = open(&disk.crash(CrashStyle::LoseAll)).unwrap();
         if copied {
             assert_eq!(read(&mut log.group(7).await.unwrap()).await, all);
@@ -66,7 +72,7 @@ async fn copy_is_atomic_across_power_loss() {
             assert!(matches!(refused, Error::HalfCopied { group: 7 }), "call {call}: {refused}");
             half += 1;
         }
-        let mut store = log.copy_group(7, &mut other).await.unwrap();
+        let mut store = copy(&log, 7, &mut other).await.unwrap();
         assert_eq!(read(&mut store).await, all, "call {call}");
     }
 }
@@ -76,10 +82,11 @@ async fn copy_does_not_overwrite_an_existing_group() {
     let from = open(&SimDisk::new()).unwrap();
     let log = open(&SimDisk::new()).unwrap();
     let mut other = other(&from).await;
-    let store = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap();
-    let refused = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap_err();
+    let mut store = copy(&log, 7, &mut other).await.unwrap();
+    let refused = copy(&log, 7, &mut other).await.unwrap_err();
     assert!(matches!(refused, Error::InUse { group: 7 }), "{refused}");
+    drop(append(&log, &mut store, vec![entry(id(3, 5, 700), "only in the copy")]).await.unwrap());
+    let all = read(&mut store).await;
     drop(store);
-    let refused = log.copy_group::<Nodes, _>(7, &mut other).await.unwrap_err();
-    assert!(matches!(refused, Error::Exists { group: 7 }), "{refused}");
+    assert_eq!(read(&mut copy(&log, 7, &mut other).await.unwrap()).await, all);
 }

@@ -11,7 +11,7 @@ use seawall::io::Disk;
 use seawall::io::sim::SimDisk;
 use seawall_openraft::{Log, LogOptions};
 
-use crate::copy::{open, other};
+use crate::copy::{copy, open, other};
 use crate::isolated::{self, Member, grants, heartbeat};
 use crate::support::Nodes;
 use crate::support::version::{Failure, StateMachine, Vote, append, entry, id, read_vote};
@@ -24,7 +24,7 @@ async fn with_dropped_group() -> SimDisk {
     log.close().await.unwrap();
     // The corrupt segment must have its footer.
     let log = open(&disk).unwrap();
-    drop(log.copy_group::<Nodes, _>(2, &mut log.group::<Nodes>(1).await.unwrap()).await.unwrap());
+    drop(copy(&log, 2, &mut log.group::<Nodes>(1).await.unwrap()).await.unwrap());
     log.close().await.unwrap();
     let disk = disk.kill();
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());

@@ -7,7 +7,7 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{Error, GroupStore, Log};
 use tempfile::TempDir;
 
-use crate::copy::{open, other, read};
+use crate::copy::{copy, open, other, read};
 use crate::support::Nodes;
 use crate::support::version::{Vote, append, entry, id};
 
@@ -79,7 +79,7 @@ async fn a_group_that_was_copied_or_created_earlier_gets_its_record() {
         let mut old = Old::new().await;
         let log = new_log();
         match copied {
-            true => drop(log.copy_group::<Nodes, _>(7, &mut old.store).await.unwrap()),
+            true => drop(copy(&log, 7, &mut old.store).await.unwrap()),
             false => drop(log.group::<Nodes>(7).await.unwrap()),
         }
         assert_eq!(read(&mut old.migrate(&log).await.unwrap()).await, read(&mut old.store).await);
@@ -94,7 +94,7 @@ async fn an_old_store_that_was_used_again_is_refused() {
         let log = new_log();
         match recorded {
             true => drop(old.migrate(&log).await.unwrap()),
-            false => drop(log.copy_group::<Nodes, _>(7, &mut old.store).await.unwrap()),
+            false => drop(copy(&log, 7, &mut old.store).await.unwrap()),
         }
         match votes {
             true => old.store.save_vote(&Vote::new(4, 5)).await.unwrap(),
