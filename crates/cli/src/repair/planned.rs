@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use seawall::error::{Corruption, CorruptionReason};
+use seawall::error::{Corruption, CorruptionReason, RepairProblem};
 use seawall::groups::repair::{Consent, GroupOutline, GroupProblem, GroupSteps, RepairPlan, Rules};
 use seawall::io::Disk;
 use seawall::repair::{Diagnosis, NewSuperblock, Only, Plan, Repaired, Request, Salvage, SpaceNeeded};
