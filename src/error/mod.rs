@@ -429,16 +429,14 @@ impl Error {
 
     /// Whether the call lacked a resource that may return: see [`is_shortage`]. Never true for
     /// [`Error::Poisoned`].
-    #[doc(hidden)]
     #[must_use]
-    pub fn is_shortage(&self) -> bool {
+    pub(crate) fn is_shortage(&self) -> bool {
         matches!(self, Error::Io { source, .. } if is_shortage(source))
     }
 
     /// Whether data could not be read only because its codec or its key was not given.
-    #[doc(hidden)]
     #[must_use]
-    pub fn lacks_codec_or_key(&self) -> bool {
+    pub(crate) fn lacks_codec_or_key(&self) -> bool {
         matches!(self, Error::UnknownCodec { .. } | Error::MissingKey { .. })
     }
 

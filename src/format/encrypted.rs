@@ -24,16 +24,16 @@ use crate::lsn::{Label, Lsn, SegmentId};
 /// The codec id of a record whose payload is an envelope.
 pub const CODEC: NonZeroU16 = NonZeroU16::MIN.saturating_add(253);
 
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 pub const HEADER: usize = 24;
-pub const TAG: usize = 16;
+pub(crate) const TAG: usize = 16;
 
 /// The bytes by which an envelope is longer than its content.
-pub const OVERHEAD: usize = HEADER + TAG;
+pub(crate) const OVERHEAD: usize = HEADER + TAG;
 
 const FOOTER_MAGIC: &[u8; 4] = b"SWEF";
 
-pub type Salt = [u8; 5];
+pub(crate) type Salt = [u8; 5];
 
 /// The part of an envelope that precedes the ciphertext.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ impl Envelope {
 /// The associated data of a record.
 #[must_use]
 #[inline]
-pub fn record_context(label: Option<Label>, codec: Option<NonZeroU16>) -> [u8; 29] {
+pub(crate) fn record_context(label: Option<Label>, codec: Option<NonZeroU16>) -> [u8; 29] {
     let mut context = [0; 29];
     context[0] = b'R';
     LE::write_u16(&mut context[1..3], codec.map_or(0, NonZeroU16::get));
@@ -108,7 +108,7 @@ pub fn record_context(label: Option<Label>, codec: Option<NonZeroU16>) -> [u8; 2
 
 /// The associated data of a footer's head.
 #[must_use]
-pub fn footer_context(segment: SegmentId, first: Lsn, needs: &Needs) -> Vec<u8> {
+pub(crate) fn footer_context(segment: SegmentId, first: Lsn, needs: &Needs) -> Vec<u8> {
     [&b"F"[..], &segment.get().to_le_bytes(), &first.get().to_le_bytes(), &needs.encode()].concat()
 }
 

@@ -59,10 +59,10 @@ pub const WITH_CHECKPOINT: u32 = 4;
 pub const WITH_SHRINKING: u32 = 3;
 
 /// The first format version in which blocks and relocated records have timestamps.
-pub const WITH_TIMES: u32 = 2;
+pub(crate) const WITH_TIMES: u32 = 2;
 
 /// The first format version in which the records of a block may be compressed.
-pub const WITH_COMPRESSION: u32 = 2;
+pub(crate) const WITH_COMPRESSION: u32 = 2;
 
 /// Where the data of a segment begins in its file: after the generation page and the header page.
 pub const DATA_START: u64 = 2 * PAGE as u64;
@@ -72,14 +72,14 @@ pub const PAGE: usize = 4096;
 
 /// The suffix of an incomplete file, which an interrupted open, snapshot or repair may leave
 /// behind.
-pub const TEMPORARY: &str = ".tmp";
+pub(crate) const TEMPORARY: &str = ".tmp";
 
 /// The infix, before [`TEMPORARY`], of the files that an interrupted undo of a repair leaves
 /// behind.
-pub const UNDO: &str = ".undo";
+pub(crate) const UNDO: &str = ".undo";
 
 /// The empty file that is in a log's directory while an undo has restored only some of its files.
-pub const UNFINISHED_UNDO: &str = "unfinished.undo.tmp";
+pub(crate) const UNFINISHED_UNDO: &str = "unfinished.undo.tmp";
 
 /// The reason why decoding failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,7 +165,7 @@ fn first_crc32(bytes: &[u8]) -> u32 {
 /// `n` rounded up to a multiple of `align`, a power of two.
 #[inline]
 #[must_use]
-pub const fn align_up(n: u64, align: u64) -> u64 {
+pub(crate) const fn align_up(n: u64, align: u64) -> u64 {
     n.saturating_add(align - 1) & !(align - 1)
 }
 
@@ -191,7 +191,7 @@ fn check_page(page: &[u8; PAGE], magic: u32, len: usize) -> Result<(LogUuid, u32
 
 /// Whether all bytes are zero.
 #[must_use]
-pub fn is_zero(bytes: &[u8]) -> bool {
+pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     // Recovery scans all unused space with this, so compare many bytes at a time.
     let (many, rest) = bytes.as_chunks::<128>();
     let (few, rest) = rest.as_chunks::<16>();

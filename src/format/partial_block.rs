@@ -50,7 +50,7 @@ impl Trailer {
 
     /// Decodes a trailer from the start of `bytes`, which lie at offset `at` within the block.
     #[must_use]
-    pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn, at: usize) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8], identity: &Identity, block: Lsn, at: usize) -> Option<Self> {
         let b = bytes.first_chunk::<TRAILER>()?;
         let trailer = Trailer { body_len: LE::read_u32(&b[16..20]), records: LE::read_u32(&b[20..24]) };
         let is_one = LE::read_u32(&b[4..8]) == MAGIC

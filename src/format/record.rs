@@ -39,7 +39,7 @@ pub const PLAIN_HEADER: usize = 16;
 /// The header size in bytes of a record with a label.
 pub const LABELLED_HEADER: usize = 40;
 /// Alignment of records, relative to their block.
-pub const RECORD_ALIGN: usize = 8;
+pub(crate) const RECORD_ALIGN: usize = 8;
 
 /// The size of the timestamp at the end of a dated payload: a u32 in seconds since 1970, or 0 if
 /// unknown. It is the original write time; the block's timestamp is the time of the relocation.
@@ -152,14 +152,14 @@ pub(super) fn split_record(records: &[u8]) -> Option<SplitRecord<'_>> {
 
 /// The number of records in `records`, which are known to be whole.
 #[must_use]
-pub fn count_records(records: &[u8]) -> u64 {
+pub(crate) fn count_records(records: &[u8]) -> u64 {
     let rests = std::iter::successors(Some(records), |rest| Some(split_record(rest)?.after));
     rests.skip(1).count() as u64
 }
 
 /// The size in the log of a record with this payload.
 #[must_use]
-pub fn record_len(payload: u64, labelled: bool) -> u64 {
+pub(crate) fn record_len(payload: u64, labelled: bool) -> u64 {
     align_up((header_len(labelled) as u64).saturating_add(payload), RECORD_ALIGN as u64)
 }
 

@@ -160,7 +160,7 @@ impl Generation {
 /// Whether the first two pages of a file could belong to a segment, whether intact, corrupt or
 /// still unwritten. Any other file is not the log's.
 #[must_use]
-pub fn looks_like_a_segment(generation: &[u8; PAGE], header: &[u8; PAGE]) -> bool {
+pub(crate) fn looks_like_a_segment(generation: &[u8; PAGE], header: &[u8; PAGE]) -> bool {
     let has = |page: &[u8; PAGE], magic| LE::read_u32(&page[4..8]) == magic;
     is_zero(generation) || has(generation, GENERATION_MAGIC) || has(header, HEADER_MAGIC)
 }
@@ -170,7 +170,7 @@ pub fn looks_like_a_segment(generation: &[u8; PAGE], header: &[u8; PAGE]) -> boo
 /// unused. The last `reserve` ids stay unused too, so that appending leaves some for reopening the
 /// log.
 #[must_use]
-pub fn has_room(id: SegmentId, end: Lsn, reserve: u64) -> bool {
+pub(crate) fn has_room(id: SegmentId, end: Lsn, reserve: u64) -> bool {
     id.get() < u64::MAX - reserve && end.get() < u64::MAX - (1 << 33)
 }
 
@@ -204,7 +204,7 @@ pub struct SegmentHeader {
 impl SegmentHeader {
     /// The digest that the segment's first block must name as that of its predecessor.
     #[must_use]
-    pub fn previous_digest(&self) -> u32 {
+    pub(crate) fn previous_digest(&self) -> u32 {
         self.predecessor.map_or(0, |p| p.digest)
     }
 
@@ -274,7 +274,7 @@ pub fn file_name(id: SegmentId, first_lsn: Lsn) -> String {
 
 /// The name of the file of a segment that has been shrunk `count` times.
 #[must_use]
-pub fn shrunk_file_name(id: SegmentId, first_lsn: Lsn, count: u32) -> String {
+pub(crate) fn shrunk_file_name(id: SegmentId, first_lsn: Lsn, count: u32) -> String {
     match count {
         0 => file_name(id, first_lsn),
         _ => format!("{:020}-{:016x}.{count}.seg", id.get(), first_lsn.get()),
@@ -312,7 +312,7 @@ pub fn quarantine_marker(name: &str) -> String {
 
 /// The id and file name of the segment, if `name` is that of a quarantine marker.
 #[must_use]
-pub fn quarantined_by(name: &str) -> Option<(SegmentId, &str)> {
+pub(crate) fn quarantined_by(name: &str) -> Option<(SegmentId, &str)> {
     let segment = name.strip_suffix(QUARANTINE)?;
     Some((parse_file_name(segment)?.0, segment))
 }

@@ -67,7 +67,7 @@ const LEN_WITH_STANDBY: usize = 1144;
 /// The length of the fields in a log with a checkpoint.
 const LEN_WITH_CHECKPOINT: usize = 1168;
 /// The longest path of a directory, in bytes.
-pub const LONGEST_PATH: usize = 1024;
+pub(crate) const LONGEST_PATH: usize = 1024;
 
 /// The content of the superblock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,7 +180,7 @@ pub struct PathText {
 impl PathText {
     /// Returns `None` if the path is too long or not UTF-8.
     #[must_use]
-    pub fn of(path: &Path) -> Option<Self> {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
         let text = path.to_str()?.as_bytes();
         let mut bytes = [0; LONGEST_PATH];
         bytes.get_mut(..text.len())?.copy_from_slice(text);
@@ -189,7 +189,7 @@ impl PathText {
 
     /// The path.
     #[must_use]
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         let text = self.bytes.get(..self.len).and_then(|bytes| std::str::from_utf8(bytes).ok());
         Path::new(text.unwrap_or_default())
     }

@@ -229,7 +229,7 @@ impl Capture {
     /// Declares that the backup has side files in `directory` ([`UnfinishedBackup::subdir`]). Files
     /// there that match `is_of_copy` are removed if an interrupted backup left them.
     #[must_use]
-    pub fn with_files_in(self, directory: &'static str, is_of_copy: fn(&str) -> bool) -> Self {
+    pub(crate) fn with_files_in(self, directory: &'static str, is_of_copy: fn(&str) -> bool) -> Self {
         Capture { side_files: Some(SideFiles { directory, is_of_copy }), ..self }
     }
 
@@ -439,14 +439,9 @@ impl CapturedSegment<'_> {
 
     /// The length of the captured part of the file: the header pages and the blocks.
     #[must_use]
+    #[allow(clippy::len_without_is_empty, reason = "the header pages are always there")]
     pub fn len(&self) -> u64 {
         self.segment.offset(self.capture.end_in(self.segment))
-    }
-
-    /// Whether the captured part has no blocks.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == DATA_START
     }
 
     /// Reads the file from offset `from`, for about `most` bytes, to the end of a block. Every
@@ -620,12 +615,6 @@ impl UnfinishedBackup {
     pub fn mark_restored(&self) -> Result<()> {
         let created = create_in_place(&*self.disk, RESTORED).and_then(|mark| mark.sync_all());
         created.map_err(Error::at("create", self.disk.path().join(RESTORED)))
-    }
-
-    /// The backup's directory.
-    #[must_use]
-    pub fn disk(&self) -> &Arc<dyn Disk> {
-        &self.disk
     }
 
     /// Opens or creates a subdirectory of the backup for side files. The caller must sync those

@@ -273,7 +273,7 @@ impl Wal {
     /// # Errors
     /// As [`Wal::commit`].
     pub fn submit_from_reserve(&self, batch: impl AsRef<Batch>) -> Result<Ticket> {
-        self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().from_reserve(true))
+        self.log.pipeline.submit(batch.as_ref(), SubmitOptions::new().use_reserve(true))
     }
 
     /// A number that changes whenever the log may have lost acknowledged records; 0 if it never

@@ -78,7 +78,7 @@ impl Opener {
     ///
     /// # Errors
     /// [`Error::InCallback`].
-    pub fn may_close(&self) -> Result<()> {
+    pub(crate) fn may_close(&self) -> Result<()> {
         match with_local(|local| local.roles.iter().any(|(id, _)| *id == self.id())) {
             Some(true) => Err(self.in_callback()),
             _ => Ok(()),

@@ -19,7 +19,7 @@ const PIECE_HARD_LIMIT: usize = 12 << 10;
 
 /// Compresses records into pieces, reusing its buffers.
 #[derive(Default)]
-pub struct Compressor {
+pub(crate) struct Compressor {
     table: CompressTable,
     columns: Vec<u8>,
     /// The table entry of each piece.
@@ -38,13 +38,13 @@ impl std::fmt::Debug for Compressor {
 impl Compressor {
     /// The size of the retained buffers, in bytes.
     #[must_use]
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.columns.capacity() + self.pieces.capacity()
     }
 
     /// Compresses whole records, the first of which is at `lsn`. Returns `None` if a record header
     /// is invalid.
-    pub fn compress(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
+    pub(crate) fn compress(&mut self, mut records: &[u8], lsn: Lsn, identity: &Identity) -> Option<()> {
         // Decompression recomputes header checksums, which would hide an already corrupt header.
         // Leave such a block uncompressed, so that the corruption is detected.
         let mut rest = records;
@@ -83,21 +83,21 @@ impl Compressor {
 
 /// Assembles a block from compressed pieces, reusing its buffer.
 #[derive(Debug, Default)]
-pub struct CompressedBlockBuilder {
+pub(crate) struct CompressedBlockBuilder {
     block: Vec<u8>,
 }
 
 impl CompressedBlockBuilder {
     /// The size of the retained buffers, in bytes.
     #[must_use]
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.block.capacity()
     }
 
     /// Builds the compressed form of the data block at `lsn` from the output of `records`, in
     /// order, padded to a multiple of `align`. Returns `None` if compression would save less than a
     /// sixteenth of the block's size.
-    pub fn build(
+    pub(crate) fn build(
         &mut self,
         block: &[u8],
         lsn: Lsn,
@@ -141,7 +141,7 @@ impl CompressedBlockBuilder {
 
 /// Splits `records` at a piece boundary into two parts of about equal size.
 #[must_use]
-pub fn halves(records: &[u8]) -> (&[u8], &[u8]) {
+pub(crate) fn halves(records: &[u8]) -> (&[u8], &[u8]) {
     let mut rest = records;
     while rest.len() > records.len() / 2
         && let Some((_, after)) = split_piece(rest)

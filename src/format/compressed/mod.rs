@@ -28,7 +28,7 @@ mod compressor;
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 use lz4_flex::block::decompress_into;
 
-pub use compressor::{CompressedBlockBuilder, Compressor, halves};
+pub(crate) use compressor::{CompressedBlockBuilder, Compressor, halves};
 
 use super::block::BLOCK_HEADER;
 use super::record::{
@@ -40,7 +40,7 @@ use crate::util::size_conversions::in_memory;
 
 /// The size in bytes of the head of a compressed block's table: the fixed fields before the
 /// entries.
-pub const TABLE: usize = 16;
+pub(crate) const TABLE: usize = 16;
 
 /// The size of a table entry, one per piece.
 const ENTRY: usize = 12;
@@ -55,31 +55,31 @@ const METHODS: u32 = 7;
 
 /// An independently compressed run of records within a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub(crate) struct Piece {
     /// The LSN of the piece's first record.
-    pub lsn: Lsn,
+    pub(crate) lsn: Lsn,
     /// Size in bytes of the piece's records, uncompressed.
-    pub len: u32,
+    pub(crate) len: u32,
     /// The piece's offset within the stored block.
-    pub at: usize,
+    pub(crate) at: usize,
     /// The piece's size in bytes as stored in the block.
-    pub stored: usize,
+    pub(crate) stored: usize,
     method: u32,
     crc: u32,
 }
 
 /// The verified head of a compressed block's table of pieces.
 #[derive(Clone, Copy, Debug)]
-pub struct TableHead {
+pub(crate) struct TableHead {
     /// The size in bytes of the entries that follow the head.
-    pub entries: usize,
+    pub(crate) entries: usize,
     crc: u32,
 }
 
 impl TableHead {
     /// Decodes the bytes after the header of the block at `block`; `None` if they are not a table.
     #[must_use]
-    pub fn decode(bytes: &[u8], identity: &Identity, block: Lsn) -> Option<TableHead> {
+    pub(crate) fn decode(bytes: &[u8], identity: &Identity, block: Lsn) -> Option<TableHead> {
         Self::decode_at(bytes, identity, after_header(block))
     }
 
@@ -96,7 +96,7 @@ impl TableHead {
     /// Returns `None` if the entries fail their checksum, or if their lengths do not add up to
     /// `body_len`. Pass no `body_len` if the block's header is corrupt.
     #[must_use]
-    pub fn pieces(&self, entries: &[u8], block: Lsn, body_len: Option<u32>) -> Option<Vec<Piece>> {
+    pub(crate) fn pieces(&self, entries: &[u8], block: Lsn, body_len: Option<u32>) -> Option<Vec<Piece>> {
         let entries = entries.get(..self.entries).filter(|entries| crc32(entries) == self.crc)?;
         let mut lsn = after_header(block);
         let mut at = BLOCK_HEADER + TABLE + self.entries;
@@ -125,7 +125,12 @@ fn after_header(block: Lsn) -> Lsn {
 
 /// The pieces of a block: `None` if it is not compressed, and `Some(None)` if its table is corrupt.
 #[must_use]
-pub fn pieces(block: &[u8], identity: &Identity, lsn: Lsn, body_len: u32) -> Option<Option<Vec<Piece>>> {
+pub(crate) fn pieces(
+    block: &[u8],
+    identity: &Identity,
+    lsn: Lsn,
+    body_len: u32,
+) -> Option<Option<Vec<Piece>>> {
     let table = block.get(BLOCK_HEADER..)?;
     let head = TableHead::decode(table, identity, lsn)?;
     Some(table.get(TABLE..).and_then(|entries| head.pieces(entries, lsn, Some(body_len))))
@@ -133,7 +138,7 @@ pub fn pieces(block: &[u8], identity: &Identity, lsn: Lsn, body_len: u32) -> Opt
 
 /// Searches `bytes`, which begin at `lsn`, for intact pieces, even amid corruption. Yields the
 /// first LSN and the decompressed records of each.
-pub fn decompressed_in<'a>(
+pub(crate) fn decompressed_in<'a>(
     bytes: &'a [u8],
     identity: &'a Identity,
     lsn: Lsn,
@@ -157,7 +162,7 @@ pub fn decompressed_in<'a>(
 /// Searches `bytes`, which begin at `lsn`, for the last table head or trailing copy of one. Returns
 /// the LSN after it.
 #[must_use]
-pub fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
+pub(crate) fn last_table(bytes: &[u8], identity: &Identity, lsn: Lsn) -> Option<Lsn> {
     let places = (0..bytes.len()).step_by(RECORD_ALIGN).rev();
     let mut ends = places.filter_map(|at| {
         let here = lsn.plus(at as u64);
@@ -171,13 +176,13 @@ impl Piece {
     /// The offset in the stored block after the copy of the table's head, if this is the last
     /// piece.
     #[must_use]
-    pub fn end_of_table(&self) -> usize {
+    pub(crate) fn end_of_table(&self) -> usize {
         end_of_table(self.at + self.stored)
     }
 
     /// Whether `stored` matches the piece's length and checksum.
     #[must_use]
-    pub fn verifies(&self, stored: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, stored: &[u8]) -> bool {
         stored.len() == self.stored && crc32(stored) == self.crc
     }
 
@@ -188,14 +193,14 @@ impl Piece {
 
     /// The LSN after the piece's last record.
     #[must_use]
-    pub fn end(&self) -> Lsn {
+    pub(crate) fn end(&self) -> Lsn {
         self.lsn.plus(self.len.into())
     }
 
     /// Decompresses the piece. Each record header's checksum field then holds only the checksum
     /// mask for its LSN; [`add_checksum`] completes it. Returns `None` if `stored` is malformed.
     #[must_use]
-    pub fn decompress(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
+    pub(crate) fn decompress(&self, stored: &[u8], identity: &Identity) -> Option<Vec<u8>> {
         // The columnar form is never longer than the records. Reject a length that LZ4 could not
         // produce, before allocating for it.
         let len = self.len as usize;
@@ -222,7 +227,7 @@ fn end_of_table(pieces: usize) -> usize {
 /// Completes the header checksum of the record at the start of `record`. Decompression leaves only
 /// the checksum mask in that field, because most records of a piece are decompressed only to reach
 /// another one.
-pub fn add_checksum(record: &mut [u8]) {
+pub(crate) fn add_checksum(record: &mut [u8]) {
     let Some(plain) = record.first_chunk::<PLAIN_HEADER>() else { return };
     let len = if is_labelled(plain[12]) { LABELLED_HEADER } else { PLAIN_HEADER };
     let Some((mask, after)) = record.split_first_chunk_mut::<4>() else { return };
@@ -232,7 +237,7 @@ pub fn add_checksum(record: &mut [u8]) {
 }
 
 /// Calls [`add_checksum`] on each record.
-pub fn add_checksums(records: &mut [u8]) {
+pub(crate) fn add_checksums(records: &mut [u8]) {
     let mut rest = records;
     while let Some(SplitRecord { header, payload, .. }) = split_record(rest) {
         let len = in_memory(align_up((header.len() + payload.len()) as u64, RECORD_ALIGN as u64));

@@ -526,7 +526,7 @@ impl<'a> Relocation<'a> {
                 self.store.reserve.note_applied(&changes);
             };
             let decision = self.ask_for_reserve(batch.size_in_log());
-            let how = SubmitOptions::new().from_reserve(matches!(decision, Decision::Admitted(_)));
+            let how = SubmitOptions::new().use_reserve(matches!(decision, Decision::Admitted(_)));
             let ticket = match self.store.wal.submit_with(&batch, how, admit, place) {
                 Ok(ticket) => ticket,
                 Err(Refused::Changed) if states.len() > 1 => return Ok(false),

@@ -137,7 +137,7 @@ impl GroupSteps {
     /// Whether the live records must be written into new segments, because the old ones have
     /// corrupt bytes or cannot be brought to the planned state.
     #[must_use]
-    pub fn needs_rewrite(&self) -> bool {
+    pub(crate) fn needs_rewrite(&self) -> bool {
         self.has_corrupt_segment || !self.can_edit_all()
     }
 
@@ -223,7 +223,7 @@ impl GroupSteps {
 
     /// The log before these steps.
     #[must_use]
-    pub fn view(&self) -> &LogView {
+    pub(crate) fn view(&self) -> &LogView {
         &self.view
     }
 

@@ -158,7 +158,7 @@ impl GroupOutline {
 
     /// Whether the group loses anything, or may have.
     #[must_use]
-    pub fn has_loss(&self) -> bool {
+    pub(crate) fn has_loss(&self) -> bool {
         self.loses_acknowledged() || self.keys.may_be_missing
     }
 
@@ -170,7 +170,7 @@ impl GroupOutline {
 
     /// Whether the operator must accept the group's changes as a loss.
     #[must_use]
-    pub fn needs_consent(&self) -> bool {
+    pub(crate) fn needs_consent(&self) -> bool {
         self.has_loss() || self.has_unconfirmed_snapshot()
     }
 

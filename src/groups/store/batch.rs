@@ -606,7 +606,7 @@ impl WriteBatch {
                 admission.check_new_data(&self.staged, matches!(wait, Wait::Blocking))?;
                 return submission.submit(how, wait, lost).inspect_err(|_| admission.prepare_bound());
             }
-            Decision::Admitted(_claim) => return submission.submit(how.from_reserve(true), wait, lost),
+            Decision::Admitted(_claim) => return submission.submit(how.use_reserve(true), wait, lost),
             Decision::Refused => {}
         }
         let full = match submission.submit(how, wait.reborrow(), lost) {
@@ -615,7 +615,7 @@ impl WriteBatch {
         };
         // The request for a segment that has just failed may have refilled the reserve.
         match admission.decide_for_batch(self.reserve, &self.staged) {
-            Decision::Admitted(_claim) => submission.submit(how.from_reserve(true), wait, lost),
+            Decision::Admitted(_claim) => submission.submit(how.use_reserve(true), wait, lost),
             Decision::Ordinary | Decision::Refused => Err(admission.explain(full).into()),
         }
     }

@@ -12,13 +12,13 @@ use crate::error::{Error, Result};
 #[cfg(target_os = "linux")]
 pub(super) use unix::Extent;
 #[cfg(unix)]
-pub use unix::Process;
+pub(crate) use unix::Process;
 #[cfg(unix)]
 pub(super) use unix::{
     NotInherited, RangeLock, is_range_locked, lacks_range_locks, open_file_limit, set_range_lock,
 };
 #[cfg(windows)]
-pub use windows::Process;
+pub(crate) use windows::Process;
 #[cfg(windows)]
 pub(super) use windows::open_file_limit;
 
@@ -38,7 +38,7 @@ impl Opener {
 
     /// The log's directory.
     #[must_use]
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
@@ -56,7 +56,7 @@ impl Opener {
     /// # Errors
     /// [`Error::OtherProcess`].
     #[inline]
-    pub fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         if self.is_here() { Ok(()) } else { Err(self.other_process()) }
     }
 

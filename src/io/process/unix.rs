@@ -38,8 +38,7 @@ use memmap2::{MmapMut, MmapRaw};
 
 /// Identifies a process.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
-pub struct Process {
+pub(crate) struct Process {
     token: u64,
     /// The location of the token (a number) that identifies the current process; `None` if the
     /// process id serves as the token.
@@ -49,7 +48,7 @@ pub struct Process {
 impl Process {
     /// The current process.
     #[must_use]
-    pub fn current() -> Self {
+    pub(crate) fn current() -> Self {
         match PAGE.get_or_init(Page::new) {
             Some(page) => Process { token: page.token(), place: Some(page.word()) },
             None => Process { token: u64::from(std::process::id()), place: None },
@@ -59,7 +58,7 @@ impl Process {
     /// Whether this is the current process.
     #[inline]
     #[must_use]
-    pub fn is_current(self) -> bool {
+    pub(crate) fn is_current(self) -> bool {
         let now = match self.place {
             Some(place) => place.load(Ordering::Acquire),
             None => u64::from(std::process::id()),

@@ -4,20 +4,19 @@
 
 /// Identifies a process.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
-pub struct Process;
+pub(crate) struct Process;
 
 impl Process {
     /// The current process.
     #[must_use]
-    pub fn current() -> Self {
+    pub(crate) fn current() -> Self {
         Process
     }
 
     /// Whether this is the current process.
     #[inline]
     #[must_use]
-    pub fn is_current(self) -> bool {
+    pub(crate) fn is_current(self) -> bool {
         true
     }
 }

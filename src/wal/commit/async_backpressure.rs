@@ -80,7 +80,7 @@ impl Submitter {
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Closed`], [`Error::OtherProcess`]; [`Error::Io`] if only the
     /// reserve has space.
-    pub fn poll_room(&mut self, cx: &mut Context<'_>, bytes: u64) -> Poll<Result<()>> {
+    pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>, bytes: u64) -> Poll<Result<()>> {
         let pipeline = Arc::clone(&self.pipeline);
         if let Err(e) = pipeline.opener.check().and_then(|()| pipeline.start_committer()) {
             return Poll::Ready(Err(e));
@@ -109,7 +109,7 @@ impl Submitter {
     }
 
     /// Leaves the wait queue, if queued. The next poll starts at the back.
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         if self.queued.is_some() && self.pipeline.opener.is_here() {
             let pipeline = Arc::clone(&self.pipeline);
             self.dequeue(pipeline.state.lock());

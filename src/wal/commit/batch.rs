@@ -115,13 +115,13 @@ impl Placement {
 
     /// The segment that holds the batch, or `None` if the batch has no records.
     #[must_use]
-    pub fn segment(&self) -> Option<SegmentId> {
+    pub(crate) fn segment(&self) -> Option<SegmentId> {
         self.segment
     }
 
     /// The LSN of the batch's first record.
     #[must_use]
-    pub fn lsn(&self) -> Lsn {
+    pub(crate) fn lsn(&self) -> Lsn {
         self.first
     }
 
@@ -133,7 +133,7 @@ impl Placement {
 
     /// The LSN after the batch.
     #[must_use]
-    pub fn end(&self) -> Lsn {
+    pub(crate) fn end(&self) -> Lsn {
         self.end
     }
 }

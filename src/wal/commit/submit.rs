@@ -62,7 +62,7 @@ impl SubmitOptions {
     /// disk, like [`Wal::submit_from_reserve`](crate::Wal::submit_from_reserve). Only for
     /// operations that free space.
     #[must_use]
-    pub fn from_reserve(mut self, reserve: bool) -> Self {
+    pub(crate) fn use_reserve(mut self, reserve: bool) -> Self {
         self.reserve = reserve;
         self
     }
@@ -115,7 +115,7 @@ impl<'b> Wait<'_, 'b> {
     ///
     /// # Errors
     /// Those of `submit`.
-    pub fn block<E: From<Error>>(
+    pub(crate) fn block<E: From<Error>>(
         submit: impl FnOnce(Wait<'_, '_>) -> Result<Option<Ticket>, E>,
     ) -> Result<Ticket, E> {
         submit(Wait::Blocking)?.ok_or_else(|| Error::internal("a blocking submit did not wait").into())

@@ -157,8 +157,7 @@ impl SegmentReader {
     /// Like [`SegmentReader::summary`], but only the summary's head is verified. Records that the
     /// summary's body points to are verified when they are read.
     #[must_use]
-    #[doc(hidden)]
-    pub fn summary_head(&self) -> Option<Summary> {
+    pub(crate) fn summary_head(&self) -> Option<Summary> {
         self.decrypt_summary(&self.stored_summary()?)
     }
 
@@ -257,8 +256,7 @@ impl SegmentReader {
     /// # Errors
     /// [`Error::UnknownCodec`](crate::Error::UnknownCodec) and
     /// [`Error::Undecodable`](crate::Error::Undecodable).
-    #[doc(hidden)]
-    pub fn decode(&self, record: StoredRecord) -> Result<Record> {
+    pub(crate) fn decode(&self, record: StoredRecord) -> Result<Record> {
         self.segment.decode(record, &self.decoder)
     }
 

@@ -88,12 +88,6 @@ impl StoredRecord {
         StoredRecord { lsn, label: header.label, codec: header.codec, bytes, date }
     }
 
-    /// The record's LSN.
-    #[must_use]
-    pub fn lsn(&self) -> Lsn {
-        self.lsn
-    }
-
     /// The record's label, if it was written with one.
     #[must_use]
     pub fn label(&self) -> Option<Label> {
