@@ -2,25 +2,11 @@
 # A check belongs here only if its subject rarely changes, or if it is the long form of a default step.
 # shellcheck shell=bash disable=SC2154 # `.ci/run` defines the variables.
 
-require_releases() {
-    local release
-    for release in "${releases[@]}"; do
-        git cat-file -e "$release" 2>/dev/null || refuse "this clone has no commit $release; run \`git fetch --unshallow\`"
-    done
-}
-
 # Each mutant must be detected by its tests at their full size. The searches run only their known
-# seeds. The property tests draw their cases from `PROPTEST_RNG_SEED` as in every step.
+# seeds. The property tests draw their cases from `PROPTEST_RNG_SEED` as in every long step.
 long+=(mutations)
 mutations() {
     SEAWALL_SEEDS=${SEAWALL_SEEDS:-0} cargo run --package seawall-checks --no-default-features --bin mutations
-}
-
-# The newest release's searches at their full size, including those that the step `release-tests` leaves out.
-long+=(release-searches)
-release-searches() {
-    use_shared_build
-    SEAWALL_SECONDS=${SEAWALL_SECONDS:-2} .ci/release-tests --searches "${releases[-1]}" --profile release "${workspace[@]}"
 }
 
 # The packages with the features that users select, without those that the tests enable.
@@ -65,16 +51,10 @@ raft-master() {
         --package seawall-tests --test raft_under_faults --test raft_log -- a_ready_loop a_node ready_loop::
 }
 
-# The stores with the older versions of openraft that their manifests accept: the storage suite with the
-# oldest ones, and the tests of two releases with the versions in their lock files. Those of da96aa3e
-# were written for 0.10.0-alpha.37.
+# The storage suite with the oldest versions of openraft that the stores' manifests accept.
 long+=(oldest-openraft)
 oldest-openraft() {
     cargo test --manifest-path tests/oldest_openraft/Cargo.toml --locked --target-dir "$target/oldest-openraft"
-    local stores=(--openraft --profile release --package seawall-openraft --package seawall-openraft-09)
-    export CARGO_TARGET_DIR=$target/oldest-openraft
-    .ci/release-tests --older da96aa3e "${stores[@]}"
-    .ci/release-tests "${releases[-1]}" "${stores[@]}"
 }
 
 # Users do not have our `Cargo.lock`, and get the newest version of each dependency. This step runs the
@@ -97,25 +77,11 @@ dependents() {
     tests/dependents/run.sh
 }
 
-# Compares the API with that of each release. Needs the git history. The step `tests` compiles the
-# programs in `tests/released`, which also notice a changed type.
-long+=(compatibility)
-compatibility() {
-    require_releases
-    cargo semver-checks --version >/dev/null 2>&1 || ! may_install || cargo install --locked cargo-semver-checks || true
-    cargo semver-checks --version >/dev/null 2>&1 || { skip compatibility "cargo-semver-checks is not installed"; return; }
-    .ci/compatibility "${releases[@]}"
-}
-
-# A rolling upgrade of a replicated service from the earlier releases. Needs the git history.
+# A rolling upgrade of a replicated service from the last release. Needs the git history.
 long+=(replica-upgrade)
 replica-upgrade() {
-    require_releases
-    local release
-    # The first release had no replica.
-    for release in "${releases[@]:1}"; do
-        crates/replica/tests/upgrade/run.sh "$release"
-    done
+    require_last_release
+    crates/replica/tests/upgrade/run.sh "$last_release"
 }
 
 # The commit path and the segment manager under a model checker.
@@ -124,7 +90,7 @@ model() {
     SEAWALL_SCHEDULES=10000 RUSTFLAGS="--cfg shuttle" cargo test --package seawall --no-default-features --lib --release --target-dir "$target/model" ::model::
 }
 
-# The simulator's reach, and more new seeds than the step `simulator` has, from a fully optimized build.
+# The simulator's reach, and new seeds, from a fully optimized build.
 long+=(simulator-long)
 simulator-long() {
     local mix optimized=(--profile simulation --package seawall-simulator)

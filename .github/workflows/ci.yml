@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The step `release-tests` takes the tests of an earlier commit.
+          # The step `released-programs` takes the manual of the last release.
           fetch-depth: 0
       - uses: taiki-e/install-action@v2
         with:

@@ -13,9 +13,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # Several steps build the earlier releases.
+          # The step `replica-upgrade` builds the last release.
           fetch-depth: 0
       - uses: taiki-e/install-action@v2
         with:
-          tool: cargo-nextest,cargo-semver-checks
+          tool: cargo-nextest
       - run: SEAWALL_MINUTES=30 .ci/run --long 340

@@ -22,11 +22,11 @@ const RETIRED: &[(&str, &str)] = &[
     ("waits for room", "backpressure"),
 ];
 
-/// All Rust sources except this file and the frozen programs in `tests/released`.
+/// All Rust sources except this file.
 fn editable_sources() -> Vec<(PathBuf, String)> {
     let all = ["src", "crates", "tests", "examples", "benches", "fuzz"].map(sources_in).concat();
-    let exempt = ["tests/released", "tests/project/style.rs"].map(|path| root().join(path));
-    all.into_iter().filter(|(path, _)| !exempt.iter().any(|exempt| path.starts_with(exempt))).collect()
+    let exempt = root().join("tests/project/style.rs");
+    all.into_iter().filter(|(path, _)| *path != exempt).collect()
 }
 
 /// Line numbers of prose comments over 100 columns. Tables, code blocks, link definitions and

@@ -8,6 +8,7 @@ mod corruption;
 mod crash_states;
 mod crashes;
 mod debug_output;
+mod defaults;
 mod disk_totals;
 mod encryption;
 mod error_messages;

@@ -19,6 +19,7 @@ pub mod counting_allocator;
 pub mod crash;
 #[cfg(feature = "sim")]
 pub mod damage;
+pub mod defaults;
 #[cfg(feature = "encryption")]
 pub mod encryption;
 #[cfg(feature = "sim")]

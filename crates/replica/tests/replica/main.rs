@@ -6,6 +6,7 @@ mod callers;
 mod cluster;
 mod commands;
 mod corruption;
+mod defaults;
 mod durable;
 mod empty_replicas;
 mod encryption;

@@ -1,20 +1,8 @@
 //! A program that leaves an option unset relies on its default.
-//!
-//! The options have no getters, so this test reads their `Debug` output. If a private field is
-//! renamed, rename it here too, and keep its value.
-
-use std::fmt::Debug;
 
 use seawall::Options;
 use seawall::raft::{NodeConfig, RaftOptions};
-use seawall_replica::HostOptions;
-
-fn assert_defaults(options: impl Debug, released: &[&str]) {
-    let shown = format!("{options:#?}");
-    let fields: Vec<&str> = shown.lines().map(|line| line.trim().trim_end_matches(',')).collect();
-    let changed: Vec<_> = released.iter().filter(|field| !fields.contains(field)).collect();
-    assert!(changed.is_empty(), "these defaults have changed: {changed:?}\n{shown}");
-}
+use seawall_test_support::defaults::assert_defaults;
 
 #[test]
 fn the_defaults_of_a_log_are_unchanged() {
@@ -62,31 +50,6 @@ fn the_defaults_of_a_node_are_unchanged() {
             "max_entry_size: 8388608",
             "max_unwritten_size: 33554432",
             "max_unapplied_size: 67108864",
-        ],
-    );
-}
-
-#[test]
-fn the_defaults_of_a_host_are_unchanged() {
-    assert_defaults(
-        HostOptions::new(),
-        &[
-            "tick: 100ms",
-            "timeout: 5s",
-            "largest_command: 8388608",
-            "snapshot_every: None",
-            "snapshots_on_demand: false",
-            "retained_bytes: 8388608",
-            "max_log_bytes: 1073741824",
-            "min_free_bytes: None",
-            "isolates_apply: false",
-            "balances_leaders: true",
-            "max_pending_bytes: 134217728",
-            "max_backlog: None",
-            "digest_interval: 60s",
-            "scrub_rate: 8388608",
-            "scrub_interval: 3600s",
-            "max_set_aside: 68719476736",
         ],
     );
 }
