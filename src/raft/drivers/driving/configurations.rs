@@ -4,8 +4,6 @@ use std::collections::VecDeque;
 
 use ::raft::eraftpb::ConfState;
 
-use crate::raft::store::codec::conf_state::is_listed;
-
 /// The history of configurations by index.
 ///
 /// A snapshot must carry the configuration as of its index, not the present one.
@@ -57,12 +55,6 @@ impl Configurations {
     /// The configuration as of `index`.
     pub(in crate::raft) fn at(&self, index: u64) -> Option<&ConfState> {
         self.history.iter().rev().find(|(from, _)| *from <= index).map(|(_, state)| state)
-    }
-
-    /// The lowest known index from which all configurations list this member.
-    pub(in crate::raft) fn member_since(&self, member: u64) -> Option<u64> {
-        let with_member = self.history.iter().rev().take_while(|(_, state)| is_listed(state, member));
-        with_member.last().map(|(index, _)| *index)
     }
 
     /// The newest configuration, if it has not been written to the log yet.

@@ -43,21 +43,6 @@ impl Node {
         if is_barred && self.raft.state != StateRole::Follower { self.step_down() } else { Ok(()) }
     }
 
-    /// Becomes a follower in a term that no copy of the group has used, given a random number.
-    /// Like a forced recovery, this increments the upper 32 bits of the term.
-    ///
-    /// # Errors
-    /// [`NodeError::Failed`].
-    #[doc(hidden)]
-    pub fn skip_to_unused_term(&mut self, random: u32) -> NodeResult<()> {
-        self.alive()?;
-        let upper = (self.raft.term >> 32) + 1;
-        if upper >= u64::from(u32::MAX) {
-            return Ok(());
-        }
-        self.with_raft(|raft| raft.become_follower((upper << 32) | u64::from(random)))
-    }
-
     /// Whether raft may start an election now without panicking. `Raft::hup` also reads the
     /// committed entries above `applied`, which are missing until an incoming snapshot is durable
     /// and known to raft.

@@ -129,27 +129,6 @@ pub(super) fn declare(storage: &GroupStorage) -> NodeResult<()> {
 }
 
 impl Node {
-    /// Declares that this running node has lost acknowledged data, as
-    /// [`NodeConfig::restored_from_backup`](super::NodeConfig::restored_from_backup) does at its
-    /// start. Call it on outside evidence, such as a peer that knows this member with another
-    /// directory. The node steps down, and neither votes nor campaigns until a leader has brought
-    /// it up to date.
-    ///
-    /// Does nothing if the loss is already known, or if this node is the only voter and so has
-    /// nobody to catch up from.
-    ///
-    /// # Errors
-    /// [`NodeError::Failed`].
-    pub fn declare_data_loss(&mut self) -> NodeResult<()> {
-        self.alive()?;
-        if self.lost.known().is_some() || self.is_only_voter() {
-            return Ok(());
-        }
-        self.lost.prove(self.raft.raft_log.committed, self.raft.term);
-        self.withdraw_votes()?;
-        if self.raft.state != StateRole::Follower { self.step_down() } else { Ok(()) }
-    }
-
     /// Checks a validated message for proof of data loss. The returned error describes the proof.
     pub(super) fn detect_data_loss(&mut self, m: &Message) -> NodeResult<()> {
         let Some(Proof { index, term: proved, lost }) = find_proof(&self.raft, m) else { return Ok(()) };

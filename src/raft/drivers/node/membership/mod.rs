@@ -64,14 +64,6 @@ impl Node {
         self.raft.prs().conf().to_conf_state()
     }
 
-    /// The index of the entry that has last added this member, or a later one if the node has
-    /// restarted or compacted since. `None` for a node that is no member.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn member_since(&self, member: u64) -> Option<u64> {
-        self.configurations.member_since(member)
-    }
-
     /// The index of the last configuration change that this node has applied, or of a later
     /// snapshot that it has installed.
     #[doc(hidden)]
