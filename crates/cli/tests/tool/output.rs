@@ -25,11 +25,11 @@ const COMMANDS: &[&str] = &[
     "repair LOG --drop-groups",
     "recover LOG --group 7",
     "archive status ARCHIVE",
+    "archive list ARCHIVE",
     "archive verify ARCHIVE",
     "archive compare ARCHIVE",
     "archive promote ARCHIVE 1",
     "archive restore ARCHIVE PLACE/new --dry-run",
-    "restore ARCHIVE",
     "upgrade OLD --dry-run",
     #[cfg(feature = "encryption")]
     "key needed LOG",
