@@ -12,6 +12,9 @@ pub(crate) enum Electorate {
     Restored,
     /// Those in the registry, which names this replica too.
     Registered,
+    /// The replica was registered, but has yet to read its registry from its log or a snapshot. It
+    /// must not lead, and it may need a peer's copy of a corrupt entry to get there.
+    Unknown,
     /// This replica is not registered, as far as it knows, and must not lead.
     None,
 }
@@ -56,6 +59,7 @@ impl Credentials {
             _ if self.registered(self.member) == Some(self.id) => Electorate::Registered,
             _ if self.is_forced => Electorate::Restored,
             Standing::Restored => Electorate::Restored,
+            Standing::Registered if self.registry.is_none() => Electorate::Unknown,
             _ => Electorate::None,
         }
     }
@@ -70,6 +74,7 @@ impl Credentials {
     pub(crate) fn addressee(&self, member: u64) -> Addressee {
         match self.electorate() {
             Electorate::Restored => Addressee::Restored,
+            Electorate::Unknown => Addressee::Unspecified,
             Electorate::Registered | Electorate::None => {
                 self.registered(member).map_or(Addressee::Nobody, Addressee::Replica)
             }
@@ -85,6 +90,7 @@ impl Credentials {
         let is_addressed = stamp.to == Addressee::Replica(self.id);
         let counts = match electorate {
             Electorate::Restored => is_addressed || stamp.to == Addressee::Restored,
+            Electorate::Unknown => is_addressed || stamp.to == Addressee::Unspecified,
             Electorate::Registered | Electorate::None => {
                 stamp.sender.is_some() && stamp.sender == self.registered(from)
             }
@@ -124,5 +130,35 @@ impl Credentials {
         let Some((ours, theirs)) = self.registry.as_ref().zip(announcement.history) else { return true };
         let precedes_fork = announcement.restored_index.is_some_and(|index| index <= ours.fork_index());
         theirs == ours.history() || (theirs == ours.parent() && precedes_fork)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn before_its_replay(member: u64) -> Credentials {
+        Credentials {
+            member,
+            id: ReplicaId::from_hash(member),
+            standing: Standing::Registered,
+            registry: None,
+            recovered_index: 10,
+            is_only_voter: false,
+            is_forced: false,
+        }
+    }
+
+    /// The copy of a corrupt entry is a response.
+    #[test]
+    fn a_replica_can_be_repaired_before_it_has_read_its_registry() {
+        let [own, peer] = [1, 2].map(before_its_replay);
+        let stamp = |to| Stamp { cluster_id: None, sender: Some(peer.id), to };
+        for to in [Addressee::Replica(own.id), peer.addressee(1)] {
+            assert_eq!(own.judge(2, stamp(to), MessageClass::Response), Judgement::Accept, "{to:?}");
+        }
+        for to in [Addressee::Restored, peer.addressee(1)] {
+            assert_eq!(own.judge(2, stamp(to), MessageClass::Request), Judgement::Ignore, "{to:?}");
+        }
     }
 }

@@ -420,8 +420,8 @@ impl Network {
     }
 }
 
-/// Calls each peer until it has answered once, because only a peer can show that the directory is an
-/// image. A group that has removed this member never calls it.
+/// Calls each peer until it has answered once, because only a peer can show that the directory is
+/// an image. A group that has removed this member never calls it.
 async fn keep_calling(mut peers: Vec<Arc<Peer>>) {
     while !peers.is_empty() {
         sleep(MEETING_RETRY).await;

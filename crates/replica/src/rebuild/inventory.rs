@@ -106,7 +106,7 @@ impl Inventory {
         self.enter(Phase::Intact).map_err(Error::invalid)
     }
 
-    /// Lists exactly these groups of this member, which a repair or the application may have changed.
+    /// Lists exactly these groups of this member. A repair may have changed them.
     pub(crate) fn set_groups(&self, member: u64, ids: &[u64]) {
         self.file.update(|InventoryFile { groups, owner, .. }| {
             let is_new_owner = owner.replace(member) != Some(member);

@@ -28,7 +28,8 @@ impl ReplicaId {
 /// The replica that a frame is meant for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Addressee {
-    /// The frame is for a host, or answers an admin request. No replica obeys such a request.
+    /// The frame is for a host, or its sender has yet to read its registry. No replica obeys such a
+    /// request.
     #[default]
     Unspecified,
     /// Any replica that was restored from a backup, as the sender was.

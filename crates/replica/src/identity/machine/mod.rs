@@ -315,8 +315,11 @@ impl Identity {
     }
 
     pub(crate) fn may_lead(&self) -> bool {
-        let is_eligible =
-            self.credentials.electorate() != Electorate::None && !self.credentials.needs_recovery();
+        let is_eligible = match self.credentials.electorate() {
+            Electorate::Registered => true,
+            Electorate::Restored => self.credentials.is_forced,
+            Electorate::Unknown | Electorate::None => false,
+        };
         !self.members.is_empty() && !self.record.is_removed && is_eligible
     }
 
@@ -326,11 +329,8 @@ impl Identity {
 
     /// Whether the replica waits to be registered.
     pub(crate) fn is_waiting(&self) -> bool {
-        // A registered replica that has restarted learns its registry from its log.
-        let is_restarting =
-            self.record.standing == Standing::Registered && self.credentials.registry.is_none();
         self.is_displaced
-            || (self.credentials.electorate() == Electorate::None && !is_restarting)
+            || self.credentials.electorate() == Electorate::None
             || self.credentials.needs_recovery()
     }
 

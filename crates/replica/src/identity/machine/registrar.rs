@@ -46,7 +46,7 @@ impl Identity {
         match self.credentials.electorate() {
             Electorate::Restored => true,
             Electorate::Registered => self.has_announcements() || self.credentials.is_forced,
-            Electorate::None => false,
+            Electorate::Unknown | Electorate::None => false,
         }
     }
 
