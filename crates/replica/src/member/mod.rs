@@ -625,7 +625,7 @@ impl Member {
         if self.leadership.is_own() && self.peers.contains(from) {
             self.quiescence.receive_from_follower(from, epoch, heartbeat);
         } else if self.node.leader() == Some(from) {
-            // A replica that is not registered takes only frames that name it. It must not rely on a
+            // An unregistered replica takes only frames that name it. It must not rely on a
             // promise, because it would ignore the `Wake` that follows its member's removal.
             let epoch = epoch.filter(|_| !self.identity.is_waiting());
             self.quiescence.receive_from_leader((from, self.leadership.term()), epoch, heartbeat);
