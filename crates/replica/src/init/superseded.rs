@@ -33,7 +33,7 @@ impl TentativeReplica {
         let stamp = network.route(group)?.stamp();
         let cluster_id = stamp.cluster_id?;
         let state = log.group(group)?.recovered();
-        // A group from `Host::create` has no registry among its first entries.
+        // A group that was stored without a registry has other first entries.
         if !is_tentative(&state) || !network.context().incarnations.has_met_registry(group) {
             return None;
         }
