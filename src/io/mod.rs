@@ -39,9 +39,9 @@ use std::sync::Arc;
 
 use crate::error::{Error, SYNC_NAMES};
 use crate::util::size_conversions::at_most;
-#[doc(hidden)]
 pub use journal_probe::{Unprobed, disable_journal_probe};
-pub use process::{Opener, Process};
+pub use process::Opener;
+pub(crate) use process::Process;
 pub use real::leads_to;
 pub(crate) use real::make_directory;
 pub use real::{RealDisk, open_directory, sync_file};

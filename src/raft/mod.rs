@@ -1,7 +1,7 @@
 //! Storage and drivers for tikv/raft 0.7. All groups of a node share one log, and each fsync.
 //!
-//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. The module [`node`] has a
-//! driver that owns the `RawNode`, and also tracks proposals and reads.
+//! Begin with [`ReadyLoop`] if you have a server around raft's `RawNode`. [`Node`] is a driver that
+//! owns the `RawNode`, and also tracks proposals and reads. The module [`node`] explains it.
 //!
 //! # The storage
 //!
@@ -76,13 +76,6 @@ mod store;
 pub use drivers::node;
 pub use offline::{lost_quorum, migration, repair};
 
-/// The earlier name of [`lost_quorum`].
-#[doc(hidden)]
-#[deprecated(note = "renamed to `lost_quorum`")]
-pub mod recover {
-    pub use super::lost_quorum::*;
-}
-
 /// The protobuf crate that encodes the messages of raft 0.7, in the version that raft uses.
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 pub use ::protobuf;
@@ -97,7 +90,7 @@ pub use crate::groups::{
 pub use drivers::Refusal;
 pub use drivers::ready_loop::{ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Work};
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
-#[doc(hidden)] // a released path
+#[doc(inline)]
 pub use node::{
     Applied, Apply, CorruptEntry, Driven, Driving, DrivingAll, IncomingSnapshot, Membership, Node,
     NodeConfig, NodeError, NodeResult, NodeStatus, OutgoingSnapshot, Output, PeerState, PeerStatus, Proposal,
