@@ -43,13 +43,11 @@ fn a_replacement_fails_if_partitions_still_appear_after_five_rounds() {
     cluster.run("status --wait 60", 0);
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = std::mem::replace(&mut cluster.endpoints[2], proxy.local_addr().unwrap().to_string());
-    let voters = [1, 2, 3].map(|id| cluster.hosts[&id].1.clone());
+    let (host, partitions) = cluster.hosts[&1].clone();
     let runtime = cluster.runtime.handle().clone();
     let create = async move |group| {
-        for partitions in &voters {
-            partitions.create(group, [1, 2, 3]).await.unwrap();
-        }
-        let replica = voters[0].get(group).unwrap().within(Duration::from_secs(60));
+        host.init(group, 1..=3).await.unwrap();
+        let replica = partitions.get(group).unwrap().within(Duration::from_secs(60));
         replica.propose("hello".to_owned()).await.unwrap();
     };
 
