@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use parking_lot::Mutex;
+use seawall::raft::raft::eraftpb::{
+    ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Entry, EntryType,
+    HardState, Message, MessageType,
+};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
@@ -27,6 +31,25 @@ pub enum Verbosity {
     Events,
     /// Also Raft's log and every Raft message.
     Messages,
+}
+
+/// Formats each of Raft's protobuf types once. Call it on a thread that is not simulated.
+///
+/// The first time, protobuf builds the type's descriptor, which has hash tables. Each new table
+/// advances its thread's `RandomState`, from which the product draws its random ids.
+pub fn build_descriptors() {
+    let mut entry = Entry::default();
+    entry.set_entry_type(EntryType::EntryConfChange);
+    let mut message = Message::default();
+    message.set_msg_type(MessageType::MsgAppend);
+    message.mut_entries().push(entry);
+    message.mut_snapshot().mut_metadata().mut_conf_state().mut_voters().push(1);
+    let mut change = ConfChangeSingle::default();
+    change.set_change_type(ConfChangeType::RemoveNode);
+    let mut changes = ConfChangeV2::default();
+    changes.set_transition(ConfChangeTransition::Explicit);
+    changes.mut_changes().push(change);
+    std::hint::black_box(format!("{:?}", (message, changes, ConfChange::default(), HardState::default())));
 }
 
 pub fn install(verbosity: Verbosity) {

@@ -37,6 +37,7 @@ impl Run {
     /// Performs the run in this process, prints its report, and exits.
     pub fn perform(self) -> ! {
         kernel::pin_to_one_cpu();
+        product_events::build_descriptors();
         // The main thread has drawn real random keys for its hash tables.
         let simulating = std::thread::spawn(move || {
             kernel::boot(self.seed);
