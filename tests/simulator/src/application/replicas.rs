@@ -298,6 +298,11 @@ impl Process {
         };
         let running = self.replicas.handle(group);
         if running.is_none() && !self.boot.scenario.uses_partitions {
+            // The replica replays its log, which may be that of an abandoned history.
+            if !matches!(self.boot.site, Site::Clone(_)) {
+                let volume = self.boot.volume.lock().id;
+                stored.history().start(self.id(), volume, true);
+            }
             // Only a group that has been started can be deleted. It may be running already.
             drop(service.host.open(group, Journal::new(&self.boot, stored)).await);
         }

@@ -22,6 +22,8 @@ pub(super) struct Backups {
     volumes: BTreeMap<u64, Volume>,
     /// The oracle can follow a restore only while `Step::changes` stays as it is here.
     changes: BTreeMap<usize, u64>,
+    /// By group, the index after which a restore from these backups has discarded the history.
+    forked_at: BTreeMap<u64, u64>,
 }
 
 /// The backup from which a group continues.
@@ -63,6 +65,10 @@ impl Backups {
         let voters = replicas.iter().filter(|(id, _)| members.voters.contains(id));
         let (&host, best) = voters.max_by_key(|(_, replica)| (replica.progress(), replica.state.commit))?;
         if replicas.values().any(|other| other.progress() > best.progress()) {
+            return None;
+        }
+        // The oracle has forgotten the commands that an earlier restore has discarded.
+        if self.forked_at.get(&group.group).is_some_and(|index| best.state.commit > *index) {
             return None;
         }
         if replicas.values().any(|other| other.progress() != best.progress()) {
@@ -125,7 +131,7 @@ impl Step {
         if !self.have_all_own_volumes() {
             return None;
         }
-        Some(Backups { volumes, changes })
+        Some(Backups { volumes, changes, forked_at: BTreeMap::new() })
     }
 
     pub(super) async fn write_to_any_group(&mut self) -> Option<()> {
@@ -163,6 +169,7 @@ impl Step {
         world.servers.iter().for_each(|server| server.stop(Death::PowerFailure));
         world.discard_copies();
         for Continuation { group, index, .. } in &continuations {
+            backups.forked_at.insert(group.group, *index);
             group.history().fork(*index, 0, original.iter().map(|server| server.id).collect());
             original.inspect(|server| group.history().set_may_precede_fork(server.id));
             let configuration = group.membership().newest().clone();
