@@ -1,4 +1,5 @@
-//! Undo: restores every file to its state before the repair, bit for bit.
+//! Undo: restores every file to its state before the repair, bit for bit. The reserve holds no
+//! data, so it keeps its present size.
 //!
 //! First everything is checked: the copies against the manifest, and the files that were not copied
 //! against their earlier state. Then the copies are written under temporary names and synced, the

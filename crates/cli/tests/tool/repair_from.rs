@@ -62,7 +62,13 @@ fn a_raft_log_is_repaired_from_two_others_and_the_repair_is_undone() {
         let (status, undone) = run(dir, &["repair", "--undo", "--yes"]);
         assert_eq!(status, Some(0), "{undone}");
     }
-    assert!(contents(dir) == before);
+    // The reserve holds no data, and each open sizes it for the log's contents.
+    let without_reserve = |mut files: Vec<(String, Vec<u8>)>| {
+        files.retain(|(name, _)| name != "reserve");
+        files
+    };
+    assert!(dir.join("reserve").exists());
+    assert!(without_reserve(contents(dir)) == without_reserve(before));
 }
 
 #[test]
