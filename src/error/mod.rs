@@ -430,6 +430,7 @@ impl Error {
     /// Whether the call lacked a resource that may return: see [`is_shortage`]. Never true for
     /// [`Error::Poisoned`].
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn is_shortage(&self) -> bool {
         matches!(self, Error::Io { source, .. } if is_shortage(source))
     }

@@ -41,6 +41,7 @@ use crate::error::{Error, SYNC_NAMES};
 use crate::util::size_conversions::at_most;
 pub use journal_probe::{Unprobed, disable_journal_probe};
 pub use process::Opener;
+#[cfg(any(feature = "raft", feature = "encryption"))]
 pub(crate) use process::Process;
 pub use real::leads_to;
 pub(crate) use real::make_directory;

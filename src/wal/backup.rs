@@ -229,6 +229,7 @@ impl Capture {
     /// Declares that the backup has side files in `directory` ([`UnfinishedBackup::subdir`]). Files
     /// there that match `is_of_copy` are removed if an interrupted backup left them.
     #[must_use]
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn with_files_in(self, directory: &'static str, is_of_copy: fn(&str) -> bool) -> Self {
         Capture { side_files: Some(SideFiles { directory, is_of_copy }), ..self }
     }

@@ -80,6 +80,7 @@ impl Submitter {
     /// # Errors
     /// [`Error::Poisoned`], [`Error::Closed`], [`Error::OtherProcess`]; [`Error::Io`] if only the
     /// reserve has space.
+    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
     pub(crate) fn poll_room(&mut self, cx: &mut Context<'_>, bytes: u64) -> Poll<Result<()>> {
         let pipeline = Arc::clone(&self.pipeline);
         if let Err(e) = pipeline.opener.check().and_then(|()| pipeline.start_committer()) {
