@@ -103,8 +103,13 @@ fn stored_snapshot_is_streamed() {
 fn step_refuses_the_message_of_a_stream() {
     let (mut group, index) = left_behind(40);
     let snapshot = snapshot_for_3(&mut group);
-    let refusal = group.node(3).step(snapshot.message().clone()).unwrap_err();
-    assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
+    // A transport may drop the context, which declares the snapshot streamed.
+    let mut undeclared = snapshot.message().clone();
+    undeclared.clear_context();
+    for message in [snapshot.message().clone(), undeclared] {
+        let refusal = group.node(3).step(message).unwrap_err();
+        assert!(refusal.to_string().contains("receive_snapshot"), "{refusal}");
+    }
     assert!(group.node(3).status().last < index);
     group.node(3).step(snapshot.into_message().unwrap()).unwrap();
     group.settle();

@@ -1,12 +1,11 @@
 //! A sender's declaration about a snapshot whose message has no data.
 //!
 //! Either the state machine is empty, or the data is streamed. A codec or a transport can lose a
-//! declaration, so `ReadyLoop::step` demands [`Declared::Empty`]: a loss then refuses a harmless
-//! snapshot, and never installs a wrong one. `Node::step` has to accept the empty state of an
-//! earlier release, which declares nothing, so it refuses only [`Declared::Streamed`].
+//! declaration, so both drivers' `step` demands [`Declared::Empty`]: a loss then refuses a harmless
+//! snapshot, and never installs a wrong one.
 //!
-//! The declaration cannot be in the data, which a receiver of an earlier release would take for the
-//! state. It is in the message's context, which raft ignores for a snapshot.
+//! The declaration cannot be in the data, which any other receiver would take for the state. It is
+//! in the message's context, which raft ignores for a snapshot.
 
 use ::raft::eraftpb::Message;
 

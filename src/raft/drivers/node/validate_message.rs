@@ -48,13 +48,14 @@ impl Node {
     pub(super) fn check_has_its_data(&self, m: &Message) -> NodeResult<()> {
         let lacks_data = m.get_msg_type() == MessageType::MsgSnapshot
             && m.get_snapshot().data.is_empty()
-            && snapshot_data::is(m, Declared::Streamed);
+            && !snapshot_data::is(m, Declared::Empty);
         // Raft only answers a snapshot below its commit index, so that one needs no data. A peer's
         // snapshot does not go to raft.
         let index = m.get_snapshot().get_metadata().index;
         let is_needed = is_peer_snapshot(m) || index >= self.raft.raft_log.committed;
         if lacks_data && is_needed && self.storage.snapshot_policy() == SnapshotPolicy::Kept {
-            let why = "its data is streamed; pass it to `Node::receive_snapshot`";
+            let why = "it has no data, and its context does not declare an empty state; pass a streamed snapshot to \
+                       `Node::receive_snapshot`";
             return self.guard().refuse(m, why).map_err(NodeError::of_refusal);
         }
         Ok(())
