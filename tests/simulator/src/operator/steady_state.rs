@@ -164,7 +164,11 @@ fn needs_operator(server: &Server, group: &Incarnation) -> bool {
 fn is_left_behind(process: &Process, group: &Incarnation) -> bool {
     let ending = process.replicas.ending(group.group);
     let cause = ending.and_then(|ending| Cause::of(&process.boot, group, &ending));
-    matches!(cause, Some(Cause::Stranded)) && group.history().is_stranded(process.id())
+    // A member that was removed before the backups may be restored with the others.
+    let is_restored = process.boot.volume.lock().impersonates.contains(&group.group);
+    let history = group.history();
+    cause == Some(Cause::Stranded)
+        && (history.is_stranded(process.id()) || (is_restored && history.forks() > 0))
 }
 
 /// Describes the replica of a host that is no member of its group.
