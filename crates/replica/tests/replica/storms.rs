@@ -50,7 +50,6 @@ async fn settle(hosts: &Hosts, after: &str) {
 #[tokio::test(start_paused = true)]
 async fn more_groups_than_the_hosts_can_keep_awake_settle_after_each_storm() {
     let mesh = Mesh::default();
-
     let mut hosts = Hosts { mesh, groups: GROUPS, options: HostOptions::new, servers: BTreeMap::new() };
     hosts.found().await;
     let disks = Vec::from_iter(hosts.servers.values().map(|server| server.disk.crash(CrashStyle::KeepAll)));
