@@ -29,7 +29,7 @@ pub enum FailureReason {
     /// again by itself. Otherwise call [`Host::open`](crate::Host::open) again.
     Shortage,
     /// The replica has another history than its group, after a restore or on a replaced directory.
-    /// Keep a copy of its directory, then delete the replica and join again.
+    /// Keep a copy of its directory, then delete the replica and open it again.
     OtherHistory,
     /// A task has panicked, or Raft has met a state that it cannot handle.
     Internal,

@@ -66,6 +66,13 @@ impl<'a> Decision<'a> {
     pub(super) fn is_skipped(&self) -> bool {
         matches!(self.outcome, Outcome::Skipped(_))
     }
+
+    pub(super) fn removes_members(&self) -> bool {
+        let Outcome::Recover { recovery, .. } = &self.outcome else { return false };
+        let (before, after) = (&recovery.forced().before, recovery.after());
+        let mut members = before.voters.iter().chain(&before.voters_outgoing).chain(&before.learners);
+        members.any(|id| !after.voters.contains(id) && !after.learners.contains(id))
+    }
 }
 
 /// Raft's up-to-date rule: last term, then last index. Ties go to the higher commit index.
@@ -182,8 +189,9 @@ fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &R
         ));
     }
     let equal = |replica: &Replica| replica.progress() == written.progress();
-    if voters.len() > 2 && !(unseen.is_empty() && replicas.iter().all(|Found { replica, .. }| equal(replica)))
-    {
+    let are_all_equal = unseen.is_empty() && replicas.iter().all(|Found { replica, .. }| equal(replica));
+    // Restored hosts elect only the recovered replica.
+    if voters.len() > 2 && !are_all_equal && !args.restored {
         warnings.push(
             "a majority of the new voters can elect a leader without this replica, and lose what only it has: name it alone in \
              --voters, and add the others as members afterwards"

@@ -29,7 +29,7 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
         }
     }
     let any = decisions.iter().any(|d| matches!(d.outcome, Outcome::Recover { .. }));
-    if any {
+    if decisions.iter().any(Decision::removes_members) {
         say!("{}", style::wrong(NEVER_AGAIN));
     }
     for Done { dir, repaired } in done {

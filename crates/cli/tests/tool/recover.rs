@@ -285,6 +285,14 @@ fn possible_data_loss_is_warned_about() {
 }
 
 #[test]
+fn a_migration_warns_of_no_node_that_leaves_and_of_no_other_leader() {
+    let one = node(1, &[(7, &[1, 2, 3])], 6, 1);
+    let output = text(&seawall(&["recover", &at(&one), "--group", "7", "--voters", "1,2,3", "--restored"]));
+    assert!(output.contains("add --yes to apply"), "{output}");
+    assert!(!output.contains("NEVER") && !output.contains("without this replica"), "{output}");
+}
+
+#[test]
 fn invalid_recoveries_are_refused_and_change_nothing() {
     let one = node(1, &[(7, FIVE)], 6, 2);
     let a = at(&one);

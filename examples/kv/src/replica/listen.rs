@@ -66,7 +66,11 @@ pub async fn run<M: Pairs>(
     let host = options.transport(port).start(log.clone(), peers).await?;
     let mut replicas = BTreeMap::new();
     for &group in sharding.groups {
-        replicas.insert(group, host.open(group, machine(group)).await?);
+        let replica = host.open(group, machine(group)).await?;
+        if !args.init && replica.status().await.is_ok_and(|status| status.awaits_init) {
+            eprintln!("group {group} waits for its leader. In a new cluster, start one member with --init");
+        }
+        replicas.insert(group, replica);
     }
     let replicas = replicas.into();
     let machine = Box::new(machine);
