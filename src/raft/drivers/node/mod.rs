@@ -329,9 +329,17 @@ impl Node {
     /// node has lost acknowledged data. The node keeps following, but neither votes nor campaigns
     /// until it has caught up ([`NodeStatus::forgotten`]).
     pub fn step(&mut self, message: Message) -> NodeResult<()> {
-        self.alive()?;
-        self.check_message(&message).inspect_err(|e| self.note_divergence(e))?;
+        self.validate(&message)?;
         self.check_has_its_data(&message)?;
+        self.step_validated(message)
+    }
+
+    fn validate(&mut self, message: &Message) -> NodeResult<()> {
+        self.alive()?;
+        self.check_message(message).inspect_err(|e| self.note_divergence(e))
+    }
+
+    fn step_validated(&mut self, message: Message) -> NodeResult<()> {
         if self.guard().must_ignore(&message) {
             return Ok(());
         }

@@ -378,7 +378,7 @@ impl Node {
             return Ok(());
         }
         let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
-        for Complete { mut message, received, content } in complete {
+        for Complete { message, received, content } in complete {
             let from = message.from;
             let at = position(message.get_snapshot());
             if is_peer_snapshot(&message) {
@@ -397,9 +397,8 @@ impl Node {
                 continue;
             }
             let state_index = if self.config.retains_entries { state_index(&message) } else { at.index };
-            // The context declares that the data is still to come.
-            message.clear_context();
-            let stepped = self.step(message);
+            // The data has arrived beside the message.
+            let stepped = self.validate(&message).and_then(|()| self.step_validated(message));
             let restoring = self.raft.raft_log.unstable_snapshot().as_ref().map(position);
             let accepted = restoring == Some(at);
             if accepted {
