@@ -145,8 +145,12 @@ fn is_done(args: &Args, replica: &Replica) -> bool {
 /// removed.
 fn new_members(args: &Args, replica: &Replica) -> NewMembers {
     let learners = &replica.members.learners;
-    let takes_all = !args.all_groups || (replica.has_quorum(&args.voters) && !args.restored);
-    let voters = args.voters.iter().copied().filter(|id| takes_all || replica.can_vote(*id));
+    let has_quorum = replica.has_quorum(&args.voters);
+    let takes_all = !args.all_groups || (has_quorum && !args.restored);
+    // A node may vote in one group and learn in another. Only a lost quorum is a reason to promote.
+    let stays_learner = |id: &u64| has_quorum && learners.contains(id);
+    let is_voter = |id: &u64| takes_all || (replica.can_vote(*id) && !stays_learner(id));
+    let voters = args.voters.iter().copied().filter(is_voter);
     let learners = args.drop_learners.iter().copied().filter(|id| !args.all_groups || learners.contains(id));
     let members = NewMembers::voters(voters).drop_learners(learners);
     if args.restored { members.restored() } else { members }

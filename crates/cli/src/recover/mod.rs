@@ -34,7 +34,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         decisions.push(Decision::of(group, args, &surveys)?);
     }
     empty_voters::check(args, &surveys, &mut decisions)?;
-    restored_voters::check(args, &surveys, &decisions)?;
+    restored_voters::check(args, &surveys, &mut decisions)?;
     let done = if args.yes { apply(args, &surveys, &decisions)? } else { Vec::new() };
     if format == Format::Json {
         say!("{:#}", print::document(args, &decisions, &done));

@@ -1,4 +1,5 @@
-//! Refuses a `--restored` recovery after which the voters could not elect the recovered replica.
+//! Refuses a `--restored` recovery after which the voters could not elect the recovered replica,
+//! and keeps `--all-groups` from recovering a group that needs no recovery.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use super::choose_replica::{Decision, Outcome};
 use super::replica_origins::{Origin, Origins};
 use crate::failure::Failure;
 
-pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>]) -> Result<(), Failure> {
+pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'_>]) -> Result<(), Failure> {
     // A sole voter needs no vote, and is what the refusal advises.
     if !args.restored || args.voters.len() == 1 {
         return Ok(());
@@ -17,10 +18,10 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>])
     let origins_by_dir = Origins::of_all(&args.dirs)?;
     for Decision { group, replicas, outcome, .. } in decisions {
         let Outcome::Recover { recovery, .. } = outcome else { continue };
-        // A directory that lacks the group starts an empty replica, which votes for nobody.
+        // An empty replica votes for nobody, and a directory that lacks the group starts one.
         let mut origins: BTreeMap<u64, Origin> =
             surveys.iter().filter_map(Survey::node).map(|node| (node, Origin::Unregistered)).collect();
-        for found in replicas {
+        for found in replicas.iter().filter(|found| found.replica.state.last_index > 0) {
             if let (Some(node), Some(of_dir)) = (found.replica.node, origins_by_dir.get(found.dir)) {
                 origins.insert(node, of_dir.of(*group));
             }
@@ -30,6 +31,13 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &[Decision<'_>])
             None | Some(Origin::Reserved) => Origin::Restored,
             Some(origin) => *origin,
         };
+        let mut originals = args.voters.clone();
+        originals.retain(|voter| origin_of(*voter) == Origin::Original);
+        // They would elect a leader without the recovered replica, which could then not rejoin.
+        if args.all_groups && recovery.replica().has_quorum(&originals) {
+            *outcome = Outcome::Left(format!("nodes {originals:?} are a majority, and are not restored"));
+            continue;
+        }
         let node = recovery.node();
         let electors = if origin_of(node) == Origin::Original { Origin::Original } else { Origin::Restored };
         let mut refusing = recovery.after().voters.clone();

@@ -293,6 +293,31 @@ fn a_migration_warns_of_no_node_that_leaves_and_of_no_other_leader() {
 }
 
 #[test]
+fn a_migration_of_all_groups_leaves_those_with_a_registry() {
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../replica/tests/golden/hosts-ff621e98");
+    let copy = TempDir::new().unwrap();
+    seawall_test_support::golden::put(copy.path(), &seawall_test_support::golden::files_in(&golden));
+    let dirs = [1, 2, 3].map(|id| copy.path().join(format!("host-{id}")).display().to_string());
+    let options = ["--all-groups", "--voters", "1,2,3", "--restored", "--yes"];
+    let plan = json(&[&["recover", &dirs[0], &dirs[1], &dirs[2]], &options[..]].concat());
+    let groups = plan["groups"].as_array().unwrap().iter();
+    let recovered = groups.filter(|group| !group["recovery"].is_null()).map(|group| &group["group"]);
+    assert_eq!(recovered.collect::<Vec<_>>(), [3], "{plan:#}");
+}
+
+#[test]
+fn a_migration_of_all_groups_promotes_no_learner() {
+    let one = node(1, &[(7, &[1, 2])], 6, 1);
+    let log = RaftOptions::new().node_id(1).open(one.path()).unwrap();
+    let mut batch = log.batch();
+    batch.set_conf_state(7, 1, &ConfState::from((vec![1, 2], vec![3]))).unwrap();
+    log.commit(batch).unwrap();
+    drop(log);
+    let plan = json(&["recover", &at(&one), "--all-groups", "--voters", "1,2,3", "--restored"]);
+    assert_eq!(plan["groups"][0]["recovery"]["learners"], serde_json::json!([3]), "{plan:#}");
+}
+
+#[test]
 fn invalid_recoveries_are_refused_and_change_nothing() {
     let one = node(1, &[(7, FIVE)], 6, 2);
     let a = at(&one);
