@@ -93,16 +93,13 @@ impl ReplicaRecord {
         ReplicaRecord { standing: Standing::Restored, ..ReplicaRecord::default() }
     }
 
-    /// The record with which a replica starts. `nonce` is a random number.
-    pub(super) fn at_start(self, last_index: u64, has_members: bool, nonce: u64) -> ReplicaRecord {
-        let is_empty = last_index == 0;
+    /// The record with which a replica starts.
+    pub(super) fn at_start(self, last_index: u64) -> ReplicaRecord {
         match self.standing {
-            Standing::Joining if is_empty => ReplicaRecord { standing: Standing::Waiting, ..self },
-            // The group was stored before this replica had met a registry. If the log has one that
-            // names the replica, its replay makes the replica `Registered`.
-            Standing::New if !is_empty => ReplicaRecord { standing: Standing::Restored, ..self },
-            // Its id may be that of a predecessor, which was deleted before its record was durable.
-            Standing::New if has_members => ReplicaRecord { standing: Standing::Restored, nonce, ..self },
+            Standing::Joining if last_index == 0 => ReplicaRecord { standing: Standing::Waiting, ..self },
+            // The entries were stored before this replica had met a registry. If they have one that
+            // names the replica, their replay makes it `Registered`.
+            Standing::New if last_index > 0 => ReplicaRecord { standing: Standing::Restored, ..self },
             _ => self,
         }
     }

@@ -30,7 +30,6 @@ pub(super) fn start_identity(context: &Context, node: &Node, actions: &mut Vec<A
         record: context.incarnations.record(node.group()).unwrap_or_default(),
         last_index: node.last_index(),
         is_only_voter: node.conf_state().voters == [node.id()],
-        has_members: !node.conf_state().voters.is_empty(),
         is_partition: context.invitations.covers(node.group()),
         forced,
         seed: random_id(),
@@ -178,6 +177,18 @@ impl Member {
         if self.identity.credentials().is_only_voter {
             // If the node cannot campaign now, it waits for its election timeout.
             self.node.campaign().ok();
+        }
+    }
+
+    /// A follower does not elect a replica whose log is shorter than its own. So the only candidate
+    /// sends no entry that it could lose in a power failure. Raft sends it again after a heartbeat.
+    pub(super) fn leave_out_unsynced(&self, message: &mut Message) {
+        if message.get_msg_type() == MessageType::MsgAppend && self.identity.is_only_candidate() {
+            let durable = self.node.status().durable;
+            // After a restart, its vote requests may show less than it has.
+            let shown = self.identity.last_entry_for_votes(durable).map_or(durable, |last| last.index);
+            let count = message.entries.iter().take_while(|entry| entry.index <= shown).count();
+            message.entries.truncate(count);
         }
     }
 

@@ -257,6 +257,7 @@ impl Member {
             && !self.identity.has_announcements();
         for mut message in messages.drain(..) {
             self.leave_out_recovery(&mut message);
+            self.leave_out_unsynced(&mut message);
             let to = message.to;
             let term = message.term;
             let is_heartbeat = HeartbeatKind::of(&message) == Some(HeartbeatKind::Request);

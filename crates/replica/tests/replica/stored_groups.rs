@@ -9,16 +9,19 @@
 //! | 3 | 1, 2, 3 | host 3 never started it, so no release has given it a registry |
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use seawall::Options;
+use seawall::io::Disk;
+use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::RaftOptions;
 use seawall::raft::lost_quorum::{NewMembers, Survey};
 use seawall_replica::{Host, HostOptions, InMemory, Replica};
 use seawall_test_support::golden;
 use tempfile::TempDir;
 
-use crate::cluster::{address, status_when};
+use crate::cluster::{Syncing, address, host, log_options, status_when};
 use crate::mesh::Mesh;
 
 /// The sum of the commands of each group: 1 to 25.
@@ -92,8 +95,11 @@ impl Hosts {
 
 /// As `seawall recover --restored`, with all voters.
 fn recover(dir: &TempDir, id: u64, groups: &[u64]) {
-    let disk = Options::new().disk(&dir.path().join(format!("host-{id}"))).unwrap();
-    let survey = Survey::of(&disk, &RaftOptions::new()).unwrap();
+    recover_on(&Options::new().disk(&dir.path().join(format!("host-{id}"))).unwrap(), groups);
+}
+
+fn recover_on(disk: &Arc<dyn Disk>, groups: &[u64]) {
+    let survey = Survey::of(disk, &log_options(None)).unwrap();
     let plan = |group: &u64| {
         let members = NewMembers::voters(voters_of(*group)).restored();
         survey.replica(*group).unwrap().recovery(&members).unwrap()
@@ -166,5 +172,52 @@ async fn a_migration_on_a_member_that_lags_loses_nothing() {
         hosts.assert_sum(1, 1, SUM).await;
         hosts.assert_sum(1, 2, SUM).await;
         hosts.stop().await;
+    }
+}
+
+/// A member of group 1 on a simulated disk.
+struct Member {
+    disk: SimDisk,
+    replica: Replica<Sum>,
+    syncing: Syncing,
+}
+
+impl Member {
+    async fn start(mesh: &Mesh, id: u64, disk: SimDisk) -> Member {
+        let (host, syncing) = host(mesh, id, &disk).await;
+        Member { replica: host.open(1, InMemory::new(0, add)).await.unwrap(), disk, syncing }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_recovered_host_may_lose_power_at_any_time_of_a_migration() {
+    for millis in (0..10).chain((10..800).step_by(70)) {
+        let mesh = Mesh::seeded(millis);
+        let mut members = Vec::new();
+        for id in [3, 2, 1] {
+            let disk = SimDisk::new();
+            let files = golden::files_in(&golden::golden_file(&format!("hosts-895034d/host-{id}")));
+            files
+                .into_iter()
+                .filter(|(name, _)| name != "lock")
+                .for_each(|(name, bytes)| disk.put(&name, bytes));
+            if id == 1 {
+                recover_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>), &[1]);
+            }
+            members.push(Member::start(&mesh, id, disk).await);
+        }
+        let recovered = members.pop().unwrap();
+        recovered.replica.watch().wait_for(|view| view.leader == Some(1)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        // The followers have time to store what the leader has not synced.
+        recovered.syncing.stop();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let disk = recovered.disk.crash(CrashStyle::LoseAll);
+        drop(recovered);
+        members.push(Member::start(&mesh, 1, disk).await);
+        for Member { replica, .. } in &members {
+            let sum = replica.within(Duration::from_secs(30)).read(|sum| sum.state).await;
+            assert_eq!(sum.ok(), Some(SUM), "after {millis} ms: {}", replica.status().await.unwrap());
+        }
     }
 }

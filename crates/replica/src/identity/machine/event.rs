@@ -19,7 +19,6 @@ pub(crate) struct Boot {
     pub(crate) record: ReplicaRecord,
     pub(crate) last_index: u64,
     pub(crate) is_only_voter: bool,
-    pub(crate) has_members: bool,
     /// `Partitions` deletes the replica if it ends as removed.
     pub(crate) is_partition: bool,
     pub(crate) forced: Option<ForcedMembers>,

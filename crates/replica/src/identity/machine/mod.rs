@@ -95,7 +95,7 @@ impl StepContext<'_> {
 impl Identity {
     /// Starts a replica. It may not lead before it has been told its `Metadata` and its `Members`.
     pub(crate) fn start(boot: Boot, actions: &mut Vec<Action>) -> Identity {
-        let record = boot.record.at_start(boot.last_index, boot.has_members, boot.seed);
+        let record = boot.record.at_start(boot.last_index);
         let mut identity = Identity {
             group: boot.group,
             incarnation: boot.incarnation,

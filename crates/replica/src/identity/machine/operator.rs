@@ -51,6 +51,12 @@ impl Identity {
         }
     }
 
+    /// Whether no other replica may lead yet, because this one has been recovered and has not
+    /// registered any.
+    pub(crate) fn is_only_candidate(&self) -> bool {
+        self.credentials.is_forced && self.credentials.electorate() == Electorate::Restored
+    }
+
     /// Whether the log must keep its entries, because a restart reads the directory of a recovery
     /// from them.
     pub(crate) fn needs_recovery_entry(&self) -> bool {

@@ -39,7 +39,6 @@ pub(super) fn empty_replica(member: u64, stored: StoredIdentity) -> RaftReplica 
         record: ReplicaRecord::default(),
         last_index: 0,
         is_only_voter: false,
-        has_members: false,
         is_partition: false,
         forced: None,
         seed: 0,

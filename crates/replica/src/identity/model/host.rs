@@ -49,7 +49,6 @@ impl<'a> Transition<'a> {
             record: replica.stored.record.unwrap_or_default(),
             last_index: replica.log.len() as u64,
             is_only_voter: replica.voters.iter().eq([member]),
-            has_members: !replica.voters.is_empty(),
             is_partition: false,
             forced: None,
             seed,
