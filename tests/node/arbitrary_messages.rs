@@ -61,6 +61,9 @@ pub fn any_message() -> impl Strategy<Value = Message> {
                 s.mut_metadata().term = term;
                 s.mut_metadata().set_conf_state(ConfState::from((voters, vec![])));
                 m.set_snapshot(s);
+                if kind == MessageType::MsgSnapshot {
+                    m.context = b"seawall: empty state".to_vec().into();
+                }
             }
             m
         },

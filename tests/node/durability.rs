@@ -320,6 +320,9 @@ fn snapshot_message(index: u64, term: u64, commands: &[u8]) -> Message {
     snapshot.mut_metadata().set_conf_state(ConfState::from((vec![1, 2, 3], vec![])));
     snapshot.set_data(commands.to_vec().into());
     m.set_snapshot(snapshot);
+    if commands.is_empty() {
+        m.context = b"seawall: empty state".to_vec().into();
+    }
     m
 }
 

@@ -130,6 +130,7 @@ fn invalid_snapshot_is_refused() {
         snapshot.mut_metadata().term = term;
         snapshot.mut_metadata().set_conf_state(ConfState::from((voters, learners)));
         m.set_snapshot(snapshot);
+        m.context = b"seawall: empty state".to_vec().into();
         m
     };
     refused(two.node().step(with(0, 0, vec![1, 2], vec![])));
