@@ -75,12 +75,15 @@ impl<'a> Decision<'a> {
     }
 }
 
-/// Raft's up-to-date rule: last term, then last index. Ties go to the higher commit index.
+/// Raft's up-to-date rule: last term, then last index, both without an unfinished recovery. Ties go
+/// to a replica that has such a recovery, then to a voter, and then to the higher commit index.
 fn most_advanced(replicas: &[Found<'_>], counts: impl Fn(&Replica) -> bool) -> Option<usize> {
+    let rank = |replica: &Replica| {
+        let is_voter = replica.node.is_some_and(|node| replica.members.voters.contains(&node));
+        (replica.replicated_progress(), replica.progress(), is_voter, replica.state.commit)
+    };
     let candidates = replicas.iter().enumerate().filter(|(_, found)| counts(found.replica));
-    candidates
-        .max_by_key(|(_, Found { replica, .. })| (replica.progress(), replica.state.commit))
-        .map(|(at, _)| at)
+    candidates.max_by_key(|(_, found)| rank(found.replica)).map(|(at, _)| at)
 }
 
 fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, Failure> {
@@ -148,7 +151,7 @@ fn new_members(args: &Args, replica: &Replica) -> NewMembers {
     let has_quorum = replica.has_quorum(&args.voters);
     let takes_all = !args.all_groups || (has_quorum && !args.restored);
     // A node may vote in one group and learn in another. Only a lost quorum is a reason to promote.
-    let stays_learner = |id: &u64| has_quorum && learners.contains(id);
+    let stays_learner = |id: &u64| has_quorum && learners.contains(id) && replica.node != Some(*id);
     let is_voter = |id: &u64| takes_all || (replica.can_vote(*id) && !stays_learner(id));
     let voters = args.voters.iter().copied().filter(is_voter);
     let learners = args.drop_learners.iter().copied().filter(|id| !args.all_groups || learners.contains(id));
@@ -167,9 +170,15 @@ fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &R
     }
     let dir = |number: usize| args.dirs.get(number).map(|dir| dir.as_path()).unwrap_or(Path::new(""));
     for other in replicas {
-        if other.replica.progress() > written.progress() {
+        if other.replica.replicated_progress() > written.replicated_progress() {
             warnings.push(format!(
                 "{} is more advanced, and its node is not among the new voters: what only it has is lost. Name it in --voters",
+                dir(other.dir).display()
+            ));
+        } else if other.replica.progress() > written.progress() {
+            warnings.push(format!(
+                "{} has an earlier recovery, and lacks entries of this replica: undo that recovery, or start that \
+                 node on an empty directory",
                 dir(other.dir).display()
             ));
         }

@@ -43,14 +43,20 @@ pub(super) fn check(args: &Args, surveys: &[Survey], decisions: &mut [Decision<'
         let mut refusing = recovery.after().voters.clone();
         refusing.retain(|voter| *voter != node && origin_of(*voter) != electors);
         refusing.sort_unstable();
-        if 2 * refusing.len() >= recovery.after().voters.len() {
-            return Err(Failure::Undone(format!(
-                "group {group}: nodes {refusing:?} would not elect node {node}. Original and restored replicas do \
-                 not vote for each other, and one that has lost data votes for neither. If a majority of the \
-                 voters has its original directories, start them without a recovery. Otherwise recover with \
-                 `--voters {node}`, start the other hosts on empty directories, and run `seawall cluster replicate`"
-            )));
+        if 2 * refusing.len() < recovery.after().voters.len() {
+            continue;
         }
+        let why = format!(
+            "group {group}: nodes {refusing:?} would not elect node {node}. Original and restored replicas do not \
+             vote for each other, and one that is empty or has lost data votes for neither. If a majority of the \
+             voters has its original directories, start them without a recovery. Otherwise, and if no other \
+             directory is more advanced, recover with `--group {group} --voters {node}`, start the other hosts \
+             without their replicas of this group, and run `seawall cluster replicate`"
+        );
+        if !args.all_groups {
+            return Err(Failure::Undone(why));
+        }
+        *outcome = Outcome::Skipped(why);
     }
     Ok(())
 }

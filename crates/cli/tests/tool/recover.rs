@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use seawall::raft::{RaftLog, RaftOptions, Recovered};
+use seawall_test_support::golden;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -292,12 +293,43 @@ fn a_migration_warns_of_no_node_that_leaves_and_of_no_other_leader() {
     assert!(!output.contains("NEVER") && !output.contains("without this replica"), "{output}");
 }
 
+/// The replica's `stored_groups.rs` describes these directories.
+fn stored_hosts(release: &str) -> (TempDir, [String; 3]) {
+    let hosts =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../replica/tests/golden/hosts-{release}"));
+    let copy = TempDir::new().unwrap();
+    golden::put(copy.path(), &golden::files_in(&hosts));
+    let dirs = [1, 2, 3].map(|id| copy.path().join(format!("host-{id}")).display().to_string());
+    (copy, dirs)
+}
+
+#[test]
+fn a_recovery_does_not_make_a_replica_that_lags_the_most_advanced() {
+    let (_copy, [one, _, three]) = stored_hosts("641c9905");
+    let options = ["--group", "1", "--voters", "1,2,3", "--restored", "--yes"];
+    for _ in 0..2 {
+        json(&[&["recover", &three], &options[..]].concat());
+    }
+    let alone = text(&seawall(&["recover", &one, &three, "--group", "1", "--voters", "3"]));
+    assert!(alone.contains(&format!("{one} is more advanced")), "{alone}");
+    let plan = &json(&[&["recover", &one, &three], &options[..]].concat())["groups"][0];
+    assert_eq!((&plan["most_advanced"], &plan["recovery"]["dir"]), (&one.clone().into(), &one.into()));
+    assert!(plan["recovery"]["warnings"].to_string().contains("has an earlier recovery"), "{plan:#}");
+}
+
+#[test]
+fn a_group_that_cannot_be_migrated_does_not_stop_the_others() {
+    let (_copy, [one, ..]) = stored_hosts("ff621e98");
+    let output = seawall(&["recover", &one, "--all-groups", "--voters", "1,2,3", "--restored", "--yes"]);
+    assert_eq!(output.status.code(), Some(1), "{}", text(&output));
+    assert!(text(&output).contains("`--group 1 --voters 1`"), "{}", text(&output));
+    let is_recovered = |group| state_in(&RaftOptions::new().open(&one).unwrap(), group).forced_conf.is_some();
+    assert_eq!([1, 2, 3].map(is_recovered), [false, false, true]);
+}
+
 #[test]
 fn a_migration_of_all_groups_leaves_those_with_a_registry() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../replica/tests/golden/hosts-ff621e98");
-    let copy = TempDir::new().unwrap();
-    seawall_test_support::golden::put(copy.path(), &seawall_test_support::golden::files_in(&golden));
-    let dirs = [1, 2, 3].map(|id| copy.path().join(format!("host-{id}")).display().to_string());
+    let (_copy, dirs) = stored_hosts("ff621e98");
     let options = ["--all-groups", "--voters", "1,2,3", "--restored", "--yes"];
     let plan = json(&[&["recover", &dirs[0], &dirs[1], &dirs[2]], &options[..]].concat());
     let groups = plan["groups"].as_array().unwrap().iter();
@@ -307,14 +339,20 @@ fn a_migration_of_all_groups_leaves_those_with_a_registry() {
 
 #[test]
 fn a_migration_of_all_groups_promotes_no_learner() {
-    let one = node(1, &[(7, &[1, 2])], 6, 1);
-    let log = RaftOptions::new().node_id(1).open(one.path()).unwrap();
-    let mut batch = log.batch();
-    batch.set_conf_state(7, 1, &ConfState::from((vec![1, 2], vec![3]))).unwrap();
-    log.commit(batch).unwrap();
-    drop(log);
-    let plan = json(&["recover", &at(&one), "--all-groups", "--voters", "1,2,3", "--restored"]);
+    let dirs = [1, 3].map(|id| node(id, &[(7, &[1, 2])], 6, 1));
+    for dir in &dirs {
+        let log = RaftOptions::new().open(dir.path()).unwrap();
+        let mut batch = log.batch();
+        batch.set_conf_state(7, 1, &ConfState::from((vec![1, 2], vec![3]))).unwrap();
+        log.commit(batch).unwrap();
+    }
+    let [voter, learner] = dirs.each_ref().map(at);
+    let options = ["--all-groups", "--voters", "1,2,3", "--restored"];
+    let plan = json(&[&["recover", &voter, &learner], &options[..]].concat());
     assert_eq!(plan["groups"][0]["recovery"]["learners"], serde_json::json!([3]), "{plan:#}");
+    // The recovered replica has to lead.
+    let plan = json(&[&["recover", &learner], &options[..]].concat());
+    assert_eq!(plan["groups"][0]["recovery"]["learners"], serde_json::json!([]), "{plan:#}");
 }
 
 #[test]
@@ -417,7 +455,7 @@ fn a_restore_is_refused_unless_a_majority_can_elect_the_recovered_replica() {
         dirs.iter().zip(origins).for_each(|(dir, origin)| set_origin(dir, origin));
         let output = recover("1,2,3");
         assert_eq!(output.status.code(), Some(if is_elected { 0 } else { 2 }), "{origins:?}");
-        assert_eq!(text(&output).contains("recover with `--voters 1`"), !is_elected, "{}", text(&output));
+        assert_eq!(text(&output).contains("--voters 1`"), !is_elected, "{}", text(&output));
         assert!(recover("1").status.success());
     }
     std::fs::write(dirs[1].path().join("replica/truncated"), "").unwrap();

@@ -7,7 +7,7 @@ use ::raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType};
 
 use super::error::{RecoverError, RecoverResult};
 use super::membership_changes::{Members, NewMembers, all, sorted, steps};
-use super::replica_state::Replica;
+use super::replica_state::{RECOVERY_CONTEXT, Replica};
 use crate::format::crc32;
 use crate::groups;
 use crate::raft::error::Error;
@@ -120,7 +120,7 @@ impl Replica {
     fn entry(&self, index: u64, term: u64, mut change: ConfChangeV2, members: &NewMembers) -> Entry {
         let (last_term, last) = self.progress();
         let context = format!(
-            "recovery from a lost quorum after entry {last} of term {last_term}: voters {:?} become {:?}",
+            "{RECOVERY_CONTEXT} a lost quorum after entry {last} of term {last_term}: voters {:?} become {:?}",
             self.members.get_voters(),
             members.voters
         );

@@ -9,10 +9,14 @@ use crate::error::LogUuid;
 use crate::groups::EntryKind;
 use crate::groups::raft_interface::{GroupContents, Kind};
 use crate::raft::error::{Error, Missing};
+use crate::raft::store::codec::conf_change::decode_change;
 use crate::raft::store::codec::entry;
 use crate::raft::store::reconcile_state_machine::check_conf_state;
 use crate::raft::store::storage::Recovered;
 use crate::{LogView, Lsn, SegmentReader};
+
+/// The start of the context of each entry that a recovery appends.
+pub(super) const RECOVERY_CONTEXT: &str = "recovery from";
 
 /// One replica of one group, as it is on disk.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +36,8 @@ pub struct Replica {
     /// The configuration at the commit index. Elections use it, because later changes take effect
     /// only once applied.
     pub(super) committed: ConfState,
+    /// See [`Replica::replicated_progress`].
+    replicated: (u64, u64),
     /// The log's UUID; an input to [`Recovery::term`](super::Recovery::term).
     pub(super) uuid: LogUuid,
     pub(super) directory: Directory,
@@ -83,7 +89,21 @@ impl Replica {
             }
         }
         let members = members.state();
-        Ok(Replica { group, node, state, members, changes, committed, uuid: view.uuid(), directory })
+        let mut replicated = (state.last_term, state.last_index);
+        if state.forced_conf.as_ref().is_some_and(|forced| forced.index == state.last_index) {
+            replicated = segments.last_replicated(group, contents, state.last_index)?.unwrap_or(replicated);
+        }
+        Ok(Replica {
+            group,
+            node,
+            state,
+            members,
+            changes,
+            committed,
+            replicated,
+            uuid: view.uuid(),
+            directory,
+        })
     }
 
     /// Whether a recovery on this replica can make `id` a voter. It must be a member at the end of
@@ -119,6 +139,14 @@ impl Replica {
     pub fn progress(&self) -> (u64, u64) {
         (self.state.last_term, self.state.last_index)
     }
+
+    /// Like [`Replica::progress`], without the entries of recoveries that no leader has followed.
+    /// Their term is above all others, even if this replica lacks acknowledged entries.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn replicated_progress(&self) -> (u64, u64) {
+        self.replicated
+    }
 }
 
 /// Reads records by LSN.
@@ -129,6 +157,23 @@ struct Segments<'a> {
 }
 
 impl Segments<'_> {
+    /// The term and index of the last entry up to `index` that no recovery has appended.
+    fn last_replicated(
+        &mut self,
+        group: u64,
+        contents: &GroupContents,
+        mut index: u64,
+    ) -> Result<Option<(u64, u64)>, Error> {
+        while let Some(lsn) = contents.lsn(index)
+            && let Some(entry) = self.conf_change(group, index, lsn)?
+            && decode_change(&entry)
+                .is_ok_and(|change| change.context.starts_with(RECOVERY_CONTEXT.as_bytes()))
+        {
+            index -= 1;
+        }
+        Ok(contents.term(index).map(|term| (term, index)))
+    }
+
     /// The entry at this LSN, if it is a configuration change.
     fn conf_change(&mut self, group: u64, index: u64, lsn: Lsn) -> Result<Option<Entry>, Error> {
         let missing = Error::Incomplete { group, index, what: Missing::Entries };
