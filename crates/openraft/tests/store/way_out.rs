@@ -194,7 +194,7 @@ fn run(seed: u64) -> u64 {
 
 #[test]
 fn a_full_disk_always_has_a_way_out() {
-    let refusals: u64 = seeds((0..8).chain([25])).map(run).sum();
+    let refusals: u64 = seeds((0..8).chain([12])).map(run).sum();
     assert!(refusals > 0, "no purge had to wait for more dropped data");
 }
 
