@@ -234,7 +234,7 @@ async fn a_broken_state_machine_ends_its_replica_only() {
     ] {
         let cluster = Cluster::of_three(5).await;
         let host = &cluster.servers[&1].host;
-        let other = found(&host, 8, [1], Journal::default()).await;
+        let other = found(host, 8, [1], Journal::default()).await;
         let e = cluster.replica(1).propose(Note(command, 0)).await.unwrap_err();
         assert!(e.to_string().contains(why), "{e}");
         assert!(matches!(cluster.replica(1).propose(Note(1, 0)).await, Err(Error::Failed { .. })));

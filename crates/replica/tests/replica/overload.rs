@@ -227,7 +227,7 @@ async fn pending_commands_are_limited_in_bytes_and_one_group_gets_half() {
         (0..100).map(|n| replica.submit(Note(n, 50_000))).partition(Result::is_ok);
     assert_eq!(accepted.len(), 10);
     assert!(refused.iter().all(|e| e.as_ref().is_err_and(|e| e.had_no_effect() && e.is_transient())));
-    let other = found(&host, GROUP + 1, [follower], Journal::default()).await;
+    let other = found(host, GROUP + 1, [follower], Journal::default()).await;
     other.propose(Note(0, 50_000)).await.unwrap();
 
     cluster.mesh.heal();

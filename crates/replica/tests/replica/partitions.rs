@@ -335,7 +335,7 @@ async fn replicas_that_do_not_run_are_listed_with_the_reason() {
     assert_eq!(service.groups(1), [12, 14, 15]);
 
     assert!(matches!(partitions.init_new(100, [1]).await, Err(Error::Invalid { .. })));
-    found(&host, 200, [1], Journal::default()).await;
+    found(host, 200, [1], Journal::default()).await;
     for groups in [99..101, 150..250, 300..300] {
         let started = Partitions::start(host, groups, |_| Journal::default()).await;
         assert!(matches!(started, Err(Error::Invalid { .. })));
