@@ -89,7 +89,7 @@ pub enum Error {
         /// The OS error.
         #[source]
         source: Arc<io::Error>,
-        /// What the log adds to the OS's message, such as the free space that a write needs.
+        /// Extra context for the OS error, such as the free space that a write needs.
         note: Option<Arc<str>>,
     },
 

@@ -201,7 +201,7 @@ impl SummaryEncoder {
         Summary { head: head.into(), body: positions.body.clone() }
     }
 
-    /// The lowest version that can express the summary, so that older releases can read it.
+    /// The lowest version that can express the summary.
     fn version(&self, log_keys: &KeyEffect) -> u16 {
         if self.flags & KEYS != 0 || !log_keys.is_empty() {
             WITH_KEYS

@@ -12,7 +12,7 @@ use crate::repair::log_and_undo_dirs::{complete_copies, undo_disk};
 use crate::repair::undo;
 
 pub(super) const NEVER_AGAIN: &str = "THE NODES THAT LEAVE MUST NEVER BE STARTED AGAIN ON THEIR OLD DIRECTORIES: a majority of them would continue as the old group. \
-                           Destroy those directories, or make sure that nothing starts them";
+                           Make sure that nothing starts them, and keep a directory until its other groups no longer need it";
 
 /// The result for one directory.
 pub(super) struct Done {

@@ -48,3 +48,10 @@ pub(crate) struct Args {
     #[arg(long)]
     pub(super) undo_dir: Option<PathBuf>,
 }
+
+impl Args {
+    /// The directory at position `dir`, for a message.
+    pub(super) fn path(&self, dir: usize) -> String {
+        self.dirs.get(dir).map_or_else(String::new, |dir| dir.display().to_string())
+    }
+}

@@ -1,7 +1,6 @@
 //! Chooses the most advanced replica of a group, and plans its recovery.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use seawall::error::quoted;
 use seawall::raft::lost_quorum::{NewMembers, RecoverError, Recovery, Replica, Survey};
@@ -95,6 +94,18 @@ fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, 
     let Some(Found { dir: in_dir, replica }) = replicas.get(at).copied() else {
         return Ok(Outcome::Compared);
     };
+    // Its higher term would win the election. Restored hosts elect only the newly recovered replica.
+    let stale =
+        replicas.iter().find(|other| is_voter(other.replica) && has_stale_recovery(other.replica, replica));
+    if let Some(other) = stale.filter(|_| !args.restored) {
+        return Err(Failure::Undone(format!(
+            "group {}: {} has an earlier recovery, and lacks entries of {}. Undo that recovery with `seawall repair \
+             --undo`, or leave its node out of --voters",
+            replica.group,
+            args.path(other.dir),
+            args.path(in_dir)
+        )));
+    }
     let members = new_members(args, replica);
     match replica.recovery(&members) {
         Ok(recovery) if args.all_groups && removes_own_node(&recovery) => Ok(Outcome::Skipped(format!(
@@ -122,6 +133,11 @@ fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, 
         }
         Err(e) => Err(e.into()),
     }
+}
+
+/// Whether an unfinished recovery puts `replica` ahead of `best`, whose entries it lacks.
+fn has_stale_recovery(replica: &Replica, best: &Replica) -> bool {
+    replica.replicated_progress() < best.replicated_progress() && replica.progress() > best.progress()
 }
 
 /// Whether a configuration change at the end of the log removes this replica's own node. If that
@@ -168,18 +184,17 @@ fn warnings(args: &Args, replicas: &[Found<'_>], written: &Replica, recovery: &R
             recovery.node()
         ));
     }
-    let dir = |number: usize| args.dirs.get(number).map(|dir| dir.as_path()).unwrap_or(Path::new(""));
     for other in replicas {
         if other.replica.replicated_progress() > written.replicated_progress() {
             warnings.push(format!(
                 "{} is more advanced, and its node is not among the new voters: what only it has is lost. Name it in --voters",
-                dir(other.dir).display()
+                args.path(other.dir)
             ));
-        } else if other.replica.progress() > written.progress() {
+        } else if has_stale_recovery(other.replica, written) {
             warnings.push(format!(
-                "{} has an earlier recovery, and lacks entries of this replica: undo that recovery, or start that \
-                 node on an empty directory",
-                dir(other.dir).display()
+                "{} has an earlier recovery, and lacks entries of this replica: reset its replica of this group once \
+                 the group has a leader",
+                args.path(other.dir)
             ));
         }
     }

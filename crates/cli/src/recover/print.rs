@@ -15,7 +15,7 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
         say!("{}", style::heading(&format!("group {}", decision.group)));
         decision.replicas.iter().for_each(|found| say!("{}", line(args, found.dir, found.replica)));
         if let Some(best) = decision.replicas.get(decision.best).filter(|_| decision.replicas.len() > 1) {
-            say!("  most advanced: {}, {}", node(best.replica), path(args, best.dir));
+            say!("  most advanced: {}, {}", node(best.replica), args.path(best.dir));
         }
         match &decision.outcome {
             Outcome::Compared => {}
@@ -41,7 +41,7 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
     }
     let skipped: Vec<u64> = decisions.iter().filter(|d| d.is_skipped()).map(|d| d.group).collect();
     if !skipped.is_empty() {
-        let warning = format!("these groups are skipped, and stay without a quorum: {skipped:?}");
+        let warning = format!("these groups are skipped, and may have no quorum: {skipped:?}");
         say!("{}", style::wrong(&warning));
     }
     match (args.voters.is_empty(), any) {
@@ -53,21 +53,17 @@ pub(super) fn text(args: &Args, decisions: &[Decision<'_>], done: &[Done]) {
     }
 }
 
-fn path(args: &Args, dir: usize) -> String {
-    args.dirs.get(dir).map_or_else(String::new, |dir| dir.display().to_string())
-}
-
 fn node(replica: &Replica) -> String {
     replica.node.map_or_else(|| "no node".to_owned(), |id| format!("node {id}"))
 }
 
 fn line(args: &Args, dir: usize, replica: &Replica) -> String {
     let state = &replica.state;
-    let (last_term, last) = replica.progress();
+    let (last_term, last) = replica.replicated_progress();
     let mut line = format!(
         "  {}, {}: last entry {last} of term {last_term}, commit {}, applied {}, term {}, voters {:?}",
         node(replica),
-        path(args, dir),
+        args.path(dir),
         state.commit,
         state.applied,
         state.term,
@@ -78,6 +74,9 @@ fn line(args: &Args, dir: usize, replica: &Replica) -> String {
         if !ids.is_empty() {
             line += &format!(", {name} {ids:?}");
         }
+    }
+    if replica.progress() != (last_term, last) {
+        line += "; an unfinished recovery follows that entry";
     }
     if !replica.changes.is_empty() {
         line += &format!(
@@ -93,7 +92,7 @@ fn plan(args: &Args, dir: usize, recovery: &Recovery) {
     let uncertain = recovery.uncertain();
     say!(
         "  recovery in {}: voters {:?} become {:?}, learners {:?} become {:?}",
-        path(args, dir),
+        args.path(dir),
         forced.before.voters,
         forced.after.voters,
         forced.before.learners,
@@ -140,7 +139,7 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
             let uncertain = (!uncertain.is_empty())
                 .then(|| json!({ "first": uncertain.start(), "last": uncertain.end() }));
             let plan = json!({
-                "dir": path(args, *in_dir),
+                "dir": args.path(*in_dir),
                 "node": recovery.node(),
                 "term": recovery.term(),
                 "first": recovery.replica().state.last_index.saturating_add(1),
@@ -157,7 +156,7 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
     json!({
         "group": decision.group,
         "replicas": decision.replicas.iter().map(|found| replica(args, found.dir, found.replica)).collect::<Vec<_>>(),
-        "most_advanced": best.map(|best| path(args, best.dir)),
+        "most_advanced": best.map(|best| args.path(best.dir)),
         "left": left,
         "recovery": recovery,
     })
@@ -166,7 +165,7 @@ fn group(args: &Args, decision: &Decision<'_>) -> Value {
 fn replica(args: &Args, dir: usize, replica: &Replica) -> Value {
     let state = &replica.state;
     json!({
-        "dir": path(args, dir),
+        "dir": args.path(dir),
         "node": replica.node,
         "first": state.first_index,
         "last": state.last_index,

@@ -166,7 +166,7 @@ fn all_groups_skips_a_group_that_was_removing_this_node() {
     let before = state(one.path(), 2);
     let recover = |which: &[&str]| json(&[&["recover", &at(&one), "--voters", "1", "--yes"], which].concat());
     let plan = seawall(&["recover", &at(&one), "--voters", "1", "--all-groups"]);
-    assert!(plan.status.success() && text(&plan).contains("without a quorum: [2]"), "{}", text(&plan));
+    assert!(plan.status.success() && text(&plan).contains("may have no quorum: [2]"), "{}", text(&plan));
     let output = seawall(&["recover", &at(&one), "--voters", "1", "--all-groups", "--yes", "--json"]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
     let document: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -312,6 +312,10 @@ fn a_recovery_does_not_make_a_replica_that_lags_the_most_advanced() {
     }
     let alone = text(&seawall(&["recover", &one, &three, "--group", "1", "--voters", "3"]));
     assert!(alone.contains(&format!("{one} is more advanced")), "{alone}");
+    assert!(alone.contains("an unfinished recovery follows"), "{alone}");
+    let both = seawall(&["recover", &one, &three, "--group", "1", "--voters", "1,3", "--yes"]);
+    assert!(text(&both).contains("Undo that recovery"), "{}", text(&both));
+    assert!(!both.status.success() && !Path::new(&one).join("repair-1").exists());
     let plan = &json(&[&["recover", &one, &three], &options[..]].concat())["groups"][0];
     assert_eq!((&plan["most_advanced"], &plan["recovery"]["dir"]), (&one.clone().into(), &one.into()));
     assert!(plan["recovery"]["warnings"].to_string().contains("has an earlier recovery"), "{plan:#}");
