@@ -271,9 +271,9 @@ impl Driver {
     }
 
     fn start_elections(&mut self) {
-        while let Some(slot) = self.clock.next_candidate() {
-            if let Some(Some(member)) = self.slots.get_mut(slot)
-                && member.is_parked()
+        while let Some(candidate) = self.clock.next_candidate() {
+            if let Some(Some(member)) = self.slots.get_mut(candidate.slot)
+                && member.is_parked_in(candidate.lane)
             {
                 member.set_clock(&self.clock);
                 member.unpark(&mut self.clock);

@@ -3,7 +3,7 @@
 use seawall::raft::PeerStatus;
 
 use super::Member;
-use super::driver_clock::DriverClock;
+use super::driver_clock::{DriverClock, Lane};
 use super::election_queue::{Parked, Permit};
 use crate::health::failure_detector::FailureDetector;
 use crate::health::liveness::ACTIVE_TICKS;
@@ -20,7 +20,7 @@ const CONGESTED_SETTLING_TICKS: u64 = 5 * ACTIVE_TICKS;
 pub(super) enum Candidacy {
     #[default]
     None,
-    Parked,
+    Parked(Lane),
     Running {
         _permit: Permit,
         stage: Stage,
@@ -50,7 +50,15 @@ impl Candidacy {
 
 impl Member {
     pub(crate) fn is_parked(&self) -> bool {
-        matches!(self.candidacy, Candidacy::Parked)
+        matches!(self.candidacy, Candidacy::Parked(_))
+    }
+
+    pub(crate) fn is_parked_in(&self, lane: Lane) -> bool {
+        matches!(self.candidacy, Candidacy::Parked(own) if own == lane)
+    }
+
+    fn lane(&self) -> Lane {
+        if self.node.last_index() == 0 { Lane::EmptyReplicas } else { Lane::Members }
     }
 
     /// The voters that campaign before this one. The order depends on the group, to spread the
@@ -62,8 +70,10 @@ impl Member {
     }
 
     fn park(&mut self, clock: &mut DriverClock, ticks: u64) {
-        self.candidacy = Candidacy::Parked;
-        clock.elections().park(Parked { due: self.now + ticks, slot: self.mailbox.wakeup().slot() });
+        self.candidacy = Candidacy::Parked(self.lane());
+        clock
+            .elections(self.lane())
+            .park(Parked { due: self.now + ticks, slot: self.mailbox.wakeup().slot() });
     }
 
     pub(super) fn tick_candidacy(&mut self, clock: &mut DriverClock) {
@@ -71,7 +81,9 @@ impl Member {
             *ticks += 1;
             let lifetime = match stage {
                 Stage::Waiting => TIMER_TICKS,
-                Stage::Settling { .. } if clock.elections().is_congested() => CONGESTED_SETTLING_TICKS,
+                Stage::Settling { .. } if clock.elections(Lane::Members).is_congested() => {
+                    CONGESTED_SETTLING_TICKS
+                }
                 Stage::Campaigning | Stage::Settling { .. } => CAMPAIGN_TICKS,
             };
             if *ticks >= lifetime {
@@ -81,7 +93,7 @@ impl Member {
         if !matches!(self.candidacy, Candidacy::None) || self.node.leader().is_some() {
             return;
         }
-        match clock.elections().free_permit(self.now) {
+        match clock.elections(self.lane()).free_permit(self.now) {
             Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Waiting, self.now),
             None => {
                 // Parked members have no random timeout, so their ranks keep them apart.
@@ -93,10 +105,12 @@ impl Member {
 
     /// Returns whether the campaign that the node has begun may continue.
     pub(super) fn admit_campaign(&mut self, clock: &mut DriverClock) -> bool {
-        let permit = match std::mem::replace(&mut self.candidacy, Candidacy::Parked) {
-            Candidacy::Parked => return false,
+        if self.is_parked() {
+            return false;
+        }
+        let permit = match std::mem::take(&mut self.candidacy) {
             Candidacy::Running { _permit: permit, .. } => Some(permit),
-            Candidacy::None => clock.elections().free_permit(self.now),
+            _ => clock.elections(self.lane()).free_permit(self.now),
         };
         match permit {
             Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Campaigning, self.now),
@@ -113,7 +127,8 @@ impl Member {
         if unreachable > 0 && 2 * unreachable >= voters.len() {
             return self.park(clock, ACTIVE_TICKS);
         }
-        self.candidacy = Candidacy::running(clock.elections().permit(), Stage::Campaigning, self.now);
+        self.candidacy =
+            Candidacy::running(clock.elections(self.lane()).permit(), Stage::Campaigning, self.now);
         // A member that cannot campaign still needs its ticks.
         self.node.campaign().ok();
         self.mailbox.wakeup().wake_driver();
@@ -140,11 +155,11 @@ impl Member {
         match self.candidacy {
             Candidacy::Running { stage, .. } if Some(stage) == next => return,
             // The election was a transfer, or its start is unknown.
-            Candidacy::Running { stage: Stage::Waiting, .. } | Candidacy::Parked | Candidacy::None => {}
-            Candidacy::Running { since, .. } => clock.elections().record_step(self.now - since),
+            Candidacy::Running { stage: Stage::Waiting, .. } | Candidacy::Parked(_) | Candidacy::None => {}
+            Candidacy::Running { since, .. } => clock.elections(Lane::Members).record_step(self.now - since),
         }
         self.candidacy = match next {
-            Some(stage) => Candidacy::running(clock.elections().permit(), stage, self.now),
+            Some(stage) => Candidacy::running(clock.elections(Lane::Members).permit(), stage, self.now),
             None => Candidacy::None,
         };
     }

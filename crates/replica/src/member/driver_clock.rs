@@ -7,6 +7,21 @@ use super::heartbeat_backoff::RepeatBudget;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
 
+/// Which of a driver's election queues a member uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Members,
+    /// Replicas without entries cannot campaign. Thousands of them wait for `init` at a first
+    /// start, and must not keep the permits from the groups that are founded.
+    EmptyReplicas,
+}
+
+/// A parked member whose turn has come.
+pub(crate) struct Candidate {
+    pub(crate) lane: Lane,
+    pub(crate) slot: usize,
+}
+
 pub(crate) struct DriverClock {
     network: Arc<Network>,
     /// The driver's number on this host.
@@ -18,6 +33,7 @@ pub(crate) struct DriverClock {
     /// The change counter of the peers' addresses and versions, and the directory's incarnation.
     generations: [u64; 2],
     elections: ElectionQueue,
+    empty_replicas: ElectionQueue,
     repeats: RepeatBudget,
 }
 
@@ -25,6 +41,7 @@ impl DriverClock {
     pub(crate) fn new(network: Arc<Network>, driver: usize) -> DriverClock {
         DriverClock {
             elections: ElectionQueue::new(&network.context().settings.limits),
+            empty_replicas: ElectionQueue::new(&network.context().settings.limits),
             repeats: RepeatBudget::new(0),
             network,
             driver,
@@ -61,16 +78,20 @@ impl DriverClock {
         &self.hosts
     }
 
-    pub(super) fn elections(&mut self) -> &mut ElectionQueue {
-        &mut self.elections
+    pub(super) fn elections(&mut self, lane: Lane) -> &mut ElectionQueue {
+        match lane {
+            Lane::Members => &mut self.elections,
+            Lane::EmptyReplicas => &mut self.empty_replicas,
+        }
     }
 
     pub(super) fn repeats(&mut self) -> &mut RepeatBudget {
         &mut self.repeats
     }
 
-    /// The slot of the next parked member whose turn has come.
-    pub(crate) fn next_candidate(&mut self) -> Option<usize> {
-        self.elections.next_due(self.now)
+    pub(crate) fn next_candidate(&mut self) -> Option<Candidate> {
+        let now = self.now;
+        let next_in = |lane| Some(Candidate { lane, slot: self.elections(lane).next_due(now)? });
+        [Lane::Members, Lane::EmptyReplicas].into_iter().find_map(next_in)
     }
 }

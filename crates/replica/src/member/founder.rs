@@ -5,6 +5,7 @@ use seawall::raft::raft::eraftpb::Message;
 use tokio::sync::oneshot;
 
 use super::Member;
+use super::candidacy::Candidacy;
 use crate::identity::{FIRST_ENTRIES, IdentityEvent};
 use crate::mailbox::route::FounderCall;
 
@@ -54,6 +55,8 @@ impl Member {
             }
             FounderCall::Resume if !self.pause.is_running() => {
                 self.pause = NodePause::Ending;
+                // It leaves the lane of the empty replicas.
+                self.candidacy = Candidacy::None;
                 self.restart_at = Some(self.now);
                 self.restart_node();
             }

@@ -9,7 +9,7 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall_replica::HostOptions;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::address;
+use crate::cluster::{Journal, address, host_among};
 use crate::mesh::Mesh;
 use crate::placement::Hosts;
 
@@ -66,4 +66,25 @@ async fn more_groups_than_the_hosts_can_keep_awake_settle_after_each_storm() {
 
     start(&mut hosts, 3, image).await;
     settle(&hosts, "the host's return").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_that_wait_for_init_do_not_delay_a_founding() {
+    let mesh = Mesh::default();
+    let addresses = [1, 2, 3].map(|id| (id, address(id)));
+    let mut hosts = Vec::new();
+    let mut replicas = Vec::new();
+    for id in 1..=3 {
+        let (host, syncing) = host_among(&mesh, id, &SimDisk::new(), HostOptions::new(), &addresses).await;
+        for group in 1..=2 * GROUPS {
+            replicas.push(host.open(group, Journal::default()).await.unwrap());
+        }
+        hosts.push((host, syncing));
+    }
+    sleep(Duration::from_secs(5)).await;
+    for group in (1..=2 * GROUPS).step_by(200) {
+        let begun = Instant::now();
+        assert!(hosts[0].0.init(group, 1..=3).await.unwrap());
+        assert!(begun.elapsed() < Duration::from_secs(2), "group {group} took {:?}", begun.elapsed());
+    }
 }
