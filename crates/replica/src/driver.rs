@@ -273,7 +273,7 @@ impl Driver {
     fn start_elections(&mut self) {
         while let Some(candidate) = self.clock.next_candidate() {
             if let Some(Some(member)) = self.slots.get_mut(candidate.slot)
-                && member.is_parked_in(candidate.lane)
+                && member.is_parked_in(candidate.pool)
             {
                 member.set_clock(&self.clock);
                 member.unpark(&mut self.clock);

@@ -94,7 +94,7 @@ fn outcome(args: &Args, replicas: &[Found<'_>], best: usize) -> Result<Outcome, 
     let Some(Found { dir: in_dir, replica }) = replicas.get(at).copied() else {
         return Ok(Outcome::Compared);
     };
-    // Its higher term would win the election. Restored hosts elect only the newly recovered replica.
+    // Its higher term would win the election, except among restored hosts.
     let stale =
         replicas.iter().find(|other| is_voter(other.replica) && has_stale_recovery(other.replica, replica));
     if let Some(other) = stale.filter(|_| !args.restored) {

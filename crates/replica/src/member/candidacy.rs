@@ -3,7 +3,7 @@
 use seawall::raft::PeerStatus;
 
 use super::Member;
-use super::driver_clock::{DriverClock, Lane};
+use super::driver_clock::{DriverClock, Pool};
 use super::election_queue::{Parked, Permit};
 use crate::health::failure_detector::FailureDetector;
 use crate::health::liveness::ACTIVE_TICKS;
@@ -20,7 +20,7 @@ const CONGESTED_SETTLING_TICKS: u64 = 5 * ACTIVE_TICKS;
 pub(super) enum Candidacy {
     #[default]
     None,
-    Parked(Lane),
+    Parked(Pool),
     Running {
         _permit: Permit,
         stage: Stage,
@@ -53,12 +53,12 @@ impl Member {
         matches!(self.candidacy, Candidacy::Parked(_))
     }
 
-    pub(crate) fn is_parked_in(&self, lane: Lane) -> bool {
-        matches!(self.candidacy, Candidacy::Parked(own) if own == lane)
+    pub(crate) fn is_parked_in(&self, pool: Pool) -> bool {
+        matches!(self.candidacy, Candidacy::Parked(own) if own == pool)
     }
 
-    fn lane(&self) -> Lane {
-        if self.node.last_index() == 0 { Lane::EmptyReplicas } else { Lane::Members }
+    fn pool(&self) -> Pool {
+        if self.node.last_index() == 0 { Pool::EmptyReplicas } else { Pool::Members }
     }
 
     /// The voters that campaign before this one. The order depends on the group, to spread the
@@ -70,9 +70,9 @@ impl Member {
     }
 
     fn park(&mut self, clock: &mut DriverClock, ticks: u64) {
-        self.candidacy = Candidacy::Parked(self.lane());
+        self.candidacy = Candidacy::Parked(self.pool());
         clock
-            .elections(self.lane())
+            .elections(self.pool())
             .park(Parked { due: self.now + ticks, slot: self.mailbox.wakeup().slot() });
     }
 
@@ -81,7 +81,7 @@ impl Member {
             *ticks += 1;
             let lifetime = match stage {
                 Stage::Waiting => TIMER_TICKS,
-                Stage::Settling { .. } if clock.elections(Lane::Members).is_congested() => {
+                Stage::Settling { .. } if clock.elections(Pool::Members).is_congested() => {
                     CONGESTED_SETTLING_TICKS
                 }
                 Stage::Campaigning | Stage::Settling { .. } => CAMPAIGN_TICKS,
@@ -93,7 +93,7 @@ impl Member {
         if !matches!(self.candidacy, Candidacy::None) || self.node.leader().is_some() {
             return;
         }
-        match clock.elections(self.lane()).free_permit(self.now) {
+        match clock.elections(self.pool()).free_permit(self.now) {
             Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Waiting, self.now),
             None => {
                 // Parked members have no random timeout, so their ranks keep them apart.
@@ -110,7 +110,7 @@ impl Member {
         }
         let permit = match std::mem::take(&mut self.candidacy) {
             Candidacy::Running { _permit: permit, .. } => Some(permit),
-            _ => clock.elections(self.lane()).free_permit(self.now),
+            _ => clock.elections(self.pool()).free_permit(self.now),
         };
         match permit {
             Some(permit) => self.candidacy = Candidacy::running(permit, Stage::Campaigning, self.now),
@@ -128,7 +128,7 @@ impl Member {
             return self.park(clock, ACTIVE_TICKS);
         }
         self.candidacy =
-            Candidacy::running(clock.elections(self.lane()).permit(), Stage::Campaigning, self.now);
+            Candidacy::running(clock.elections(self.pool()).permit(), Stage::Campaigning, self.now);
         // A member that cannot campaign still needs its ticks.
         self.node.campaign().ok();
         self.mailbox.wakeup().wake_driver();
@@ -156,10 +156,10 @@ impl Member {
             Candidacy::Running { stage, .. } if Some(stage) == next => return,
             // The election was a transfer, or its start is unknown.
             Candidacy::Running { stage: Stage::Waiting, .. } | Candidacy::Parked(_) | Candidacy::None => {}
-            Candidacy::Running { since, .. } => clock.elections(Lane::Members).record_step(self.now - since),
+            Candidacy::Running { since, .. } => clock.elections(Pool::Members).record_step(self.now - since),
         }
         self.candidacy = match next {
-            Some(stage) => Candidacy::running(clock.elections(Lane::Members).permit(), stage, self.now),
+            Some(stage) => Candidacy::running(clock.elections(Pool::Members).permit(), stage, self.now),
             None => Candidacy::None,
         };
     }

@@ -7,9 +7,9 @@ use super::heartbeat_backoff::RepeatBudget;
 use crate::health::failure_detector::FailureDetector;
 use crate::network::Network;
 
-/// Which of a driver's election queues a member uses.
+/// A driver's pools of election permits, each with its own queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lane {
+pub(crate) enum Pool {
     Members,
     /// Replicas without entries cannot campaign. Thousands of them wait for `init` at a first
     /// start, and must not keep the permits from the groups that are founded.
@@ -18,7 +18,7 @@ pub(crate) enum Lane {
 
 /// A parked member whose turn has come.
 pub(crate) struct Candidate {
-    pub(crate) lane: Lane,
+    pub(crate) pool: Pool,
     pub(crate) slot: usize,
 }
 
@@ -78,10 +78,10 @@ impl DriverClock {
         &self.hosts
     }
 
-    pub(super) fn elections(&mut self, lane: Lane) -> &mut ElectionQueue {
-        match lane {
-            Lane::Members => &mut self.elections,
-            Lane::EmptyReplicas => &mut self.empty_replicas,
+    pub(super) fn elections(&mut self, pool: Pool) -> &mut ElectionQueue {
+        match pool {
+            Pool::Members => &mut self.elections,
+            Pool::EmptyReplicas => &mut self.empty_replicas,
         }
     }
 
@@ -91,7 +91,7 @@ impl DriverClock {
 
     pub(crate) fn next_candidate(&mut self) -> Option<Candidate> {
         let now = self.now;
-        let next_in = |lane| Some(Candidate { lane, slot: self.elections(lane).next_due(now)? });
-        [Lane::Members, Lane::EmptyReplicas].into_iter().find_map(next_in)
+        let next_in = |pool| Some(Candidate { pool, slot: self.elections(pool).next_due(now)? });
+        [Pool::Members, Pool::EmptyReplicas].into_iter().find_map(next_in)
     }
 }

@@ -55,7 +55,7 @@ impl Member {
             }
             FounderCall::Resume if !self.pause.is_running() => {
                 self.pause = NodePause::Ending;
-                // It leaves the lane of the empty replicas.
+                // It leaves the pool of the empty replicas.
                 self.candidacy = Candidacy::None;
                 self.restart_at = Some(self.now);
                 self.restart_node();
