@@ -307,6 +307,8 @@ async fn a_recovery_that_the_status_reports_survives_a_power_failure() {
     let disk = cluster.kill(wiped, CrashStyle::LoseAll);
     cluster.mesh.cut(&address(wiped));
     cluster.start(wiped, disk).await;
+    // The replica learns of its registration from its own log, which it replays first.
+    status_when(cluster.replica(wiped), |status| status.node.applied == status.node.commit).await;
     assert_eq!(cluster.replica(wiped).status().await.unwrap().node.forgotten, None);
 }
 
