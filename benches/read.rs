@@ -19,7 +19,7 @@ fn filled() -> (Log, Vec<Lsn>) {
         let mut batch = Batch::new();
         let offsets: Vec<_> = (0..100).map(|m| batch.push(payload(RECORD, n * 100 + m))).collect();
         let first = log.wal.commit(&batch).unwrap();
-        lsns.extend(offsets.iter().map(|o| o.from_first(first)));
+        lsns.extend(offsets.iter().map(|o| o.from_first(first.first)));
     }
     (log, lsns)
 }

@@ -39,7 +39,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             batch.push([&n.to_le_bytes()[..], &[0; 500]].concat());
             let ticket = wal.submit(&batch)?;
             if n == RECORDS / 2 {
-                middle = ticket.lsn();
+                middle = ticket.lsns().first;
             }
         }
 

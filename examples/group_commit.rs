@@ -71,10 +71,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             let mut batch = wal.batch();
             batch.push(record(n));
             let ticket = wal.submit(&batch)?;
-            lsns.push(ticket.lsn());
+            lsns.push(ticket.lsns().first);
             last = Some(ticket);
         }
-        last.map_or(Ok(Lsn::ZERO), Ticket::wait)?;
+        last.map(Ticket::wait).transpose()?;
         Ok(lsns)
     })?;
     println!("  {:.1} records per sync", lsns.len() as f64 / tickets as f64);

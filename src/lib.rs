@@ -82,7 +82,7 @@ pub use inspect::verify::{
     SegmentCheck, Verdict, VerifyProgress, VerifyReport, verify, verify_on, verify_on_with, verify_with,
 };
 pub use inspect::view::LogView;
-pub use lsn::{Label, Lsn, SegmentId, StreamRange};
+pub use lsn::{BatchLsns, Label, Lsn, SegmentId, StreamRange};
 pub use wal::backup::BackupReport;
 pub use wal::codec::Codec;
 #[cfg(feature = "lz4")]

@@ -65,6 +65,27 @@ impl fmt::Debug for Lsn {
     }
 }
 
+/// The LSNs of a batch's first and last record.
+///
+/// An empty batch has no record. Its `first` is the end of the log, and its `last` is the last
+/// record that was submitted since the log was opened, or [`Lsn::ZERO`] if there is none.
+///
+/// A checkpoint takes one of the two LSNs, so it cannot split a batch by accident:
+///
+/// ```compile_fail,E0308
+/// # fn save(wal: &seawall::Wal, batch: &seawall::Batch) -> seawall::Result<()> {
+/// wal.checkpoint(wal.commit(batch)?)
+/// # }
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+pub struct BatchLsns {
+    /// The LSN of the first record, at which a read of the batch begins.
+    pub first: Lsn,
+    /// The LSN of the last record. A [checkpoint](crate::Wal::checkpoint) here covers the batch.
+    pub last: Lsn,
+}
+
 /// The id of a segment. Ids increase with each segment of a log, possibly with gaps, and are never
 /// reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]

@@ -23,7 +23,7 @@ async fn client(wal: Wal, id: u64) -> Result<Vec<Lsn>, seawall::Error> {
     for request in 0..REQUESTS {
         let mut batch = wal.batch();
         batch.push((id * REQUESTS + request).to_le_bytes());
-        answered.push(wal.submit_async(batch).await?.await?);
+        answered.push(wal.submit_async(batch).await?.await?.first);
     }
     Ok(answered)
 }
@@ -76,15 +76,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut batch = wal.batch();
     batch.push(b"a request");
     wal.submit_async(batch).await?.on_done(move |outcome| drop(done.send(outcome)));
-    println!("the callback says: durable, at LSN {}", outcomes.await??);
+    println!("the callback says: durable, at LSN {}", outcomes.await??.first);
 
     // A timeout cancels only the wait. The batch is flushed whether or not anyone awaits it.
     let mut batch = wal.batch();
     batch.push(b"no one waits for this one");
     let ticket = wal.submit(&batch)?;
-    let lsn = ticket.lsn();
+    let lsn = ticket.lsns().first;
     match tokio::time::timeout(Duration::ZERO, ticket).await {
-        Ok(durable) => println!("durable at once, at LSN {}", durable?),
+        Ok(durable) => println!("durable at once, at LSN {}", durable?.first),
         Err(_) => println!("not durable yet when the deadline passed"),
     }
     wal.close()?; // flushes every submitted batch

@@ -381,8 +381,8 @@ fn mixed_submitters_keep_order() {
                                 }
                             },
                         };
-                        assert!(last.is_none_or(|last| last < ticket.lsn()));
-                        last = Some(ticket.lsn());
+                        assert!(last.is_none_or(|last| last < ticket.lsns().first));
+                        last = Some(ticket.lsns().first);
                         accepted.push(number);
                     }
                     accepted

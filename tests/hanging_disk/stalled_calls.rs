@@ -371,7 +371,7 @@ fn fast_calls_are_not_reported() {
                 for n in 0..60u8 {
                     let lsn = match n % 3 {
                         0 => fixture.wal.append([n; 3000]).unwrap(),
-                        _ => fixture.wal.submit(one(&[n; 3000])).unwrap().wait().unwrap(),
+                        _ => fixture.wal.submit(one(&[n; 3000])).unwrap().wait().unwrap().first,
                     };
                     if n % 20 == 19 {
                         fixture.wal.release(lsn).unwrap();

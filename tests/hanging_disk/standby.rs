@@ -115,7 +115,7 @@ fn failover_and_failback() {
     wal.release(kept).unwrap();
     assert!(eventually(|| wal.health().condition().to_string().starts_with("on its standby")));
     let copy = disks.dir.path().join("copy");
-    wal.backup(&copy).unwrap();
+    wal.backup(&copy, |_| Ok(())).unwrap();
     assert_eq!(numbers(Wal::open(&copy).unwrap().iter()), numbers(wal.iter()));
     disks.gate.open();
     let deadline = Instant::now() + DEADLINE;
@@ -1153,7 +1153,7 @@ fn restored_backup_reuses_standby() {
     wal.add_standby(disks.second()).unwrap();
     write(&wal, 100..200);
     let backup = disks.dir.path().join("backup");
-    wal.backup(&backup).unwrap();
+    wal.backup(&backup, |_| Ok(())).unwrap();
     let kept = numbers(wal.iter());
     drop(wal);
     std::fs::remove_dir_all(disks.first()).unwrap();

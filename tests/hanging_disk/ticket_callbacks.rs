@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use seawall::io::RealDisk;
 use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, SyncFailure, Trigger};
-use seawall::{Batch, Error, Flush, Lsn, Options, Result, SubmitOptions, Ticket, Wal};
+use seawall::{Batch, BatchLsns, Error, Flush, Options, Result, SubmitOptions, Ticket, Wal};
 use seawall_test_support::common::idle::wait_until_idle;
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk, quick_dir};
 
@@ -22,7 +22,7 @@ fn one(payload: &[u8]) -> Batch {
 }
 
 /// Each outcome with the name of the thread that delivered it.
-type Outcomes = Receiver<(Result<Lsn>, String)>;
+type Outcomes = Receiver<(Result<BatchLsns>, String)>;
 
 /// Registers a callback that forwards its outcome. The channel closes when the callback is dropped.
 fn outcomes(ticket: Ticket) -> Outcomes {
@@ -35,7 +35,7 @@ fn outcomes(ticket: Ticket) -> Outcomes {
 }
 
 /// Waits for the outcome, and checks that there is no second one.
-fn once(outcomes: &Outcomes) -> (Result<Lsn>, String) {
+fn once(outcomes: &Outcomes) -> (Result<BatchLsns>, String) {
     let outcome = outcomes.recv_timeout(DEADLINE).unwrap();
     assert!(outcomes.recv_timeout(DEADLINE).is_err(), "called twice");
     outcome
@@ -49,7 +49,7 @@ fn called_after_sync() {
     wal.append(b"first").unwrap();
     gate.close("fdatasync", ".seg");
     let ticket = wal.submit(one(b"hangs")).unwrap();
-    let lsn = ticket.lsn();
+    let lsn = ticket.lsns();
     let called = outcomes(ticket);
     gate.await_hanging(1);
     let early = called.recv_timeout(Duration::from_millis(200));
@@ -64,7 +64,7 @@ fn completed_ticket_calls_inline() {
     let dir = quick_dir();
     let wal = options().open(dir.path()).unwrap();
     let ticket = wal.submit(one(b"x")).unwrap();
-    let lsn = ticket.lsn();
+    let lsn = ticket.lsns();
     wal.append(b"y").unwrap();
     let own = std::thread::current().name().unwrap().to_owned();
     let called = outcomes(ticket);
@@ -153,7 +153,7 @@ fn callback_may_use_log() {
         let log = wal.clone();
         let send = send.clone();
         wal.submit(one(&[n])).unwrap().on_done(move |outcome| {
-            let lsn = outcome.unwrap();
+            let lsn = outcome.unwrap().first;
             assert!(log.durable_lsn() > lsn && log.next_lsn() > lsn);
             assert_eq!(log.read(lsn).unwrap().payload(), [n]);
             let ticket = log.try_submit(one(&[n, n])).unwrap();
@@ -180,7 +180,7 @@ fn called_once_under_concurrency() {
                 for n in 0..200 {
                     let ticket = wal.submit(one(&[0; 300])).unwrap();
                     let calls = Arc::clone(calls);
-                    let lsn = ticket.lsn();
+                    let lsn = ticket.lsns();
                     ticket.on_done(move |outcome| {
                         assert_eq!(outcome.unwrap(), lsn);
                         calls[thread * 200 + n].fetch_add(1, Ordering::SeqCst);

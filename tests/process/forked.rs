@@ -92,7 +92,7 @@ fn w13_inherited_handle_refuses_every_call() {
         refused(wal.segment_reader(seawall::SegmentId::new(1)).map(drop));
         refused(wal.summary(seawall::SegmentId::new(1)).map(drop));
         refused(wal.capture().map(drop));
-        refused(wal.backup("/nowhere").map(drop));
+        refused(wal.backup("/nowhere", |_| Ok(())).map(drop));
         refused(wal.iter().next().unwrap().map(drop));
         refused(wal.iter_from(last).next().unwrap().map(drop));
         refused(wal.follow(last).next().unwrap().map(drop));

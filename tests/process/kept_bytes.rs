@@ -90,7 +90,7 @@ fn from_a_closed_handle_of_a_deleted_log_whose_backup_is_opened() {
     let [original, backup] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let closed = options().open(original.path()).unwrap();
     let lsns: Vec<Lsn> = write_and_read(&closed).iter().map(Record::lsn).collect();
-    closed.backup(backup.path()).unwrap();
+    closed.backup(backup.path(), |_| Ok(())).unwrap();
     closed.close().unwrap();
     original.close().unwrap();
     churn(&options().open(backup.path()).unwrap());

@@ -28,7 +28,7 @@ fn signals_without_sa_restart_are_harmless() {
         for n in 0..60u8 {
             wal.append(vec![n; 50_000]).unwrap();
         }
-        wal.backup(copies.path().join(rounds.to_string())).unwrap();
+        wal.backup(copies.path().join(rounds.to_string()), |_| Ok(())).unwrap();
         wal.release(wal.durable_lsn()).unwrap();
         assert!(wal.background_error().is_none(), "{:?}", wal.background_error());
         wal.close().unwrap();

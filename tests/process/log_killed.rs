@@ -46,7 +46,7 @@ fn child() {
                     batch.push(payload(n));
                     let lsn = match thread {
                         0 => wal.submit(batch).unwrap().wait().unwrap(),
-                        1 | 2 => wal.write(batch).unwrap().lsn(),
+                        1 | 2 => wal.write(batch).unwrap().lsns().first,
                         _ => wal.commit(batch).unwrap(),
                     };
                     // One write per line: a killed process leaves no partial lines.

@@ -29,7 +29,7 @@ fn work(dir: &Path) {
         wal.append([n; 3000]).unwrap();
         print();
     }
-    wal.backup(dir.join("copy")).unwrap();
+    wal.backup(dir.join("copy"), |_| Ok(())).unwrap();
     print();
     wal.release(wal.durable_lsn()).unwrap();
     wal.append(b"last").unwrap();

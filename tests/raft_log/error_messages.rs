@@ -225,7 +225,7 @@ fn corrupt_key() -> Vec<Met> {
     log.create_group(7, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.put(7, b"peer/2", b"address").unwrap();
-    let lsn = log.commit(batch).unwrap();
+    let lsn = log.commit(batch).unwrap().first;
     let path = log.wal().segment_reader(log.wal().segments()[0].id).unwrap().path().to_owned();
     drop(log);
     let mut bytes = std::fs::read(&path).unwrap();
@@ -656,7 +656,7 @@ fn opened_with(records: impl FnOnce(&mut Batch)) -> (Error, Lsn) {
     node.create(7);
     let mut batch = node.log().wal().batch();
     records(&mut batch);
-    let lsn = node.log().wal().commit(&batch).unwrap();
+    let lsn = node.log().wal().commit(&batch).unwrap().first;
     node.close();
     (options().open(node.dir.path()).unwrap_err(), lsn)
 }

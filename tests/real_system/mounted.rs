@@ -566,7 +566,7 @@ fn backup_onto_new() -> Result<(), Failed> {
         for n in 0..100u8 {
             wal.append([n; 3000]).unwrap();
         }
-        wal.backup(&mounted.at).unwrap();
+        wal.backup(&mounted.at, |_| Ok(())).unwrap();
         wal.close().unwrap();
     });
     assert!(verify(&mounted.at)?.is_ok());

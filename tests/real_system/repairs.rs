@@ -189,7 +189,7 @@ fn empty_marks() -> Result<(), Failed> {
         if mark.starts_with("log") {
             wal.checkpoint(lsn)?;
         } else {
-            wal.backup(mounted.path().join("backup"))?;
+            wal.backup(mounted.path().join("backup"), |_| Ok(()))?;
         }
         let restarted = mounted.after_power_failure().ok_or("the copy cannot be mounted")?;
         if !restarted.path().join(mark).is_file() {

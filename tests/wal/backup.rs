@@ -92,7 +92,7 @@ fn backup_during_writes_and_releases() {
             std::thread::sleep(Duration::from_millis(30));
             let before = acknowledged.load(Ordering::Acquire);
             let target = dir.path().join(format!("backup-{round}"));
-            let report = wal.backup(&target).unwrap();
+            let report = wal.backup(&target, |_| Ok(())).unwrap();
             assert!(report.end_lsn <= wal.durable_lsn() && report.records > 0);
             check(&target, before);
         }
@@ -130,13 +130,13 @@ fn capture_pins_released_segments() {
 fn idle_and_empty_logs() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().owner(7).open(dir.path().join("log")).unwrap();
-    wal.backup(dir.path().join("empty")).unwrap();
+    wal.backup(dir.path().join("empty"), |_| Ok(())).unwrap();
     let copy = small().create_if_missing(false).open(dir.path().join("empty")).unwrap();
     assert_eq!((copy.uuid(), copy.owner(), copy.iter().count()), (wal.uuid(), Some(7), 0));
     for n in 0..2000 {
         wal.append(payload(n)).unwrap();
     }
-    let report = wal.backup(dir.path().join("full")).unwrap();
+    let report = wal.backup(dir.path().join("full"), |_| Ok(())).unwrap();
     let copy = small().create_if_missing(false).open(dir.path().join("full")).unwrap();
     assert!(report.segments > 5 && report.records == 2000 && report.end_lsn == copy.durable_lsn());
     let same = wal.iter().zip(copy.iter()).all(|(a, b)| {
@@ -155,7 +155,7 @@ fn non_empty_target_is_refused() {
     let other = dir.path().join("other");
     std::fs::create_dir(&other).unwrap();
     std::fs::write(other.join("notes.txt"), b"mine").unwrap();
-    match wal.backup(&other) {
+    match wal.backup(&other, |_| Ok(())) {
         Err(Error::Io { path, source, .. }) => {
             assert_eq!((path, source.kind()), (other.clone(), std::io::ErrorKind::AlreadyExists));
         }
@@ -163,7 +163,7 @@ fn non_empty_target_is_refused() {
     }
     assert_eq!(std::fs::read_dir(&other).unwrap().count(), 1);
     // The log's own directory is refused too.
-    assert!(wal.backup(dir.path().join("log")).is_err());
+    assert!(wal.backup(dir.path().join("log"), |_| Ok(())).is_err());
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn corrupt_source_fails_and_cleans_up() {
     bytes[at] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let target = dir.path().join("backup");
-    match wal.backup(&target) {
+    match wal.backup(&target, |_| Ok(())) {
         Err(Error::Corruption(c)) => assert_eq!(c.file, path),
         other => panic!("{other:?}"),
     }
@@ -200,7 +200,7 @@ fn stale_lock_file_in_target_is_ignored() {
     let target = dir.path().join("backup");
     std::fs::create_dir(&target).unwrap();
     std::fs::write(target.join("lock"), b"").unwrap();
-    wal.backup(&target).unwrap();
+    wal.backup(&target, |_| Ok(())).unwrap();
     check(&target, 0);
 }
 

@@ -74,7 +74,7 @@ fn batches_keep_labels_and_offsets() {
     // Readable once submitted, durable or not.
     assert_eq!(wal.read(a).unwrap().payload(), b"plain");
     assert_eq!(wal.read(b).unwrap().label(), Some(label));
-    assert_eq!(ticket.wait().unwrap(), a);
+    assert_eq!(ticket.wait().unwrap().first, a);
     assert_eq!(wal.read(b).unwrap().payload(), b"labelled");
     assert_eq!(wal.read(b).unwrap().label(), Some(label));
     assert!(matches!(wal.read(a.plus(8)), Err(Error::NotFound { .. })));
@@ -109,7 +109,7 @@ fn concurrent_writers_and_follower() {
                             if n % 3 == 0 {
                                 let mut b = Batch::new();
                                 b.push(&payload);
-                                (wal.submit(b).unwrap().wait().unwrap(), payload)
+                                (wal.submit(b).unwrap().wait().unwrap().first, payload)
                             } else {
                                 (wal.append(&payload).unwrap(), payload)
                             }

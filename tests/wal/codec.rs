@@ -123,7 +123,7 @@ fn backup_keeps_encoding() {
         drop(wal);
         // Back up through a handle that only decodes.
         let plain = options().decode_with(Arc::clone(&codec)).open(dir.path()).unwrap();
-        plain.backup(copy.path()).unwrap();
+        plain.backup(copy.path(), |_| Ok(())).unwrap();
         check(&options().codec(codec).open(copy.path()).unwrap(), &written);
     }
 }
@@ -312,8 +312,8 @@ fn codec_runs_outside_locks() {
         batch.push(b"staged");
         let ticket = wal.submit(&batch).unwrap();
         assert!(!ticket.is_durable());
-        assert_eq!(wal.read(ticket.lsn()).unwrap().payload(), b"staged");
-        let lsn = ticket.wait().unwrap();
+        assert_eq!(wal.read(ticket.lsns().first).unwrap().payload(), b"staged");
+        let lsn = ticket.wait().unwrap().first;
         assert_eq!(wal.read(lsn).unwrap().payload(), b"staged");
         wal.close().unwrap();
         done.send(()).unwrap();

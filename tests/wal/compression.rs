@@ -107,7 +107,7 @@ proptest! {
         records.extend(write(&wal, 1 << 20, &mut Rng::new(seed)));
         check(&wal, &records);
         let copy = tempfile::tempdir().unwrap();
-        let report = wal.backup(copy.path()).unwrap();
+        let report = wal.backup(copy.path(), |_| Ok(())).unwrap();
         prop_assert_eq!(report.records, records.len() as u64);
         check(&options().open(copy.path()).unwrap(), &records);
         wal.close().unwrap();
@@ -152,7 +152,7 @@ fn cold_read_at_every_compressed_length() {
             batch.push(vec![1; 10_000]);
             batch.push(noise);
             let offset_in_batch = batch.push(vec![2; 10_000]);
-            last.push(offset_in_batch.from_first(wal.commit(&batch).unwrap()));
+            last.push(offset_in_batch.from_first(wal.commit(&batch).unwrap().first));
         }
         wal.close().unwrap();
         let wal = options.open_on(Arc::new(disk)).unwrap();
@@ -171,7 +171,7 @@ fn corruption_is_limited_to_its_chunk() {
     let mut batch = Batch::new();
     let offsets: Vec<_> = (0..500u64).map(|n| batch.push_labelled(label(n), &[text(n).as_bytes()])).collect();
     let first = wal.commit(&batch).unwrap();
-    let lsns: Vec<Lsn> = offsets.into_iter().map(|at| at.from_first(first)).collect();
+    let lsns: Vec<Lsn> = offsets.into_iter().map(|at| at.from_first(first.first)).collect();
     wal.append(b"what proves it durable").unwrap();
     wal.close().unwrap();
     let files = files_of(&disk);
@@ -286,7 +286,7 @@ fn backup_omits_stale_bytes() {
         files.filter(|path| path.extension().is_some_and(|e| e == "seg")).any(is_old)
     };
     assert!(has_stale_bytes(dir.path()), "no file was recycled");
-    wal.backup(copy.path()).unwrap();
+    wal.backup(copy.path(), |_| Ok(())).unwrap();
     assert!(!has_stale_bytes(copy.path()));
     check(&options().open(copy.path()).unwrap(), &records);
 }

@@ -32,7 +32,7 @@ fn build(seed: u64, closed: bool) -> (Files, Records) {
             pushed.push((batch.push_labelled(label, &[&payload]), payload));
         }
         let first = wal.commit(&batch).unwrap();
-        records.extend(pushed.into_iter().map(|(o, p)| (o.from_first(first), p)));
+        records.extend(pushed.into_iter().map(|(o, p)| (o.from_first(first.first), p)));
     }
     if closed {
         wal.close().unwrap();

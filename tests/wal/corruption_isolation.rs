@@ -79,7 +79,7 @@ fn unreadable_sectors_do_not_hide_later_records() {
     let mut batch = wal.batch();
     batch.push(noise(60_000, &mut rng));
     let offset = batch.push(b"small");
-    let small = offset.from_first(wal.commit(&batch).unwrap());
+    let small = offset.from_first(wal.commit(&batch).unwrap().first);
     let (wal, name) = reopened(&disk, wal);
     let first = usize::try_from(DATA_START + block_of(small)).unwrap() / SECTOR - 12;
     (first..first + 8).for_each(|sector| disk.break_sector(&name, sector));
@@ -145,11 +145,11 @@ fn reads_after_corrupt_header_stay_cheap() {
     let offsets: Vec<_> = (0..2000).map(|_| batch.push(noise(500, &mut rng))).collect();
     let first = wal.commit(&batch).unwrap();
     let (wal, name) = reopened(&disk, wal);
-    flip(&disk, &name, block_of(first) + 9);
+    flip(&disk, &name, block_of(first.first) + 9);
     wal.read(compressed).unwrap();
     let before = disk.calls();
     for offset in &offsets {
-        assert_eq!(wal.read(offset.from_first(first)).unwrap().payload().len(), 500);
+        assert_eq!(wal.read(offset.from_first(first.first)).unwrap().payload().len(), 500);
     }
     let calls = (disk.calls() - before) / offsets.len() as u64;
     assert!(calls < 20, "{calls} calls for each record");
@@ -175,7 +175,7 @@ fn corruption_ends_at_next_block() {
     heads.next().unwrap().unwrap();
     // Overwrite the block during the iteration.
     let file = disk.open(&name, Access::ReadWrite).unwrap();
-    write_all_at(&*file, &[1; 4096], DATA_START + block_of(damaged)).unwrap();
+    write_all_at(&*file, &[1; 4096], DATA_START + block_of(damaged.first)).unwrap();
     assert!(matches!(heads.next(), Some(Err(Error::Corruption(_)))));
     for (lsn, byte) in compressed.into_iter().zip([7, 8]) {
         assert!(segment.read(lsn).unwrap().payload() == [byte; 20_000]);
@@ -194,7 +194,7 @@ fn purge_reads_only_live_records() {
     let log = GroupOptions::new().wal(options()).open_on(Arc::new(disk.clone())).unwrap();
     let group = log.create_group(1, None).unwrap();
     let (_, ticket) = group.append(&[noise(20_000, &mut rng), b"live".to_vec()]).unwrap();
-    let block = usize::try_from(DATA_START + block_of(ticket.wait().unwrap())).unwrap();
+    let block = usize::try_from(DATA_START + block_of(ticket.wait().unwrap().first)).unwrap();
     let other = log.create_group(2, None).unwrap();
     for _ in 0..100 {
         other.append(&[noise(100_000, &mut rng)]).unwrap().1.wait().unwrap();
@@ -245,12 +245,16 @@ fn corruption_with_unreadable_page_is_one_extent() {
     let first = wal.commit(&batch).unwrap();
     let next = wal.append(noise(500, &mut rng)).unwrap();
     let (wal, name) = reopened(&disk, wal);
-    let lost = offsets[25].from_first(first);
-    flip(&disk, &name, block_of(first) + 9);
+    let lost = offsets[25].from_first(first.first);
+    flip(&disk, &name, block_of(first.first) + 9);
     flip(&disk, &name, lost.get() + 4);
-    disk.break_sector(&name, usize::try_from(DATA_START + block_of(first)).unwrap() / SECTOR + 2);
+    disk.break_sector(&name, usize::try_from(DATA_START + block_of(first.first)).unwrap() / SECTOR + 2);
     let Err(Error::Corruption(damage)) = wal.read(lost) else {
         panic!("expected corruption: the record boundary is unknown")
     };
-    assert_eq!(damage.lsns.start.get()..damage.lsns.end.get(), block_of(first)..block_of(next), "{damage}");
+    assert_eq!(
+        damage.lsns.start.get()..damage.lsns.end.get(),
+        block_of(first.first)..block_of(next),
+        "{damage}"
+    );
 }

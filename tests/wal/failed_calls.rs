@@ -78,7 +78,7 @@ fn run_workload(wal: &Wal, seen: &Seen) -> Result<(), String> {
         let payloads = (0..6).map(|n| payload(3, n)).collect::<Vec<_>>();
         let tickets: Vec<_> = payloads.iter().map(|p| wal.submit(one(p))).collect();
         for (payload, ticket) in payloads.iter().zip(tickets).rev() {
-            seen.note(saw_poison, payload, ticket.and_then(seawall::Ticket::wait))?;
+            seen.note(saw_poison, payload, ticket.and_then(|ticket| Ok(ticket.wait()?.first)))?;
         }
         Ok(())
     };
@@ -129,7 +129,7 @@ fn poll_to_the_end(mut ticket: seawall::Ticket) -> Result<Lsn, Error> {
     let waker = Arc::new(Unpark(std::thread::current())).into();
     loop {
         match std::pin::Pin::new(&mut ticket).poll(&mut std::task::Context::from_waker(&waker)) {
-            std::task::Poll::Ready(done) => return done,
+            std::task::Poll::Ready(done) => return Ok(done?.first),
             std::task::Poll::Pending => std::thread::park(),
         }
     }

@@ -54,7 +54,7 @@ fn w6_failed_sync_fails_all_waiters() {
                             results.push(if m % 2 == 0 {
                                 wal.append(payload)
                             } else {
-                                wal.submit(one(&payload)).and_then(seawall::Ticket::wait)
+                                wal.submit(one(&payload)).and_then(|ticket| Ok(ticket.wait()?.first))
                             });
                         }
                         results
@@ -127,7 +127,7 @@ fn futures_resolve() {
     let wal = open_threaded(&disk);
     let tickets: Vec<_> = (0..100u8).map(|n| wal.submit(one(&[n])).unwrap()).collect();
     for (n, ticket) in tickets.into_iter().enumerate() {
-        let lsn = block_on(ticket).unwrap();
+        let lsn = block_on(ticket).unwrap().first;
         assert_eq!(wal.read(lsn).unwrap().payload(), &[u8::try_from(n).unwrap()]);
     }
 }
@@ -300,7 +300,7 @@ fn w12_visible_is_not_durable() {
     let wal = open(&options(), &disk).unwrap();
     wal.append(b"first").unwrap();
     let ticket = wal.submit(one(b"second")).unwrap();
-    let lsn = ticket.lsn();
+    let lsn = ticket.lsns().first;
     // Readable at once; not durable, not iterated, not acknowledged until its ticket says so.
     assert_eq!(wal.read(lsn).unwrap().payload(), b"second");
     assert!(!ticket.is_durable());

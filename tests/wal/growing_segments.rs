@@ -95,14 +95,14 @@ fn large_first_batch() {
             "append" => wal.append(&large).unwrap(),
             "try" => loop {
                 match wal.try_submit(&batch) {
-                    Ok(ticket) => break ticket.wait().unwrap(),
+                    Ok(ticket) => break ticket.wait().unwrap().first,
                     Err(e) => assert!(e.would_block(), "{e}"),
                 }
                 std::thread::sleep(Duration::from_millis(1));
             },
             _ => {
                 let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-                runtime.block_on(async { wal.submit_async(&batch).await.unwrap().await.unwrap() })
+                runtime.block_on(async { wal.submit_async(&batch).await.unwrap().await.unwrap() }).first
             }
         };
         assert_eq!(wal.read(lsn).unwrap().payload(), large);

@@ -55,7 +55,7 @@ fn run() -> (SimDisk, Vec<(u64, Lsn)>) {
         let mut batch = wal.batch();
         batch.push([n; 3000]);
         // Waiting on a ticket only flushes, so the rotation work happens later.
-        let lsn = wal.submit(&batch).unwrap().wait().unwrap();
+        let lsn = wal.submit(&batch).unwrap().wait().unwrap().first;
         acknowledged.push((disk.calls(), lsn));
         if n == 20 {
             wal.release(lsn).unwrap();

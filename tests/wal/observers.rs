@@ -73,7 +73,7 @@ fn run_workload(wal: &Wal) {
                 for m in 0..40u8 {
                     let lsn = match m % 2 {
                         0 => wal.append(vec![n; 1500]).unwrap(),
-                        _ => wal.submit(one(&[m; 900])).unwrap().wait().unwrap(),
+                        _ => wal.submit(one(&[m; 900])).unwrap().wait().unwrap().first,
                     };
                     if m % 10 == 9 {
                         wal.release(lsn).unwrap();

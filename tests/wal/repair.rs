@@ -24,7 +24,7 @@ fn append(wal: &Wal, n: u64, records: &mut Records) {
     let mut batch = Batch::new();
     let label = Label { kind: 1, stream: 40 + n % 2, sequence: n, extra: 0 };
     let offset = batch.push_labelled(label, &[&payload]);
-    records.push((offset.from_first(wal.commit(&batch).unwrap()), payload));
+    records.push((offset.from_first(wal.commit(&batch).unwrap().first), payload));
 }
 
 /// A closed log of a few segments, written by two runs, with its oldest segment released.

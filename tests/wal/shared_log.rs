@@ -232,7 +232,7 @@ fn purge_keeps_held_foreign_records() {
         let label = Label { kind: (round % 128) as u8, stream: 1, sequence: round, extra: 9 };
         batch.push_labelled(label, &[&round.to_le_bytes()]);
         batch.push(b"without a label");
-        theirs.insert(log.wal().commit(&batch).unwrap(), round);
+        theirs.insert(log.wal().commit(&batch).unwrap().first, round);
     }
     let held = log.wal().hold(*theirs.keys().next().unwrap()).unwrap();
     let purge = |log: &GroupLog| {

@@ -125,7 +125,7 @@ fn find_time_with_mixed_block_sizes() {
             let mut batch = wal.batch();
             batch.push(vec![1; usize::try_from(n * n * 7 % 50_000).unwrap()]);
             batch.push(b"");
-            written.push((START + n, wal.commit(batch).unwrap()));
+            written.push((START + n, wal.commit(batch).unwrap().first));
         }
         check(&wal, &written, START..START + sized(40, 120));
     }

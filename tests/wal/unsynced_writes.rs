@@ -215,7 +215,7 @@ fn view_is_stable_while_block_grows() {
     let write = |payload: &[u8]| {
         let mut batch = Batch::new();
         batch.push(payload);
-        wal.write(batch).unwrap().lsn()
+        wal.write(batch).unwrap().lsns().first
     };
     let seen = [write(b"seen"), write(&[1; 5_000])];
     let view = LogView::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>)).unwrap();
@@ -244,7 +244,7 @@ fn view_hides_later_batches() {
         let (_, ticket) = stream.write(later).unwrap();
         assert_eq!((segment.count().unwrap(), segment.heads().count(), segment.salvage().count()), seen);
         assert_eq!(GroupView::of(&view).unwrap().indexes(7), Some(0..2));
-        assert!(matches!(segment.read(ticket.lsn()), Err(Error::NotFound { .. })));
+        assert!(matches!(segment.read(ticket.lsns().first), Err(Error::NotFound { .. })));
     }
 }
 

@@ -30,7 +30,7 @@ use crate::groups::types::state::State;
 use crate::io::Disk;
 use crate::wal::codec::cipher::KeyUsage;
 use crate::wal::inner::FoundLog;
-use crate::{BackupReport, Flush, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
+use crate::{BackupReport, BatchLsns, Flush, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
 
 /// Many logs in one: a single sync makes the entries of any number of groups durable.
 ///
@@ -97,11 +97,11 @@ impl GroupLog {
         WriteBatch::new(Arc::clone(self.shared.store()))
     }
 
-    /// Submits a batch and waits until it is durable. Returns the LSN of its first record.
+    /// Submits a batch and waits until it is durable.
     ///
     /// # Errors
     /// As [`GroupLog::submit`]; and [`Error::Log`] when it cannot be made durable.
-    pub fn commit(&self, batch: WriteBatch) -> Result<Lsn> {
+    pub fn commit(&self, batch: WriteBatch) -> Result<BatchLsns> {
         Ok(self.submit_with(batch, Flush::ByCaller)?.wait()?)
     }
 
@@ -259,7 +259,7 @@ impl GroupLog {
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.shared.store().check_opener()?;
         self.restore_quarantined()?;
-        Ok(self.shared.store().wal.backup(dir)?)
+        Ok(self.shared.store().wal.backup(dir, |_| Ok(()))?)
     }
 
     /// Replaces tombstones by their originals, where those can be read again.

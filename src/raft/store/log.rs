@@ -25,7 +25,7 @@ use crate::io::Disk;
 use crate::raft::error::{Error, Result};
 use crate::repair::OfflineLog;
 use crate::{
-    BackupReport, Capture, FilesBeside, Flush, LogView, Lsn, Options, Source, SubmitOptions, Ticket,
+    BackupReport, BatchLsns, Capture, FilesBeside, Flush, LogView, Options, Source, SubmitOptions, Ticket,
     TrySubmitError, Wait, Wal,
 };
 
@@ -149,11 +149,11 @@ impl RaftLog {
         WriteBatch::new(self.shared.clone())
     }
 
-    /// Submits a batch and waits until it is durable. Returns the LSN of its first record.
+    /// Submits a batch and waits until it is durable.
     ///
     /// # Errors
     /// As [`RaftLog::submit`]; and [`Error::Log`] when it cannot be made durable.
-    pub fn commit(&self, batch: WriteBatch) -> Result<Lsn> {
+    pub fn commit(&self, batch: WriteBatch) -> Result<BatchLsns> {
         Ok(self.submit_with(batch, Flush::ByCaller)?.wait()?)
     }
 

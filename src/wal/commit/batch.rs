@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::error::{Error, Result};
 use crate::format::record::{RECORD_ALIGN, encode_dated, encode_unmasked, record_len};
-use crate::lsn::{Label, Lsn, SegmentId};
+use crate::lsn::{BatchLsns, Label, Lsn, SegmentId};
 use crate::util::prefetch::prefetch_spare;
 use crate::util::size_conversions::in_memory;
 use crate::wal::codec::cipher::ENCRYPT;
@@ -32,6 +32,8 @@ pub struct Batch {
     /// Complete records, whose header checksums are not yet bound to an LSN.
     body: Vec<u8>,
     records: usize,
+    /// The offset of the last record.
+    last: RecordOffset,
     /// The size of the largest payload pushed.
     largest: u64,
     /// The codec of the log that the batch is for.
@@ -94,18 +96,18 @@ impl RecordOffset {
 pub struct Placement {
     segment: Option<SegmentId>,
     segment_start: Lsn,
-    first: Lsn,
+    lsns: BatchLsns,
     end: Lsn,
 }
 
 impl Placement {
-    pub(super) fn new(segment: &Segment, first: Lsn, end: Lsn) -> Self {
-        Placement { segment: Some(segment.id()), segment_start: segment.first_lsn(), first, end }
+    pub(super) fn new(segment: &Segment, lsns: BatchLsns, end: Lsn) -> Self {
+        Placement { segment: Some(segment.id()), segment_start: segment.first_lsn(), lsns, end }
     }
 
     /// The placement of a batch without records.
-    pub(super) fn empty(first: Lsn, end: Lsn) -> Self {
-        Placement { segment: None, segment_start: first, first, end }
+    pub(super) fn empty(lsns: BatchLsns, end: Lsn) -> Self {
+        Placement { segment: None, segment_start: lsns.first, lsns, end }
     }
 
     /// The first LSN of the batch's segment.
@@ -122,13 +124,17 @@ impl Placement {
     /// The LSN of the batch's first record.
     #[must_use]
     pub(crate) fn lsn(&self) -> Lsn {
-        self.first
+        self.lsns.first
+    }
+
+    pub(super) fn lsns(&self) -> BatchLsns {
+        self.lsns
     }
 
     /// The LSN of one of the batch's records.
     #[must_use]
     pub fn lsn_of(&self, record: RecordOffset) -> Lsn {
-        record.from_first(self.first)
+        record.from_first(self.lsns.first)
     }
 
     /// The LSN after the batch.
@@ -165,6 +171,7 @@ impl Batch {
         Batch {
             body: Vec::new(),
             records: 0,
+            last: RecordOffset(0),
             largest: 0,
             encoder,
             encryptor: BatchEncryptor::new(),
@@ -237,8 +244,7 @@ impl Batch {
         record: &StoredRecord,
         date: Option<u32>,
     ) -> RecordOffset {
-        let offset = RecordOffset(self.size_in_log());
-        self.records += 1;
+        let offset = self.begin_record();
         match record.date.or(date) {
             Some(date) => self.frame_dated(label, record.codec(), record.bytes(), date),
             None => self.frame(Some(label), record.codec(), &[record.bytes()]),
@@ -265,8 +271,7 @@ impl Batch {
 
     /// Adds a copy of an older record that was written at `date`, in seconds since the Unix epoch.
     fn push_dated(&mut self, label: Label, payload: &[u8], date: u32) -> RecordOffset {
-        let offset = RecordOffset(self.size_in_log());
-        self.records += 1;
+        let offset = self.begin_record();
         let mut encoded = std::mem::take(&mut self.encoded);
         match self.encoder.encode(Some(label), &[payload], &mut self.encryptor, &mut encoded) {
             Ok(Some(codec)) => self.frame_dated(label, Some(codec), &encoded, date),
@@ -289,8 +294,7 @@ impl Batch {
 
     #[inline(always)]
     fn add(&mut self, label: Option<Label>, parts: &[&[u8]]) -> RecordOffset {
-        let offset = RecordOffset(self.size_in_log());
-        self.records += 1;
+        let offset = self.begin_record();
         let given = total(parts);
         self.largest = self.largest.max(given);
         match parts {
@@ -346,6 +350,9 @@ impl Batch {
 
     /// Adds the records of `other`, a batch for the same log.
     pub(crate) fn merge(&mut self, other: &Batch) {
+        if !other.is_empty() {
+            self.last = RecordOffset(self.size_in_log() + other.last.0);
+        }
         self.records += other.records;
         self.largest = self.largest.max(other.largest);
         let fits = self.size_in_log() + other.size_in_log() <= self.limits.batch;
@@ -430,6 +437,19 @@ impl Batch {
 
     pub(crate) fn encoder(&self) -> &Encoder {
         &self.encoder
+    }
+
+    /// The offset of the last record. The batch must not be empty.
+    pub(super) fn last(&self) -> RecordOffset {
+        self.last
+    }
+
+    /// Counts the record that is framed next, and returns its offset.
+    #[inline(always)]
+    fn begin_record(&mut self) -> RecordOffset {
+        self.records += 1;
+        self.last = RecordOffset(self.size_in_log());
+        self.last
     }
 }
 

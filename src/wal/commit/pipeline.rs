@@ -12,7 +12,7 @@ use super::unsynced::WriteLock;
 use super::waiter::Outcome;
 use crate::error::{Error, Result};
 use crate::io::{Opener, Watchdog};
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{BatchLsns, Lsn, SegmentId};
 use crate::util::clock::Clock;
 use crate::util::sync::atomic::AtomicBool;
 use crate::util::sync::thread::JoinHandle;
@@ -216,9 +216,9 @@ impl Pipeline {
 
 /// Staging a batch.
 impl Pipeline {
-    /// Makes a batch durable and returns the LSN of its first record. Equivalent to submitting it
-    /// and waiting for the ticket, but takes the commit lock once instead of twice.
-    pub(crate) fn commit(self: &Arc<Self>, batch: &Batch) -> Result<Lsn> {
+    /// Makes a batch durable and returns its LSNs. Equivalent to submitting it and waiting for the
+    /// ticket, but takes the commit lock once instead of twice.
+    pub(crate) fn commit(self: &Arc<Self>, batch: &Batch) -> Result<BatchLsns> {
         self.check(batch)?;
         self.start_committer()?;
         let mut state = self.state.lock();
@@ -226,7 +226,7 @@ impl Pipeline {
         let assigned = self.stage::<Error>(&mut state, batch, SpacePool::Ordinary, &mut || Ok(()))?;
         self.wait_staged(state, assigned.seq, assigned.at.end())?;
         self.manage_inline();
-        Ok(assigned.at.lsn())
+        Ok(assigned.at.lsns())
     }
 
     /// Makes the next batch go to a later segment than `id`, which seals that one.

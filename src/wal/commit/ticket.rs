@@ -11,7 +11,7 @@ use super::pipeline::{Assigned, BATCH_LOST, Pipeline};
 use super::state::BlockSeq;
 use super::waiter::{Callback, TaskSlot};
 use crate::error::Result;
-use crate::lsn::Lsn;
+use crate::lsn::{BatchLsns, Lsn};
 
 /// A submitted batch that may not be durable yet.
 ///
@@ -29,7 +29,7 @@ pub struct Ticket {
 impl fmt::Debug for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ticket")
-            .field("lsn", &self.at.lsn())
+            .field("lsns", &self.at.lsns())
             .field("end", &self.at.end())
             .field("durable", &self.is_durable())
             .finish()
@@ -41,10 +41,10 @@ impl Ticket {
         Ticket { pipeline: Arc::clone(pipeline), seq: assigned.seq, at: assigned.at, slot: None }
     }
 
-    /// The LSN of the batch's first record.
+    /// The LSNs of the batch's first and last record.
     #[must_use]
-    pub fn lsn(&self) -> Lsn {
-        self.at.lsn()
+    pub fn lsns(&self) -> BatchLsns {
+        self.at.lsns()
     }
 
     /// The LSN of one of the batch's records.
@@ -76,14 +76,14 @@ impl Ticket {
         self.pipeline.progress.written() >= self.at.end() || self.is_durable()
     }
 
-    /// Blocks until the batch is durable, and returns the LSN of its first record.
+    /// Blocks until the batch is durable, and returns its LSNs.
     ///
     /// # Errors
     /// [`Error::Poisoned`](crate::Error::Poisoned) if the batch will never be durable;
     /// [`Error::OtherProcess`](crate::Error::OtherProcess).
-    pub fn wait(self) -> Result<Lsn> {
+    pub fn wait(self) -> Result<BatchLsns> {
         self.pipeline.wait_for(self.seq, self.at.end())?;
-        Ok(self.at.lsn())
+        Ok(self.at.lsns())
     }
 
     /// Whether the batch is durable, without blocking. Fails if it never will be.
@@ -101,8 +101,8 @@ impl Ticket {
         }
     }
 
-    /// Registers a completion callback. `done` receives the LSN of the batch's first record once
-    /// the batch is durable, or the error if it never will be.
+    /// Registers a completion callback. `done` receives the batch's LSNs once it is durable, or the
+    /// error if it never will be.
     ///
     /// It is called exactly once: immediately on this thread if the outcome is already known, and
     /// otherwise on the thread that flushes the batch. That is one of the log's own threads, or an
@@ -128,22 +128,22 @@ impl Ticket {
     /// In a forked child it is called immediately with
     /// [`Error::OtherProcess`](crate::Error::OtherProcess). A callback that the parent registered
     /// is never called in the child.
-    pub fn on_done(self, done: impl FnOnce(Result<Lsn>) + Send + 'static) {
-        let first = self.at.lsn();
+    pub fn on_done(self, done: impl FnOnce(Result<BatchLsns>) + Send + 'static) {
+        let lsns = self.at.lsns();
         let outcome = match self.pipeline.opener.check() {
             Err(other_process) => Err(other_process),
-            Ok(()) if self.is_durable() => Ok(first),
+            Ok(()) if self.is_durable() => Ok(lsns),
             Ok(()) => {
                 let mut state = self.pipeline.state.lock();
                 let poison = state.status().poison().cloned();
                 // Check again whether the batch is durable: the flush leader publishes the durable
                 // LSN and takes the waiters under the commit lock.
                 match poison {
-                    _ if self.is_durable() => Ok(first),
+                    _ if self.is_durable() => Ok(lsns),
                     Some(poison) => Err(poison),
                     None => match state.staging_mut().waiters(self.seq) {
                         Some(list) => {
-                            list.add_callback(Callback::new(first, Box::new(done)));
+                            list.add_callback(Callback::new(lsns, Box::new(done)));
                             self.pipeline.request_flush(&mut state);
                             return;
                         }
@@ -157,14 +157,14 @@ impl Ticket {
 }
 
 impl Future for Ticket {
-    type Output = Result<Lsn>;
+    type Output = Result<BatchLsns>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         if let Err(e) = self.pipeline.opener.check() {
             return Poll::Ready(Err(e));
         }
         if self.is_durable() {
-            return Poll::Ready(Ok(self.at.lsn()));
+            return Poll::Ready(Ok(self.at.lsns()));
         }
         if let Some(slot) = &self.slot {
             slot.set(cx.waker());
@@ -174,7 +174,7 @@ impl Future for Ticket {
         // Check again whether the batch is durable: the flush leader publishes the durable LSN and
         // takes the waiters under the commit lock.
         if self.is_durable() {
-            return Poll::Ready(Ok(self.at.lsn()));
+            return Poll::Ready(Ok(self.at.lsns()));
         }
         if let Some(poison) = state.status().poison() {
             return Poll::Ready(Err(poison.clone()));

@@ -26,7 +26,7 @@ use std::task::Waker;
 use thin_vec::ThinVec;
 
 use crate::error::{Error, Result};
-use crate::lsn::Lsn;
+use crate::lsn::BatchLsns;
 use crate::util::sync::{Futex, Mutex};
 
 /// Why a blocked thread was woken.
@@ -102,25 +102,24 @@ impl TaskSlot {
 
 /// The application's completion callback for one batch. It is called exactly once.
 pub(super) struct Callback {
-    /// The LSN of the batch's first record.
-    first: Lsn,
-    call: Box<dyn FnOnce(Result<Lsn>) + Send>,
+    lsns: BatchLsns,
+    call: Box<dyn FnOnce(Result<BatchLsns>) + Send>,
 }
 
 impl fmt::Debug for Callback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Callback").field("first", &self.first).finish_non_exhaustive()
+        f.debug_struct("Callback").field("lsns", &self.lsns).finish_non_exhaustive()
     }
 }
 
 impl Callback {
-    pub(super) fn new(first: Lsn, call: Box<dyn FnOnce(Result<Lsn>) + Send>) -> Self {
-        Callback { first, call }
+    pub(super) fn new(lsns: BatchLsns, call: Box<dyn FnOnce(Result<BatchLsns>) + Send>) -> Self {
+        Callback { lsns, call }
     }
 
     fn call(self, outcome: Result<()>) {
-        let Callback { first, call } = self;
-        call(outcome.map(|()| first));
+        let Callback { lsns, call } = self;
+        call(outcome.map(|()| lsns));
     }
 }
 

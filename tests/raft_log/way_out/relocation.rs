@@ -110,7 +110,9 @@ fn only_small_batches_share_a_block_in_the_reserve() {
     };
     let tickets = [100, 100, 40_000, 100].map(submit);
     wal.sync().unwrap();
-    let pages = tickets.each_ref().map(|ticket| ticket.lsn().distance_from(tickets[0].lsn()).unwrap() / 4096);
+    let pages = tickets
+        .each_ref()
+        .map(|ticket| ticket.lsns().first.distance_from(tickets[0].lsns().first).unwrap() / 4096);
     assert_eq!(pages, [0, 0, 1, 11]);
 }
 

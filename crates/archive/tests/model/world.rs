@@ -247,7 +247,9 @@ impl<'a> World<'a> {
             batch.push(self.next_record.to_le_bytes().repeat(size / 8));
             tickets.push((wal.submit(&batch).unwrap(), self.next_record));
         }
-        truth.records.extend(tickets.into_iter().map(|(ticket, number)| (ticket.wait().unwrap(), number)));
+        truth
+            .records
+            .extend(tickets.into_iter().map(|(ticket, number)| (ticket.wait().unwrap().first, number)));
         self.observe(node, None);
     }
 

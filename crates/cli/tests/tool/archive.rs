@@ -198,7 +198,7 @@ fn a_batch_is_split_only_by_force() {
     let mut batch = wal.batch();
     batch.push(b"debit");
     batch.push(b"credit");
-    let first = wal.commit(batch).unwrap();
+    let first = wal.commit(batch).unwrap().first;
     let inside = wal.iter().last().unwrap().unwrap().lsn().to_string();
     Archiver::new(&wal, Arc::new(Directory::open(&archive).unwrap())).save().unwrap();
     let restore = ["archive", "restore", &archive, &copy, "--below", &inside];

@@ -319,7 +319,7 @@ fn tail_follows_a_running_writer() {
         let mut batch = Batch::new();
         batch.push(payload);
         std::thread::sleep(Duration::from_millis(3));
-        wal.write(batch).unwrap().lsn()
+        wal.write(batch).unwrap().lsns().first
     };
     let lsns: Vec<u64> = std::iter::once(first).chain((0..100).map(write)).map(|lsn| lsn.get()).collect();
     // A tail that loses a record waits forever for one more.

@@ -272,7 +272,7 @@ fn a_log_that_has_lost_its_end_keeps_all_that_its_backup_has() {
         let open = || Options::new().segment_size(32 << 10).open(site.path("ours")).unwrap();
         let wal = open();
         (0..100).for_each(|number| _ = wal.append([number; 100]).unwrap());
-        wal.backup(site.path("backup")).unwrap();
+        wal.backup(site.path("backup"), |_| Ok(())).unwrap();
         (100..102).for_each(|number| _ = wal.append([number; 100]).unwrap());
         wal.close().unwrap();
         drop(wal);

@@ -99,10 +99,10 @@ fn cloned_and_cleared_batches_get_nonces_of_their_own() {
     let mut lsns = Vec::new();
     for batch in [&mut batch, &mut clone] {
         let second = batch.push(b"same");
-        lsns.push(second.from_first(wal.commit(&*batch).unwrap()));
+        lsns.push(second.from_first(wal.commit(&*batch).unwrap().first));
         batch.clear();
         batch.push(b"same");
-        lsns.push(wal.commit(&*batch).unwrap());
+        lsns.push(wal.commit(&*batch).unwrap().first);
     }
     let segment = wal.segment_reader(wal.segments()[0].id).unwrap();
     let nonces: HashSet<_> =

@@ -210,7 +210,7 @@ impl Log {
 
     fn append(&self, len: usize) -> Result<Lsn> {
         let batch = batch(len);
-        let first = self.pipeline.commit(&batch)?;
+        let first = self.pipeline.commit(&batch)?.first;
         self.check_acknowledged(first.plus(batch.size_in_log()));
         Ok(first)
     }
@@ -226,7 +226,7 @@ impl Log {
 
     fn wait(&self, ticket: Ticket) -> Result<Lsn> {
         let end = ticket.end();
-        let first = ticket.wait()?;
+        let first = ticket.wait()?.first;
         self.check_acknowledged(end);
         Ok(first)
     }

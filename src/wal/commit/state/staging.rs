@@ -16,7 +16,7 @@ use super::block::{BlockSeq, StagedBlock};
 use super::recent_batches::RecentBatches;
 use crate::format::block::{BLOCK_HEADER, BlockKind};
 use crate::format::partial_block::Trailer;
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{BatchLsns, Lsn, SegmentId};
 use crate::wal::commit::batch::{Batch, Placement};
 use crate::wal::commit::buffer::{Buffer, MAX_RETAINED};
 use crate::wal::commit::waiter::{Gate, Waiters};
@@ -41,6 +41,8 @@ pub(crate) struct Staging {
     tail: Lsn,
     /// The LSN after the last submitted record.
     submitted: Lsn,
+    /// The last record that was submitted since the open; zero if there is none.
+    last_record: Lsn,
     /// The sequence number of the block opened last.
     newest: BlockSeq,
     /// The total size of the records in `queue` and `open`.
@@ -155,6 +157,7 @@ impl Staging {
             open: None,
             tail: tip.end,
             submitted: tip.end,
+            last_record: Lsn::ZERO,
             newest: BlockSeq::NONE,
             bytes: 0,
             buffers: Vec::new(),
@@ -182,13 +185,16 @@ impl Staging {
         if batch.len() > 1 {
             self.recent_batches.push(first..self.submitted);
         }
-        Some((open.seq(), Placement::new(open.segment(), first, self.submitted)))
+        self.last_record = batch.last().from_first(first);
+        let lsns = BatchLsns { first, last: self.last_record };
+        Some((open.seq(), Placement::new(open.segment(), lsns, self.submitted)))
     }
 
     /// The position of a batch without records. It counts as durable once everything submitted
     /// before it is, so it belongs to the newest block.
     pub(crate) fn empty_batch(&self) -> (BlockSeq, Placement) {
-        (self.newest, Placement::empty(self.end(), self.submitted))
+        let lsns = BatchLsns { first: self.end(), last: self.last_record };
+        (self.newest, Placement::empty(lsns, self.submitted))
     }
 
     /// Moves the open block to the queue. The next block begins after it.

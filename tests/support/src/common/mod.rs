@@ -57,12 +57,12 @@ pub enum Wrong {
 impl Oracle {
     /// Submits and awaits one random batch.
     pub fn append(&mut self, wal: &Wal, rng: &mut Rng) -> Result<(), Error> {
-        self.submit(rng, |batch| wal.commit(batch).map(|lsn| (lsn, true)))
+        self.submit(rng, |batch| wal.commit(batch).map(|lsns| (lsns.first, true)))
     }
 
     /// Submits one random batch, which need not be durable yet.
     pub fn write(&mut self, wal: &Wal, rng: &mut Rng) -> Result<(), Error> {
-        self.submit(rng, |batch| wal.write(batch).map(|ticket| (ticket.lsn(), ticket.is_durable())))
+        self.submit(rng, |batch| wal.write(batch).map(|ticket| (ticket.lsns().first, ticket.is_durable())))
     }
 
     fn submit(

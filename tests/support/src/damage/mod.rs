@@ -96,8 +96,8 @@ fn push(wal: &Wal, n: u64, records: &mut Records) {
         let label = Label { kind: 1, stream: 40 + m, sequence: n, extra: 0 };
         pushed.push((batch.push_labelled(label, &[&payload]), payload));
     }
-    let first = wal.commit(&batch).unwrap();
-    records.extend(pushed.into_iter().map(|(o, p)| (o.from_first(first), p)));
+    let lsns = wal.commit(&batch).unwrap();
+    records.extend(pushed.into_iter().map(|(o, p)| (o.from_first(lsns.first), p)));
 }
 
 /// The outcome of opening a corrupted log.

@@ -101,8 +101,9 @@ fn append(wal: &Wal, rng: &mut Rng, n: u64, records: &mut Vec<(Written, bool)>) 
         let payload = vec![fill; len];
         pushed.push((batch.push(&payload), payload));
     }
-    let first = wal.commit(&batch).expect("a real log takes a batch");
+    let lsns = wal.commit(&batch).expect("a real log takes a batch");
     let last = pushed.len() - 1;
     let written = pushed.into_iter().enumerate();
-    records.extend(written.map(|(i, (offset, payload))| ((offset.from_first(first), payload), i == last)));
+    records
+        .extend(written.map(|(i, (offset, payload))| ((offset.from_first(lsns.first), payload), i == last)));
 }

@@ -248,7 +248,7 @@ impl World {
 
 fn back_up(log: &Log, dir: &Path) {
     match log {
-        Log::Records(wal) => drop(wal.backup(dir).unwrap()),
+        Log::Records(wal) => drop(wal.backup(dir, |_| Ok(())).unwrap()),
         Log::Groups(log) => drop(log.backup(dir).unwrap()),
         Log::Raft(log) => drop(log.backup(dir).unwrap()),
     }
