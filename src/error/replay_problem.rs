@@ -30,9 +30,6 @@ pub enum ReplayProblem {
         /// The checkpoint.
         checkpoint: Lsn,
     },
-    /// The checkpoint that the log kept was lost with its superblock or its standby, or the archive
-    /// that the log was restored from does not know the checkpoint of the requested moment.
-    CheckpointLost,
 }
 
 impl fmt::Display for ReplayProblem {
@@ -58,11 +55,6 @@ impl fmt::Display for ReplayProblem {
                 f,
                 "the checkpoint is at LSN {checkpoint}, where no record begins. A checkpoint must be the LSN of the last \
                  record that the state includes. If this one is, it belongs to another log, or the log was restored or repaired since"
-            ),
-            ReplayProblem::CheckpointLost => f.write_str(
-                "the log has lost its checkpoint, with its superblock or its standby, or in a restore to an earlier moment. \
-                 Read the remaining records with `Wal::iter`, skip those that your state already includes, and call \
-                 `Wal::checkpoint` again",
             ),
         }
     }

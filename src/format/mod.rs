@@ -48,10 +48,14 @@ use crate::lsn::Lsn;
 pub const VERSION: u32 = 2;
 
 /// The newest format version that this build reads.
-pub const NEWEST_VERSION: u32 = WITH_CHECKPOINT;
+pub const NEWEST_VERSION: u32 = WITH_REPLAY_START;
+
+/// The first format version in which a checkpoint also records where the replay begins. A log is
+/// raised to it by its next checkpoint.
+pub const WITH_REPLAY_START: u32 = 5;
 
 /// The first format version in which the superblock may hold a
-/// [checkpoint](superblock::Checkpoint). A log is raised to it by its first checkpoint.
+/// [checkpoint](superblock::Checkpoint).
 pub const WITH_CHECKPOINT: u32 = 4;
 
 /// The first format version in which a segment may be [shrunk](segment::Shrunk). A log is raised

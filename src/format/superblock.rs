@@ -25,9 +25,9 @@
 //!     120  [1024] path of the peer directory
 //! 1144  the checkpoint (from version 4 on; zeros before):
 //!    1144  u32 checksum of 1148..1168, XOR the checksum at 0
-//!    1148  u32 0 = none, 1 = valid, 2 = beyond the end of the log, 3 = lost
-//!    1152  u64 LSN of the last record that it covers; 0 if it is lost
-//!    1160  u64 where the log ended, if the checkpoint was beyond that; otherwise 0
+//!    1148  u32 0 = none, 1 = valid, 2 = beyond the end of the log, 3 = unknown
+//!    1152  u64 LSN of the last record that it covers; 0 if it is unknown
+//!    1160  u64 where the replay begins; 0 if that is unknown, and for a valid one in version 4
 //! 1168  zero to the end of the slot
 //! ```
 //!
@@ -49,7 +49,7 @@ use std::path::Path;
 
 use byteorder::{ByteOrder as _, LittleEndian as LE};
 
-use super::{Invalid, PAGE, VERSION, WITH_CHECKPOINT, check_page, crc32, is_zero};
+use super::{Invalid, PAGE, VERSION, WITH_CHECKPOINT, WITH_REPLAY_START, check_page, crc32, is_zero};
 use crate::error::LogUuid;
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::size_conversions::in_header;
@@ -104,8 +104,15 @@ pub struct Superblock {
 /// The stored state of the last [`Wal::checkpoint`](crate::Wal::checkpoint).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
-    /// The application has saved the record at this LSN, and all earlier ones.
-    At(Lsn),
+    /// The application has saved a record of this log, and all earlier ones.
+    At {
+        /// The LSN of that record.
+        lsn: Lsn,
+        /// The LSN after that record, or after its block if it is the last one there. A replay
+        /// begins here, so it does not depend on any byte that the checkpoint covers. Version 4 did
+        /// not store this, and reads as `lsn` plus one.
+        next: Lsn,
+    },
     /// An open found that the log ends before its checkpoint. This is stored, because later records
     /// reuse those LSNs, and would make the checkpoint look valid.
     BeyondEnd {
@@ -114,11 +121,30 @@ pub enum Checkpoint {
         /// Where the log ended.
         end: Lsn,
     },
-    /// The newest checkpoint was lost with a superblock, or a restore could not determine it.
+    /// The checkpoint was lost with a superblock or a standby. No release has freed a record after it.
     Lost,
 }
 
 impl Checkpoint {
+    /// A replay returns the records that the log has at or above this LSN.
+    #[must_use]
+    pub fn replay_start(self) -> Lsn {
+        match self {
+            Checkpoint::At { next, .. } => next,
+            Checkpoint::BeyondEnd { end, .. } => end,
+            Checkpoint::Lost => Lsn::ZERO,
+        }
+    }
+
+    /// The oldest format version that can hold this checkpoint.
+    #[must_use]
+    pub fn version(self) -> u32 {
+        match self {
+            Checkpoint::At { lsn, next } if next > lsn.plus(1) => WITH_REPLAY_START,
+            _ => WITH_CHECKPOINT,
+        }
+    }
+
     /// The checkpoint is in another sector than the rest of its slot. Its checksum includes the
     /// slot's first one, so that a torn write cannot pair a newer release with an older checkpoint.
     fn checksum(page: &[u8; PAGE]) -> u32 {
@@ -129,7 +155,8 @@ impl Checkpoint {
     fn encode(checkpoint: Option<Self>, page: &mut [u8; PAGE]) {
         let (state, lsn, end) = match checkpoint {
             None => (0, Lsn::ZERO, Lsn::ZERO),
-            Some(Checkpoint::At(lsn)) => (1, lsn, Lsn::ZERO),
+            Some(Checkpoint::At { lsn, next }) if next > lsn.plus(1) => (1, lsn, next),
+            Some(Checkpoint::At { lsn, .. }) => (1, lsn, Lsn::ZERO),
             Some(Checkpoint::BeyondEnd { lsn, end }) => (2, lsn, end),
             Some(Checkpoint::Lost) => (3, Lsn::ZERO, Lsn::ZERO),
         };
@@ -148,7 +175,8 @@ impl Checkpoint {
         let end = Lsn::new(LE::read_u64(&page[1160..1168]));
         match LE::read_u32(&page[1148..1152]) {
             0 if lsn == Lsn::ZERO && end == Lsn::ZERO => Ok(None),
-            1 if end == Lsn::ZERO => Ok(Some(Checkpoint::At(lsn))),
+            1 if end == Lsn::ZERO => Ok(Some(Checkpoint::At { lsn, next: lsn.plus(1) })),
+            1 if end > lsn.plus(1) => Ok(Some(Checkpoint::At { lsn, next: end })),
             2 if end <= lsn => Ok(Some(Checkpoint::BeyondEnd { lsn, end })),
             3 if lsn == Lsn::ZERO && end == Lsn::ZERO => Ok(Some(Checkpoint::Lost)),
             _ => Err(Invalid::Field),
@@ -262,8 +290,14 @@ impl Superblock {
 
     /// Stores a checkpoint, and raises the format version so that no build ignores it.
     pub(crate) fn set_checkpoint(&mut self, checkpoint: Checkpoint) {
-        self.version = self.version.max(WITH_CHECKPOINT);
+        self.version = self.version.max(checkpoint.version());
         self.checkpoint = Some(checkpoint);
+    }
+
+    /// No replay needs the bytes below this LSN, and all of them were durable.
+    pub(crate) fn covered(&self) -> Lsn {
+        // A repair or a restore may have ended the log before its checkpoint.
+        self.checkpoint.map_or(Lsn::ZERO, Checkpoint::replay_start).min(self.durable)
     }
 
     /// Encodes the superblock as one of the two slots (copies) in its file.
@@ -360,7 +394,7 @@ mod tests {
         let mut old = Superblock::of_new_log(LogUuid([3; 16]));
         for lsn in [40, 80] {
             let mut new = Superblock { sequence: old.sequence + 1, ..old };
-            new.set_checkpoint(Checkpoint::At(Lsn::new(lsn)));
+            new.set_checkpoint(Checkpoint::At { lsn: Lsn::new(lsn), next: Lsn::new(4096) });
             for (first, rest) in [(old, new), (new, old)] {
                 let mut torn = rest.encode();
                 torn[..512].copy_from_slice(&first.encode()[..512]);
@@ -376,7 +410,8 @@ mod tests {
         for (version, checkpoint) in [
             (1, None),
             (VERSION, None),
-            (WITH_CHECKPOINT, Some(Checkpoint::At(Lsn::new(1 << 39)))),
+            (WITH_CHECKPOINT, Some(Checkpoint::At { lsn: Lsn::new(1 << 39), next: Lsn::new((1 << 39) + 1) })),
+            (WITH_REPLAY_START, Some(Checkpoint::At { lsn: Lsn::new(40), next: Lsn::new(1 << 39) })),
             (WITH_CHECKPOINT, None),
             (WITH_CHECKPOINT, Some(beyond_end)),
             (WITH_CHECKPOINT, Some(Checkpoint::Lost)),

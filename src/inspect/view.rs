@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::error::{Corruption, Error, LogUuid, Result};
 use crate::format::encrypted;
 use crate::format::segment::{parse_file_name, shrink_count};
-use crate::format::superblock::Superblock;
+use crate::format::superblock::{Checkpoint, Superblock};
 use crate::inspect::read_retry::{Location, Outcome, overtaken, unsettled, until_certain};
 use crate::io::{Access, Dirs, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
@@ -42,6 +42,7 @@ pub struct LogView {
     standby: Option<PathBuf>,
     /// The oldest segment that the log retained when the view was taken.
     oldest: SegmentId,
+    checkpoint: Option<Checkpoint>,
 }
 
 impl LogView {
@@ -153,6 +154,7 @@ impl LogView {
             disk: Arc::clone(disk),
             standby: standby_of(disk),
             oldest: sb.oldest,
+            checkpoint: sb.checkpoint,
         })
     }
 
@@ -187,6 +189,7 @@ impl LogView {
             standby: standby_of(disk),
             disk: Arc::clone(disk),
             oldest: sb.oldest,
+            checkpoint: sb.checkpoint,
         }
     }
 
@@ -259,6 +262,13 @@ impl LogView {
     #[must_use]
     pub fn end_lsn(&self) -> Lsn {
         self.end
+    }
+
+    /// The log's checkpoint, if it keeps one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        self.checkpoint
     }
 
     /// The segments, oldest first.

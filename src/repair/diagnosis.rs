@@ -18,7 +18,7 @@ use super::rebuild_blocks::{Replacements, rebuild_blocks};
 use super::restore_bytes::{FileAction, FileStep, Restorer};
 use crate::error::{Corruption, CorruptionReason, Error, LogUuid, RepairProblem, Result, StandbyProblem};
 use crate::format::segment::{Predecessor, parse_file_name};
-use crate::format::superblock::{FILE_NAME, Superblock};
+use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{DATA_START, PAGE, UNFINISHED_UNDO, WITH_TIMES, align_up};
 use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
@@ -26,8 +26,8 @@ use crate::io::patched::Patch;
 use crate::io::{Access, Dirs, Disk, Side, names};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::options::{BLOCK_ALIGN, Options};
-use crate::wal::recovery::{SalvagedChain, Unchained, identity, rebuild};
-use crate::wal::segment::{FoundSuperblock, SegmentReader, SuperblockFile, segments_from};
+use crate::wal::recovery::{SalvagedChain, Unchained, UnchainedSegment, identity, rebuild};
+use crate::wal::segment::{CHECKPOINTED, FoundSuperblock, SegmentReader, SuperblockFile, segments_from};
 
 /// Restoring one structure can reveal the next: a page, a block's header, a record's header, its
 /// payload, the footer. The limit only guards against a step that changes nothing.
@@ -194,10 +194,28 @@ impl Diagnosis {
                 break;
             }
         }
-        match self.request.oldest.filter(|oldest| is_intact && self.has_problem_before(*oldest)) {
+        let oldest = match (self.request.oldest, only) {
+            (None, None) => self.segment_of_checkpoint()?,
+            (chosen, _) => chosen,
+        };
+        match oldest.filter(|oldest| is_intact && self.has_problem_before(*oldest)) {
             Some(oldest) => self.begin_with(oldest),
             None => Ok(()),
         }
+    }
+
+    /// The segment with the checkpoint's record. No replay needs an earlier one.
+    fn segment_of_checkpoint(&self) -> Result<Option<SegmentId>> {
+        let Some(Checkpoint::At { lsn, .. }) = self.superblock.checkpoint else { return Ok(None) };
+        let segments = Unchained::read(&self.overlay.as_disk(), &self.superblock)?.segments;
+        let has_it = |one: &&UnchainedSegment| (one.segment.first_lsn()..one.end).contains(&lsn);
+        Ok(segments.iter().rfind(has_it).map(|one| one.segment.id()))
+    }
+
+    /// Whether the application lets the log keep its checkpoint, even if that is lost.
+    pub(super) fn keeps_checkpoint(&self) -> Result<bool> {
+        let is_marked = names(&*self.disk)?.iter().any(|name| name == CHECKPOINTED);
+        Ok(is_marked || self.superblock.checkpoint.is_some())
     }
 
     /// Rebuilds a lost superblock from the overlay, and verifies the overlay with it.
@@ -354,12 +372,22 @@ impl Diagnosis {
     }
 
     /// Whether the log is to begin with a segment that the operator has chosen, so that the
-    /// segments before it may not have been released.
+    /// segments before it may still be needed.
     pub(crate) fn begins_later(&self) -> Result<bool> {
         Ok(match self.origin {
-            Origin::Found { oldest } => oldest != self.superblock.oldest,
+            Origin::Found { oldest } if oldest == self.superblock.oldest => false,
+            Origin::Found { .. } => Some(self.superblock.oldest) > self.segment_of_checkpoint()?,
             _ => self.request.oldest.is_some() && self.chain()?.predecessor.is_some(),
         })
+    }
+
+    /// The segment that the log is to begin with, if its checkpoint covers all earlier ones, and some
+    /// of those are corrupt or missing.
+    #[must_use]
+    pub fn after_covered_segments(&self) -> Option<SegmentId> {
+        let oldest = self.superblock.oldest;
+        let begins_later = self.oldest_found().is_some_and(|found| found != oldest);
+        if begins_later && !self.begins_later().unwrap_or(true) { Some(oldest) } else { None }
     }
 
     /// The segment that the log begins with if the files before its last gap were released.

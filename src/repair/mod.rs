@@ -13,7 +13,8 @@
 //!
 //! * [`Choice::Cut`] truncates the log at the first corruption. Earlier records keep their LSNs.
 //!   The last remaining segment is rewritten into a new file up to the corruption, so that no later
-//!   data can come back, either as blocks or as evidence that something is missing.
+//!   data can come back, either as blocks or as evidence that something is missing. Corruption that
+//!   the log's checkpoint covers does not count.
 //! * [`Choice::RebuildFooters`] removes footers with a corrupt summary. The next open scans those
 //!   segments and writes new footers. No record is lost.
 //! * [`Choice::RebuildSuperblock`] rebuilds the superblock from the segments if the file is missing
@@ -52,7 +53,8 @@ mod undo_dir;
 use std::sync::Arc;
 
 use crate::error::{Corruption, Error, LogUuid, RepairProblem, Result};
-use crate::format::superblock::Superblock;
+use crate::format::segment::Predecessor;
+use crate::format::superblock::{Checkpoint, Superblock};
 use crate::format::{DATA_START, PAGE, align_up};
 use crate::inspect::verify::{damage_on, damage_under};
 use crate::inspect::view::LogView;
@@ -254,6 +256,12 @@ impl Plan {
         LogView::of(self.dirs.disk(), &self.superblock, self.prefix.kept.iter().map(segment).collect())
     }
 
+    /// Whether the truncation discards the record of the log's checkpoint.
+    fn loses_checkpoint(&self) -> bool {
+        let Some(Checkpoint::At { lsn, .. }) = self.superblock.checkpoint else { return false };
+        self.loss.as_ref().is_some_and(|loss| loss.lsns.start <= lsn)
+    }
+
     /// The size of the segment that a truncation writes; 0 if the plan has none.
     pub(crate) fn size_of_new_segment(&self) -> u64 {
         match (&self.loss, self.prefix.kept.last()) {
@@ -276,9 +284,11 @@ impl Plan {
     pub fn files_to_remove(&self) -> Vec<String> {
         match (&self.loss, self.prefix.kept.last()) {
             (Some(_), Some(last)) => {
+                // The part that is not copied stays in its file.
+                let copied = last.is_copied_whole().then(|| last.member.segment.name.clone());
                 let beyond = self.prefix.beyond.iter().map(|b| b.name.clone());
                 let superseded = self.prefix.superseded.iter().cloned();
-                std::iter::once(last.member.segment.name.clone()).chain(beyond).chain(superseded).collect()
+                copied.into_iter().chain(beyond).chain(superseded).collect()
             }
             _ => Vec::new(),
         }
@@ -382,14 +392,19 @@ impl Plan {
     fn cut(&self, last: &KeptSegment) -> Result<Arc<Segment>> {
         let disk = self.dirs.disk();
         let segment = &last.member.segment;
-        let predecessor = last.member.header.predecessor;
+        let start = last.copy_from.unwrap_or(last.member.start());
+        let predecessor = if last.is_copied_whole() {
+            last.member.header.predecessor
+        } else {
+            Some(Predecessor { id: segment.id(), end: start.lsn, digest: start.digest })
+        };
         let rewrite = Rewrite {
             disk,
             from: segment,
-            start: segment.first_lsn(),
+            start: start.lsn,
             end: last.end,
             predecessor,
-            previous: last.member.header.previous_digest(),
+            previous: start.digest,
             id: self.prefix.highest_id.next(),
             salt: random_u64(),
             read_mode: ReadMode::Pread,

@@ -18,7 +18,7 @@ use super::{Choice, Plan, replica_files};
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::PAGE;
 use crate::format::segment::parse_file_name;
-use crate::format::superblock::{FILE_NAME, Superblock};
+use crate::format::superblock::{Checkpoint, FILE_NAME, Superblock};
 use crate::format::{TEMPORARY, UNDO, VERSION};
 use crate::io::{Access, Dirs, Disk, Side, names, sync_names, write_all_at};
 use crate::lsn::SegmentId;
@@ -282,7 +282,13 @@ impl Repairing<'_> {
     /// Makes the log consist of these segments, which must be finished.
     pub(crate) fn replace_all_segments(&mut self, segments: NewSegments) -> Result<()> {
         let oldest = segments.recorded_in(self.diagnosis.superblock()).oldest;
-        segments.install(|segments| self.update_superblock(|sb| segments.recorded_in(sb)))?;
+        segments.install(|segments| {
+            self.update_superblock(|sb| {
+                // No record is left for a checkpoint to name. A replay returns those that follow.
+                let checkpoint = sb.checkpoint.map(|_| Checkpoint::Lost);
+                Superblock { checkpoint, ..segments.recorded_in(sb) }
+            })
+        })?;
         self.remove_files_before(oldest)
     }
 

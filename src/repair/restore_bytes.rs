@@ -302,7 +302,7 @@ fn is_whole(one: &UnchainedSegment, sb: &Superblock, is_superblock_intact: bool)
         let is_intact = walk(&one.segment, one.previous(), one.end, None)?.damage.is_empty();
         return Ok(is_closed && is_intact && one.end == sb.durable);
     };
-    match scan_sealed(&ChainSegment { segment: Arc::clone(&one.segment), header }, &ended) {
+    match scan_sealed(&ChainSegment { segment: Arc::clone(&one.segment), header }, &ended, Lsn::ZERO) {
         Err(Error::Corruption(_)) => Ok(false),
         scanned => scanned.map(|_| true),
     }

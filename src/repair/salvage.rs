@@ -5,11 +5,13 @@
 //!   \_ up to it __/   \_____ after it ______/      the longer range is kept
 //! ```
 //!
-//! Records keep their LSNs, so a range begins with a segment and ends at a corrupt block.
+//! Records keep their LSNs, so a range begins with a segment and ends at a corrupt block. A log
+//! with a checkpoint always keeps the first range, because its replay must not skip a record.
 
 use super::diagnosis::Diagnosis;
 use super::{Choice, Plan};
-use crate::error::Result;
+use crate::error::{Error, RepairProblem, Result};
+use crate::format::superblock::Checkpoint;
 use crate::lsn::SegmentId;
 use crate::wal::recovery::walk;
 
@@ -34,23 +36,52 @@ struct IntactRange {
 }
 
 impl Salvage {
+    const NOTHING: Salvage = Salvage { begins_later: true, cut: None, alternative: None };
+
     pub(crate) fn by_cut(cut: Plan) -> Salvage {
+        // If the log ended before its checkpoint, the state would have changes that lie between the
+        // kept records and later ones. Any replay of both, as after a restore, would lack those.
+        if cut.loses_checkpoint() {
+            return Salvage::NOTHING;
+        }
         Salvage { begins_later: false, cut: Some(cut), alternative: None }
     }
 
     /// Chooses the longest intact range, unless the operator has chosen the first segment.
     pub(crate) fn of(diagnosis: &mut Diagnosis) -> Result<Salvage> {
-        let mut ranges = intact_ranges(diagnosis)?;
         let is_chosen = diagnosis.begins_later()?;
+        if !is_chosen && diagnosis.keeps_checkpoint()? {
+            return Salvage::for_replay(diagnosis);
+        }
+        let mut ranges = intact_ranges(diagnosis)?;
         ranges.sort_by_key(|range| (is_chosen && range.is_start, range.bytes, range.is_start));
-        let Some(kept) = ranges.pop() else {
-            return Ok(Salvage { begins_later: true, cut: None, alternative: None });
-        };
+        let Some(kept) = ranges.pop() else { return Ok(Salvage::NOTHING) };
         if !kept.is_start {
             diagnosis.begin_with(kept.first)?;
         }
         let cut = Some(Plan::of(&diagnosis.disk(), Choice::Cut)?);
         Ok(Salvage { begins_later: !kept.is_start, cut, alternative: ranges.pop().map(|range| range.first) })
+    }
+
+    /// Keeps the records up to the first corruption after the checkpoint.
+    fn for_replay(diagnosis: &mut Diagnosis) -> Result<Salvage> {
+        // A log that has lost its checkpoint has also lost the record of its last release. Missing
+        // segments before the remaining ones are then no further loss.
+        let mut after_release = diagnosis.newest_chain();
+        if diagnosis.superblock().checkpoint == Some(Checkpoint::Lost) {
+            let chain = diagnosis.chain()?;
+            after_release = chain.segments.first().filter(|one| one.follows_gap).map(|one| one.segment.id());
+        }
+        if let Some(first) = after_release {
+            diagnosis.begin_with(first)?;
+        }
+        let mut salvage = match Plan::of(&diagnosis.disk(), Choice::Cut) {
+            Ok(cut) => Salvage::by_cut(cut),
+            Err(Error::Repair { problem: RepairProblem::NothingLeft, .. }) => Salvage::NOTHING,
+            Err(e) => return Err(e),
+        };
+        salvage.begins_later |= after_release.is_some();
+        Ok(salvage)
     }
 
     /// The truncation at the first corruption in what is kept; `None` if no record can be kept.

@@ -1,6 +1,7 @@
 //! Online backup: a consistent copy of an open log.
 //!
 //! ```text
+//!  state     hold all records ── read the checkpoint ── the application copies its state ── sync that
 //!  capture   commit an empty batch ── read the durable LSN, D ── pin the segments up to D
 //!  copy      for each segment: verify every record, copy the blocks up to D, sync
 //!  finish    mark the copy as rewound, sync the directory ── write the superblock of a log that ends at D
@@ -14,6 +15,10 @@
 //! listed segments reach up to D. No checkpoint is stored then either, so the backup's is below D.
 //! Opening refuses a directory that has segments but no superblock, so an interrupted backup is
 //! never mistaken for a log.
+//!
+//! The backup of a plain log has the checkpoint from before the copy of the state, and ends after
+//! that copy. Its replay therefore has every record that the state may lack, and every record that
+//! the state may already include.
 //!
 //! A failed backup is removed. An interrupted backup is recognized by the temporary name of its
 //! superblock, which is the first file created and the last one renamed or removed. The next backup
@@ -46,6 +51,7 @@ use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND, is_drop_mark};
 use crate::wal::segment::{CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, create_mark};
+use crate::wal::state_copy::{self, StateCopy};
 
 /// A summary of a completed backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -164,22 +170,53 @@ pub struct UnfinishedBackup {
 }
 
 impl Wal {
-    /// Copies all data that is durable now into `dir`, which must be empty or missing. Afterwards
-    /// `dir` holds a separate log that ends at [`BackupReport::end_lsn`]. Every record is verified
-    /// during the copy. Appends, reads and releases continue meanwhile.
+    /// Backs up the log and your saved state into `dir`, which must be empty or missing. Every record
+    /// that a replay needs is verified during the copy. Appends, reads and checkpoints continue
+    /// meanwhile.
     ///
-    /// The backup has the same UUID as this log, because it is meant to replace it. A Raft member
-    /// restored from a backup has lost the entries and votes that it acknowledged since: read what
-    /// to do (`docs/recover/lost-data.md`) before you start one.
+    /// `copy_state` gets the empty directory `dir/state`, and copies your saved state into it. The
+    /// backup then has all records from the checkpoint before that copy to the end of the log after
+    /// it, so the two fit together, even if you save a newer state in between. The log frees no
+    /// space until `copy_state` returns, and it syncs the copy for you. If you keep no state beside
+    /// the log, pass `|_| Ok(())`.
+    ///
+    /// ```
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir()?;
+    /// # let [log, saved, backup] = ["log", "saved", "backup"].map(|name| dir.path().join(name));
+    /// # std::fs::write(&saved, "the state")?;
+    /// let wal = seawall::Wal::open(&log)?;
+    /// wal.backup(&backup, |to| std::fs::copy(&saved, to.join("saved")).map(drop))?;
+    /// assert!(backup.join("state/saved").exists());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The backup has the same UUID as this log, because it is meant to replace it.
     ///
     /// # Errors
-    /// [`Error::Io`], with `AlreadyExists` when the directory is not empty; [`Error::Corruption`]
-    /// when a record of this log fails its checksum; [`Error::Poisoned`], [`Error::Closed`]. The
-    /// partial copy is removed on error. The leftovers of an interrupted backup are removed by the
-    /// next backup.
-    pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
-        self.opener().check()?;
-        self.capture()?.copy_to(make_directory(dir.as_ref())?)?.finish()
+    /// [`Error::Io`], with `AlreadyExists` when the directory is not empty, or with the error of
+    /// `copy_state`; [`Error::Corruption`] when a record of this log fails its checksum;
+    /// [`Error::Poisoned`], [`Error::Closed`]. The partial copy is removed on error. The leftovers of
+    /// an interrupted backup are removed by the next backup.
+    pub fn backup(
+        &self,
+        dir: impl AsRef<Path>,
+        copy_state: impl FnOnce(&Path) -> std::io::Result<()>,
+    ) -> Result<BackupReport> {
+        self.log().pipeline.check_usable()?;
+        let disk = make_directory(dir.as_ref())?;
+        let all_records = self.log().holds.hold(Lsn::ZERO, || Ok::<_, Error>(()))?;
+        let before = self.log().segments.superblock();
+        let mut copy = UnfinishedBackup::claim(Arc::clone(&disk), before, state_copy::remove)?;
+        // This is dropped before `copy`, whose marker must be the last file to go.
+        let state = StateCopy::make(&*disk, copy_state)?;
+        let mut capture = self.capture()?;
+        drop(all_records);
+        capture.superblock.checkpoint = before.checkpoint;
+        capture.copy_into(&mut copy)?;
+        copy.write_superblock()?;
+        state.keep();
+        copy.publish()
     }
 
     /// Syncs all submitted batches and pins the durable part of the log, so that it can be copied
@@ -328,29 +365,22 @@ impl Capture {
     /// As [`Wal::backup`].
     pub fn copy_to(self, disk: Arc<dyn Disk>) -> Result<UnfinishedBackup> {
         self.opener.check()?;
-        let lock = claim(&disk, self.side_files)?;
-        let mut copy = UnfinishedBackup {
-            opener: self.opener.clone(),
-            superblock: self.superblock(),
-            report: BackupReport {
-                first_lsn: self.segments.first().map_or(self.end, |s| s.first_lsn()),
-                end_lsn: self.end,
-                ..BackupReport::default()
-            },
-            directories: vec![Directory { disk: Arc::clone(&disk), existing: Vec::new() }],
-            disk,
-            lock,
-        };
-        self.copy_segments(&*copy.disk, &mut copy.report)?;
-        for name in &self.drop_marks {
-            create_mark(&*copy.disk, name)?;
-        }
+        let remove_side_files =
+            |disk: &dyn Disk| self.side_files.map_or(Ok(()), |files| files.remove_from(disk));
+        let mut copy = UnfinishedBackup::claim(disk, self.superblock(), remove_side_files)?;
+        self.copy_into(&mut copy)?;
         Ok(copy)
     }
 
+    fn copy_into(&self, copy: &mut UnfinishedBackup) -> Result<()> {
+        copy.superblock = self.superblock();
+        copy.report.first_lsn = self.segments.first().map_or(self.end, |s| s.first_lsn());
+        copy.report.end_lsn = self.end;
+        self.copy_segments(&*copy.disk, &mut copy.report)?;
+        self.drop_marks.iter().try_for_each(|name| create_mark(&*copy.disk, name))
+    }
+
     fn copy_segments(&self, disk: &dyn Disk, report: &mut BackupReport) -> Result<()> {
-        create_in_place(disk, UNFINISHED).map_err(Error::at("create", disk.path().join(UNFINISHED)))?;
-        sync_names(disk)?;
         let newest = self.segments.last().map(|s| s.id());
         for segment in &self.segments {
             let path = disk.path().join(&segment.name);
@@ -363,25 +393,40 @@ impl Capture {
             report.records += self.verify(segment)?;
             let bytes = self.extent(segment, Some(segment.id()) == newest);
             report.bytes += bytes.copied;
-            let gaps = segment.gaps(segment.first_lsn(), self.end_in(segment))?;
+            let gaps = self.gaps(segment)?;
             bytes.copy(segment, &*to, &gaps).map_err(Error::at("copy into", path))?;
             report.segments += 1;
         }
         Ok(())
     }
 
-    /// Verifies every record of a segment up to the LSN at which the backup ends, and returns their
-    /// number.
+    /// Verifies the records of a segment up to the LSN at which the backup ends, and returns their
+    /// number. Those that the checkpoint covers may be corrupt.
     fn verify(&self, segment: &Arc<Segment>) -> Result<u64> {
         // Verifying does not need decoding; records are copied as stored.
         let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new(0));
         let reader = reader.for_one_pass()?;
-        let mut records = 0;
-        for head in reader.heads() {
-            reader.read_stored(head?.lsn)?;
-            records += 1;
+        let covered = self.superblock.covered();
+        match reader.verify_from(segment.first_lsn()) {
+            Err(Error::Corruption(_)) if covered > segment.first_lsn() => reader.verify_from(covered),
+            verified => verified,
         }
-        Ok(records)
+    }
+
+    /// The ranges of the segment's file that are zeros in the copy: see [`clear`].
+    fn gaps(&self, segment: &Segment) -> Result<Vec<Range<u64>>> {
+        let end = self.end_in(segment);
+        let covered = self.superblock.covered();
+        match segment.gaps(segment.first_lsn(), end) {
+            // After a corrupt header the gaps cannot be found, so no covered block is copied.
+            Err(Error::Corruption(_)) if covered > segment.first_lsn() => {
+                let needed = if covered < end { segment.seek_block(covered)? } else { end };
+                let mut gaps = segment.gaps(needed, end)?;
+                gaps.push(DATA_START..segment.offset(needed));
+                Ok(gaps)
+            }
+            gaps => gaps,
+        }
     }
 
     fn end_in(&self, segment: &Segment) -> Lsn {
@@ -531,7 +576,10 @@ fn clear(bytes: &mut [u8], from: u64, gaps: &[Range<u64>]) {
 }
 
 /// Locks the target directory of a backup, and removes an unfinished backup from it.
-fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn Lock>> {
+fn lock_vacant(
+    disk: &Arc<dyn Disk>,
+    remove_side_files: impl FnOnce(&dyn Disk) -> Result<()>,
+) -> Result<Box<dyn Lock>> {
     let occupied = || Error::io("back up into", disk.path(), std::io::ErrorKind::AlreadyExists.into());
     // A process that was killed while it held the lock leaves the lock file behind.
     let is_vacant = |names: &[String]| names.iter().all(|name| name == LOCK);
@@ -543,7 +591,7 @@ fn claim(disk: &Arc<dyn Disk>, side_files: Option<SideFiles>) -> Result<Box<dyn 
     // List again under the lock: another backup may have finished meanwhile.
     let found = names(&**disk)?;
     if UnfinishedBackup::has_left(&found) {
-        side_files.map_or(Ok(()), |side_files| side_files.remove_from(&**disk))?;
+        remove_side_files(&**disk)?;
         remove_those(&**disk, &found, is_copied_file)?;
         remove_those(&**disk, &found, |name| name == UNFINISHED)?;
     } else if !is_vacant(&found) {
@@ -594,13 +642,27 @@ impl UnfinishedBackup {
     /// # Errors
     /// As [`Wal::backup`].
     pub fn begin(disk: Arc<dyn Disk>, superblock: Superblock) -> Result<Self> {
-        let lock = claim(&disk, None)?;
-        let directories = vec![Directory { disk: Arc::clone(&disk), existing: Vec::new() }];
-        create_in_place(&*disk, UNFINISHED).map_err(Error::at("create", disk.path().join(UNFINISHED)))?;
-        sync_names(&*disk)?;
-        let opener = Opener::of(disk.path());
-        let report = BackupReport::default();
-        Ok(UnfinishedBackup { opener, disk, superblock, report, directories, lock })
+        UnfinishedBackup::claim(disk, superblock, |_| Ok(()))
+    }
+
+    /// Locks and marks the directory. `remove_side_files` runs if a backup into it was interrupted.
+    fn claim(
+        disk: Arc<dyn Disk>,
+        superblock: Superblock,
+        remove_side_files: impl FnOnce(&dyn Disk) -> Result<()>,
+    ) -> Result<Self> {
+        let copy = UnfinishedBackup {
+            lock: lock_vacant(&disk, remove_side_files)?,
+            opener: Opener::of(disk.path()),
+            superblock,
+            report: BackupReport::default(),
+            directories: vec![Directory { disk: Arc::clone(&disk), existing: Vec::new() }],
+            disk,
+        };
+        create_in_place(&*copy.disk, UNFINISHED)
+            .map_err(Error::at("create", copy.disk.path_of(UNFINISHED)))?;
+        sync_names(&*copy.disk)?;
+        Ok(copy)
     }
 
     /// Replaces the superblock that `finish` will write, for example to move the end of the log.
@@ -634,7 +696,13 @@ impl UnfinishedBackup {
     ///
     /// # Errors
     /// [`Error::Io`]. The backup is then removed.
-    pub fn finish(mut self) -> Result<BackupReport> {
+    pub fn finish(self) -> Result<BackupReport> {
+        self.write_superblock()?;
+        self.publish()
+    }
+
+    /// Writes the superblock under its temporary name.
+    fn write_superblock(&self) -> Result<()> {
         self.opener.check()?;
         // This also syncs the directory entries of the segments.
         History::mark_rewound(&*self.disk)?;
@@ -642,6 +710,10 @@ impl UnfinishedBackup {
             create_mark(&*self.disk, CHECKPOINTED)?;
         }
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
+        Ok(())
+    }
+
+    fn publish(mut self) -> Result<BackupReport> {
         // From here on the directory may be a valid log even if a later step fails, so `drop` must
         // keep it.
         self.directories.clear();

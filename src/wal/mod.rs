@@ -21,6 +21,7 @@ pub(crate) mod restore_mark;
 pub(crate) mod segment;
 mod shrink;
 pub(crate) mod stall_detector;
+mod state_copy;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,7 @@ use std::time::Duration;
 
 use crate::error::{Error, LogUuid, Result};
 use crate::io::{Disk, File as _, Opener, Pair, Unprobed};
-use crate::lsn::{Lsn, SegmentId};
+use crate::lsn::{BatchLsns, Lsn, SegmentId};
 use crate::wal::commit::{
     Batch, Flush, Placement, SubmitOptions, Submitter, Submitting, Subscriber, Ticket, TrySubmitError, Wait,
 };
@@ -136,18 +137,17 @@ impl Wal {
     pub fn append(&self, payload: impl AsRef<[u8]>) -> Result<Lsn> {
         self.batch().with_scratch(|batch| {
             batch.push(payload);
-            self.commit(batch)
+            Ok(self.commit(batch)?.first)
         })
     }
 
-    /// Appends a batch atomically; it is durable when this returns. Returns the LSN of the first
-    /// record. A [checkpoint](Wal::checkpoint) that covers the batch needs the LSN of the last: use
-    /// [`Wal::submit`] and [`Ticket::lsn_of`] for that.
+    /// Appends a batch atomically; it is durable when this returns. A [checkpoint](Wal::checkpoint)
+    /// that covers the batch takes its [`last`](BatchLsns::last) LSN.
     ///
     /// # Errors
     /// As [`Wal::append`]; [`Error::BatchTooLarge`]; [`Error::CodecMismatch`] when the log has a
     /// codec and the batch was not created by [`Wal::batch`].
-    pub fn commit(&self, batch: impl AsRef<Batch>) -> Result<Lsn> {
+    pub fn commit(&self, batch: impl AsRef<Batch>) -> Result<BatchLsns> {
         self.log.pipeline.commit(batch.as_ref())
     }
 
@@ -237,8 +237,8 @@ impl Wal {
     /// # async fn put(wal: &seawall::Wal) -> seawall::Result<()> {
     /// let mut batch = wal.batch();
     /// batch.push(b"hello");
-    /// let lsn = wal.submit_async(batch).await?.await?; // submitted, then durable
-    /// # drop(lsn); Ok(()) }
+    /// let lsns = wal.submit_async(batch).await?.await?; // submitted, then durable
+    /// # drop(lsns); Ok(()) }
     /// ```
     ///
     /// Waiting tasks are served in FIFO order; blocking calls bypass their queue. If the future is
@@ -410,13 +410,17 @@ impl Wal {
     /// oldest first, so [`Wal::first_lsn`] advances to at most `lsn`. The newest segment and held
     /// records ([`Wal::hold`]) are never freed.
     ///
+    /// Nor are the records that [`Wal::replay`] needs, once you have called that or
+    /// [`Wal::checkpoint`]. Only a checkpoint frees those.
+    ///
     /// # Errors
     /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`].
     pub fn release(&self, lsn: Lsn) -> Result<()> {
         self.log.pipeline.check_usable()?;
         let _at_work = self.log.pipeline.begin_work();
         let held = self.log.holds.lowest();
-        self.log.segments.release(lsn.min(self.durable_lsn()).min(held.lsn)).map(|_| ())
+        let needed = held.lsn.min(self.needed_for_replay());
+        self.log.segments.release(lsn.min(self.durable_lsn()).min(needed)).map(|_| ())
     }
 
     /// Retains the records at and above `lsn`, regardless of [`Wal::release`], while the hold

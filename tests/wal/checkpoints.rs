@@ -1,4 +1,4 @@
-//! W31: a replay returns exactly the records after its checkpoint, or says why it cannot.
+//! W31: a replay returns all the records after its checkpoint, or says why it cannot.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 use seawall::error::ReplayProblem;
 use seawall::format::segment::file_name;
 use seawall::format::superblock::Superblock;
-use seawall::format::{DATA_START, VERSION, WITH_CHECKPOINT};
+use seawall::format::{DATA_START, VERSION, WITH_REPLAY_START};
 use seawall::groups::GroupLog;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::repair::{Choice, Plan, undo};
-use seawall::{Error, Iter, Lsn, Wal, verify};
+use seawall::{Compression, Error, Iter, Lsn, SegmentId, Wal, verify, verify_on};
 use seawall_test_support::common::options;
 use seawall_test_support::errors::placed;
 use seawall_test_support::golden;
@@ -42,6 +42,16 @@ fn problem(replay: seawall::Result<Iter>) -> ReplayProblem {
 
 fn version(superblock: &[u8]) -> u32 {
     Superblock::decode(superblock.first_chunk().unwrap()).unwrap().version
+}
+
+/// Changes the file that has `lsn` in the log `wal`, which `disk` is a copy of, from that LSN on.
+fn edit(disk: &SimDisk, wal: &Wal, lsn: Lsn, change: impl FnOnce(&mut [u8])) {
+    let segment = wal.segments().into_iter().rfind(|segment| segment.first_lsn <= lsn).unwrap();
+    let name = file_name(segment.id, segment.first_lsn);
+    let mut bytes = disk.contents(&name).unwrap();
+    let offset = DATA_START + lsn.distance_from(segment.first_lsn).unwrap();
+    change(&mut bytes[usize::try_from(offset).unwrap()..]);
+    disk.put(&name, bytes);
 }
 
 fn rebuild_superblock(disk: &SimDisk) {
@@ -121,7 +131,7 @@ fn the_log_keeps_its_checkpoint_and_never_moves_it_back() {
     let all = append(&wal, 19);
     assert_eq!(version(&disk.contents("superblock").unwrap()), VERSION);
     wal.checkpoint(all[18]).unwrap();
-    assert_eq!(version(&disk.contents("superblock").unwrap()), WITH_CHECKPOINT);
+    assert_eq!(version(&disk.contents("superblock").unwrap()), WITH_REPLAY_START);
     wal.checkpoint(all[17]).unwrap();
     wal.checkpoint(all[0]).unwrap();
     assert_eq!(wal.segments().len(), 1);
@@ -146,10 +156,11 @@ fn unsynced_records_are_synced_first() {
     assert_eq!(lsns(open(&disk.crash(CrashStyle::LoseAll)).replay()), [ticket.lsn_of(second)]);
 
     let ticket = wal.write(&batch).unwrap();
-    assert_eq!(lsns(wal.replay_after(Some(ticket.lsn()))), [ticket.lsn_of(second)]);
+    assert_eq!(lsns(wal.replay_after(Some(ticket.lsns().first))), [ticket.lsn_of(second)]);
 }
 
-/// Without the superblock's evidence, the last block would pass for a torn tail.
+/// Without the superblock's evidence, the last block would pass for a torn tail, and a later record
+/// would get the checkpoint's LSN.
 #[test]
 fn the_checkpoints_record_is_never_truncated_as_torn() {
     let disk = SimDisk::new();
@@ -157,11 +168,12 @@ fn the_checkpoints_record_is_never_truncated_as_torn() {
     let last = append(&wal, 2)[1];
     wal.checkpoint(last).unwrap();
     let crashed = disk.crash(CrashStyle::LoseAll);
-    let name = file_name(wal.segments()[0].id, Lsn::ZERO);
-    let mut bytes = crashed.contents(&name).unwrap();
-    bytes[usize::try_from(DATA_START + last.get()).unwrap() + 100] ^= 1;
-    crashed.put(&name, bytes);
-    assert!(matches!(options().open_on(on(&crashed)), Err(Error::Corruption(_))));
+    edit(&crashed, &wal, last, |bytes| bytes[100] ^= 1);
+    let wal = open(&crashed);
+    assert!(wal.recovery().cut.is_empty());
+    let later = append(&wal, 1);
+    assert!(later[0] > last);
+    assert_eq!(lsns(wal.replay()), later);
 }
 
 #[test]
@@ -225,26 +237,24 @@ fn a_backup_has_the_checkpoint_of_its_time() {
     assert_eq!(lsns(open(&backup.kill()).replay()), all[1..]);
 
     rebuild_superblock(&backup);
-    assert_eq!(problem(open(&backup).replay()), ReplayProblem::CheckpointLost);
+    assert_eq!(lsns(open(&backup).replay()), all);
 }
 
 #[test]
-fn a_rebuilt_superblock_has_lost_the_checkpoint() {
+fn a_rebuilt_superblock_replays_from_the_oldest_record() {
     let disk = SimDisk::new();
-    let all = append(&open(&disk), 3);
-    rebuild_superblock(&disk);
     let wal = open(&disk);
-    assert_eq!(lsns(wal.replay()), all, "this log never had a checkpoint");
-    wal.checkpoint(all[0]).unwrap();
+    let all = append(&wal, 15);
+    wal.checkpoint(all[9]).unwrap();
     drop(wal);
+    disk.take(&file_name(SegmentId::new(1), Lsn::ZERO)).unwrap();
 
     rebuild_superblock(&disk);
     let wal = open(&disk);
-    assert_eq!(problem(wal.replay()), ReplayProblem::CheckpointLost);
-    // Follow the message's advice.
-    assert_eq!(lsns(Ok(wal.iter())), all);
-    wal.checkpoint(all[1]).unwrap();
-    assert_eq!(lsns(open(&disk.kill()).replay()), all[2..]);
+    wal.release(wal.durable_lsn()).unwrap();
+    assert_eq!(lsns(wal.replay()), all[4..], "a released file that is still there comes back");
+    wal.checkpoint(all[10]).unwrap();
+    assert_eq!(lsns(open(&disk.kill()).replay()), all[11..]);
 }
 
 #[test]
@@ -256,8 +266,7 @@ fn an_open_completes_an_interrupted_first_checkpoint() {
     wal.checkpoint(all[0]).unwrap_err();
     let disk = disk.kill();
     assert_eq!(lsns(open(&disk).replay()), all[1..]);
-    rebuild_superblock(&disk);
-    assert_eq!(problem(open(&disk).replay()), ReplayProblem::CheckpointLost);
+    assert!(disk.contents("checkpointed").is_some());
 }
 
 #[test]
@@ -269,16 +278,13 @@ fn a_new_log_ignores_the_mark_of_a_deleted_one() {
 }
 
 #[test]
-fn a_checkpoint_beyond_a_repaired_log_stays_invalid_when_its_lsn_is_reused() {
+fn a_checkpoint_beyond_a_repaired_log_skips_no_record_that_reuses_its_lsn() {
     let disk = SimDisk::new();
     let wal = open(&disk);
-    let all = append(&wal, 3);
+    let all = append(&wal, 4);
     wal.checkpoint(all[2]).unwrap();
-    let name = file_name(wal.segments()[0].id, Lsn::ZERO);
-    drop(wal);
-    let mut bytes = disk.contents(&name).unwrap();
-    bytes[usize::try_from(DATA_START + all[1].get()).unwrap()] ^= 1;
-    disk.put(&name, bytes);
+    let disk = disk.kill();
+    edit(&disk, &wal, all[1], |bytes| bytes[..9000].fill(0));
     let saved = on(&SimDisk::new());
     Plan::of(&on(&disk), Choice::Cut).unwrap().apply(Some(&saved)).unwrap();
 
@@ -287,12 +293,18 @@ fn a_checkpoint_beyond_a_repaired_log_stays_invalid_when_its_lsn_is_reused() {
     undo(&on(&undone), &saved).unwrap();
     assert!(matches!(options().open_on(on(&undone)), Err(Error::Corruption(_))));
 
-    let later = append(&open(&disk), 3);
+    // The state is newer than the record that is left, so a replay must not repeat that.
+    let later = append(&open(&disk), 9);
     assert!(later.contains(&all[2]), "{later:?}");
     let wal = open(&disk);
-    let ReplayProblem::BeyondEnd { checkpoint, end, .. } = problem(wal.replay()) else { panic!() };
-    assert_eq!(checkpoint, all[2]);
-    assert_eq!(lsns(Ok(wal.iter_from(end))), later);
+    wal.release(wal.durable_lsn()).unwrap();
+    assert_eq!(lsns(wal.replay()), later);
+
+    // ff621e98 left the same checkpoint after a restore, which came with an older state.
+    let restored = disk.kill();
+    restored.put("restored", []);
+    assert!(matches!(problem(open(&restored).replay()), ReplayProblem::BeyondEnd { .. }));
+
     wal.checkpoint(later[0]).unwrap();
     assert_eq!(lsns(wal.replay()), later[1..]);
 }
@@ -311,7 +323,7 @@ fn only_a_lost_standby_loses_the_checkpoint() {
 
     std::fs::remove_dir_all(&standby).unwrap();
     let wal = options().give_up_standby(true).open(&copy).unwrap();
-    assert_eq!(problem(wal.replay()), ReplayProblem::CheckpointLost);
+    assert_eq!(lsns(wal.replay()), all);
 }
 
 #[test]
@@ -346,9 +358,7 @@ fn the_first_checkpoint_succeeds_without_space_for_its_mark() {
     assert_eq!(lsns(open(&disk.crash(CrashStyle::LoseAll)).replay()), all[1..]);
 
     wal.checkpoint(all[1]).unwrap();
-    let disk = disk.crash(CrashStyle::LoseAll);
-    rebuild_superblock(&disk);
-    assert_eq!(problem(open(&disk).replay()), ReplayProblem::CheckpointLost);
+    assert!(disk.crash(CrashStyle::LoseAll).contents("checkpointed").is_some());
 }
 
 #[test]
@@ -365,5 +375,170 @@ fn either_superblock_slot_has_the_checkpoint() {
             crashed.put("superblock", bytes);
             assert_eq!(lsns(open(&crashed).replay()), all[saved + 1..], "byte {offset}");
         }
+    }
+}
+
+#[test]
+fn a_release_never_frees_what_a_replay_needs() {
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    assert_eq!(lsns(wal.replay()), []);
+    let all = append(&wal, 20);
+    wal.release(wal.durable_lsn()).unwrap();
+    assert_eq!(lsns(open(&disk.kill()).replay()), all, "before the first checkpoint");
+
+    let hold = wal.hold(all[0]).unwrap();
+    wal.checkpoint(all[9]).unwrap();
+    drop(hold);
+    let wal = open(&disk.kill());
+    wal.release(wal.durable_lsn()).unwrap();
+    assert_eq!(lsns(Ok(wal.iter())), all[8..]);
+    assert_eq!(lsns(wal.replay()), all[10..]);
+}
+
+#[test]
+fn a_checkpoint_at_the_last_lsn_covers_the_batch() {
+    let wal = open(&SimDisk::new());
+    let mut batch = wal.batch();
+    let [debit, credit] = [batch.push(b"debit A"), batch.push(b"credit B")];
+    let committed = wal.commit(&batch).unwrap();
+    assert_eq!([committed.first, committed.last], [debit, credit].map(|at| at.from_first(committed.first)));
+    // An empty batch covers nothing more, and nothing that follows it.
+    let empty = wal.submit(wal.batch()).unwrap().lsns();
+    let ticket = wal.submit(&batch).unwrap();
+    assert_eq!(empty.last, committed.last);
+    wal.checkpoint(empty.last).unwrap();
+    assert_eq!(lsns(wal.replay()), [ticket.lsns().first, ticket.lsns().last]);
+    assert_eq!(ticket.lsns().last, ticket.lsn_of(credit));
+}
+
+/// Every 8-byte word up to the checkpoint's end is corrupted in turn, and then all of them.
+#[test]
+fn corruption_before_the_checkpoint_costs_nothing() {
+    for compression in [Compression::Never, Compression::Always] {
+        for (before, after) in [(3, 20), (3, 0), (3, 150), (150, 2)] {
+            let options = options().block_align(8).compression(compression);
+            let disk = SimDisk::new();
+            let wal = options.open_on(on(&disk)).unwrap();
+            let _hold = wal.hold(Lsn::ZERO).unwrap();
+            let write = |count| -> Vec<Lsn> { (0..count).map(|_| wal.append([7; 120]).unwrap()).collect() };
+            let checkpoint = *write(before).last().unwrap();
+            let covered = wal.durable_lsn();
+            wal.checkpoint(checkpoint).unwrap();
+            let needed = write(after);
+
+            let words = (covered.get().saturating_sub(528)..covered.get()).step_by(8);
+            let flips = words.chain([0, 48]).map(|at| (Lsn::new(at), None));
+            let start = wal.segments().iter().rfind(|s| s.first_lsn <= checkpoint).unwrap().first_lsn;
+            for (at, zeros) in flips.chain([(start, covered.distance_from(start))]) {
+                let disk = disk.kill();
+                edit(&disk, &wal, at, |bytes| match zeros {
+                    Some(len) => bytes[..usize::try_from(len).unwrap()].fill(0),
+                    None => bytes[0] ^= 1,
+                });
+                let case = format!("{compression:?}, {before} and {after} records, at {at}, {zeros:?} zeros");
+                let report = verify_on(&on(&disk)).unwrap();
+                assert!(report.is_ok(), "{case}: {report}");
+                // A compressed block leaves some of its range unused.
+                assert!(compression == Compression::Always || !report.before_checkpoint.is_empty(), "{case}");
+                assert!(Plan::of(&on(&disk), Choice::Cut).unwrap().is_empty(), "{case}");
+
+                let wal = options.open_on(on(&disk)).unwrap();
+                assert_eq!(lsns(wal.replay_after(Some(checkpoint))), needed, "{case}");
+                let needed = [&needed[..], &[wal.append(b"later").unwrap()]].concat();
+                let backup = SimDisk::new();
+                wal.capture().unwrap().copy_to(on(&backup)).unwrap().finish().unwrap();
+                for copy in [backup, disk.kill()] {
+                    assert_eq!(lsns(options.open_on(on(&copy)).unwrap().replay()), needed, "{case}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn corruption_in_the_checkpoints_group_commit_counts_only_after_the_checkpoint() {
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    let mut batch = wal.batch();
+    let offsets: Vec<_> = (0..4).map(|_| batch.push([7; 100])).collect();
+    let first = wal.commit(&batch).unwrap().first;
+    let mut all: Vec<Lsn> = offsets.iter().map(|offset| offset.from_first(first)).collect();
+    all.extend(append(&wal, 1));
+    wal.checkpoint(all[1]).unwrap();
+    for (record, byte) in (0..4).flat_map(|record| [(record, 4), (record, 50)]) {
+        let disk = disk.kill();
+        edit(&disk, &wal, all[record], |bytes| bytes[byte] ^= 1);
+        match options().open_on(on(&disk)) {
+            Ok(wal) if record < 2 => assert_eq!(lsns(wal.replay()), all[2..]),
+            Err(Error::Corruption(_)) if record >= 2 => {}
+            other => panic!("byte {byte} of record {record}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_repair_keeps_the_records_between_the_checkpoint_and_later_corruption() {
+    let disk = SimDisk::new();
+    let options = options().block_align(8);
+    let wal = options.open_on(on(&disk)).unwrap();
+    let all = append(&wal, 9);
+    wal.checkpoint(all[2]).unwrap();
+    wal.close().unwrap();
+    for corrupt in [0, 7] {
+        edit(&disk, &wal, all[corrupt], |bytes| bytes[..500].fill(0));
+    }
+    let saved = on(&SimDisk::new());
+    Plan::of(&on(&disk), Choice::Cut).unwrap().apply(Some(&saved)).unwrap();
+    assert!(verify_on(&on(&disk)).unwrap().is_ok());
+    assert_eq!(lsns(options.open_on(on(&disk.kill())).unwrap().replay()), all[3..7]);
+    undo(&on(&disk), &saved).unwrap();
+    assert!(matches!(options.open_on(on(&disk)), Err(Error::Corruption(_))));
+}
+
+#[test]
+fn a_backup_covers_the_copy_of_the_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = options().open(dir.path().join("log")).unwrap();
+    let mut all = append(&wal, 3);
+    wal.checkpoint(all[1]).unwrap();
+    let backup = dir.path().join("backup");
+    let copy_during_a_flush = |state: &Path| {
+        all.extend(append(&wal, 20));
+        wal.checkpoint(all[22]).unwrap();
+        std::fs::create_dir(state.join("tables"))?;
+        std::fs::write(state.join("tables/1"), "saved")
+    };
+    wal.backup(&backup, copy_during_a_flush).unwrap();
+    assert_eq!(std::fs::read(backup.join("state/tables/1")).unwrap(), b"saved");
+    assert_eq!(lsns(options().open(&backup).unwrap().replay()), all[2..]);
+    wal.checkpoint(all[22]).unwrap();
+    assert_eq!(wal.segments().len(), 1, "the backup holds nothing back any more");
+}
+
+#[test]
+fn a_backup_removes_only_a_state_that_it_has_copied() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = options().open(dir.path().join("log")).unwrap();
+    append(&wal, 1);
+    let backup = dir.path().join("backup");
+    let interrupted = dir.path().join("interrupted");
+    let failed = wal.backup(&backup, |state| {
+        std::fs::write(state.join("half"), "")?;
+        golden::put(&interrupted, &golden::files_in(&backup));
+        Err(std::io::Error::other("the copy has failed"))
+    });
+    assert!(failed.unwrap_err().to_string().contains("the copy has failed"));
+    assert_eq!(std::fs::read_dir(&backup).unwrap().count(), 0);
+
+    assert!(interrupted.join("state/half").exists() && options().open(&interrupted).is_err());
+    wal.backup(&interrupted, |_| Ok(())).unwrap();
+    assert!(!interrupted.join("state").exists());
+
+    std::fs::create_dir(backup.join("state")).unwrap();
+    std::fs::write(backup.join("state/precious"), "").unwrap();
+    for _ in 0..2 {
+        wal.backup(&backup, |_| Ok(())).unwrap_err();
+        assert!(backup.join("state/precious").exists());
     }
 }

@@ -124,17 +124,36 @@ fn released_group_logs_open_and_accept_appends() {
 }
 
 /// A log whose checkpoint is its third record from the end.
-const CHECKPOINTED: &str = "v4-log-checkpoint";
+const CHECKPOINTED: &str = "v5-log-checkpoint";
 
 #[test]
 fn released_checkpoint_is_replayed() {
-    let dir = golden::copy_of(CHECKPOINTED);
-    let wal = options().open(dir.path()).unwrap();
-    let replayed: Vec<_> = wal.replay().unwrap().map(|record| record.unwrap().into_bytes()).collect();
-    assert_eq!(replayed, ["1.4;".repeat(601), "1.5;".repeat(751)]);
-    let superblock = &files_in(&golden::golden_file(CHECKPOINTED))["superblock"];
-    let slot = superblock.first_chunk().unwrap();
-    assert_eq!(&seawall::format::superblock::Superblock::decode(slot).unwrap().encode(), slot);
+    for name in ["v4-log-checkpoint", CHECKPOINTED] {
+        let dir = golden::copy_of(name);
+        let wal = options().open(dir.path()).unwrap();
+        let replayed: Vec<_> = wal.replay().unwrap().map(|record| record.unwrap().into_bytes()).collect();
+        assert_eq!(replayed, ["1.4;".repeat(601), "1.5;".repeat(751)]);
+        let superblock = &files_in(&golden::golden_file(name))["superblock"];
+        let slot = superblock.first_chunk().unwrap();
+        assert_eq!(&seawall::format::superblock::Superblock::decode(slot).unwrap().encode(), slot);
+    }
+}
+
+/// Version 4 does not store where the checkpoint's record ends.
+#[test]
+fn a_checkpoint_of_version_4_covers_corruption_too() {
+    let intact = files_in(&golden::golden_file("v4-log-checkpoint"));
+    for payload in ["1.1;1.1;", "1.3;1.3;"] {
+        let mut files = intact.clone();
+        let find = |bytes: &[u8]| bytes.windows(8).position(|window| window == payload.as_bytes());
+        let bytes = files.values_mut().find(|bytes| find(bytes).is_some()).unwrap();
+        let at = find(bytes).unwrap();
+        bytes[at] ^= 1;
+        let dir = tempfile::tempdir().unwrap();
+        golden::put(dir.path(), &files);
+        assert_eq!(verify(dir.path()).unwrap().before_checkpoint.len(), 1);
+        assert_eq!(options().open(dir.path()).unwrap().replay().unwrap().map(Result::unwrap).count(), 2);
+    }
 }
 
 /// Undo directories written by a released version must stay usable too.
@@ -223,7 +242,7 @@ fn append(wal: &Wal, run: u64) -> Vec<seawall::Lsn> {
         let label = Label { kind: 7, stream: 1 << 40, sequence, extra: u64::MAX - run };
         batch.push_labelled(label, &[b"in one ", format!("batch {sequence}").as_bytes()]);
     }
-    lsns.push(wal.commit(&batch).unwrap());
+    lsns.push(wal.commit(&batch).unwrap().first);
     lsns.extend((0..6).map(|n| wal.append(format!("{run}.{n};").repeat(1 + 150 * n)).unwrap()));
     lsns
 }
@@ -314,7 +333,7 @@ fn backup() -> Files {
         let source = tempfile::tempdir().unwrap();
         let wal = Options::new().segment_size(32 << 10).open(source.path()).unwrap();
         append(&wal, 0);
-        wal.backup(dir).unwrap();
+        wal.backup(dir, |_| Ok(())).unwrap();
     })
 }
 

@@ -100,7 +100,7 @@ impl Target {
     pub(crate) fn checkpoint(&self, end: Lsn) -> Option<Checkpoint> {
         match self.manifest.contents.superblock.checkpoint {
             // The log's open reports a checkpoint beyond the end by itself.
-            Some(Checkpoint::At(lsn)) if self.may_have_later_checkpoint && lsn < end => {
+            Some(Checkpoint::At { lsn, .. }) if self.may_have_later_checkpoint && lsn < end => {
                 Some(Checkpoint::Lost)
             }
             archived => archived,

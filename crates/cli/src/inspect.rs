@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use seawall::LogView;
 use seawall::error::quoted;
+use seawall::format::superblock::Checkpoint;
 use seawall::report::Cut;
 use serde_json::{Value, json};
 
@@ -42,8 +43,18 @@ struct LogFacts {
     standby: Option<Standby>,
     closed: bool,
     end: u64,
+    checkpoint: Option<Checkpoint>,
     cuts: Vec<Cut>,
     files: DiskUsage,
+}
+
+/// A plain log's checkpoint, and how much follows it.
+#[derive(serde::Serialize)]
+struct Replay {
+    /// `None` if a repair has lost the checkpoint.
+    lsn: Option<u64>,
+    records_after: u64,
+    bytes_after: u64,
 }
 
 /// The standby directory, and the ids of the segments in it.
@@ -74,6 +85,7 @@ fn look(dir: &Path, log: &LogView) -> Result<Contents, Failure> {
         standby: log.standby().map(|dir| Standby { dir: dir.to_owned(), segments: segments_in(log, dir) }),
         closed: log.was_closed(),
         end: log.end_lsn().get(),
+        checkpoint: log.checkpoint(),
         cuts: log.would_cut().to_vec(),
         files: DiskUsage::of(dir, log),
     };
@@ -112,6 +124,15 @@ fn document(s: &Segment, found: &Contents) -> Value {
 fn whole(found: &Contents, format: Format) {
     let log = &found.log;
     let segments = &found.segments;
+    let sum = |f: fn(&Segment) -> u64| segments.iter().map(f).sum::<u64>();
+    let replay = log.checkpoint.map(|checkpoint| Replay {
+        lsn: match checkpoint {
+            Checkpoint::At { lsn, .. } | Checkpoint::BeyondEnd { lsn, .. } => Some(lsn.get()),
+            Checkpoint::Lost => None,
+        },
+        records_after: sum(|s| s.replayed.records),
+        bytes_after: sum(|s| s.replayed.bytes),
+    });
     if format == Format::Json {
         let document = json!({
             "uuid": log.uuid,
@@ -119,6 +140,7 @@ fn whole(found: &Contents, format: Format) {
             "standby": log.standby.as_ref().map(|Standby { dir, segments }| json!({ "dir": dir.display().to_string(), "segments": segments })),
             "closed": log.closed,
             "end_lsn": log.end,
+            "checkpoint": replay,
             "segments": segments.iter().map(|s| document(s, found)).collect::<Vec<_>>(),
             "files": log.files.document(),
             "torn": log.cuts,
@@ -139,6 +161,10 @@ fn whole(found: &Contents, format: Format) {
     }
     say!("last run {}", if log.closed { "closed cleanly" } else { "not closed, or still running" });
     say!("ends at   LSN {}", log.end);
+    if let Some(Replay { lsn, records_after, bytes_after }) = replay {
+        let at = lsn.map_or("unknown".to_owned(), |lsn| format!("at LSN {lsn}"));
+        say!("checkpoint {at}; a replay returns {records_after} records, {bytes_after} bytes");
+    }
     say!("");
     log.files.print();
     say!("");
@@ -146,7 +172,6 @@ fn whole(found: &Contents, format: Format) {
     for s in segments {
         say!("{}", line(s, found));
     }
-    let sum = |f: fn(&Segment) -> u64| segments.iter().map(f).sum::<u64>();
     let of_groups = |f: fn(&Segment) -> u64| found.cell(sum(f));
     say!(
         "{:>8} {:>16} {:>16} {:>9} {:>10} {:>12} {:>12} {:>12}",

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use seawall::error::Corruption;
+use seawall::format::superblock::Checkpoint;
 use seawall::groups::{ContentProblem, Error as GroupError, Field, GroupView, LABEL_KINDS, ReadableGroups};
 use seawall::repair::Layer;
-use seawall::{Batch, Error, LogView, RecordHead, SegmentReader};
+use seawall::{Batch, Error, LogView, Lsn, RecordHead, SegmentReader};
 
 use crate::failure::Failure;
 
@@ -78,6 +79,8 @@ pub(crate) struct Segment {
     /// Bytes of the file, up to the end of the last block.
     pub(crate) bytes: u64,
     /// Usage by stream. Records without a label are not included.
+    /// The records after the log's checkpoint.
+    pub(crate) replayed: Part,
     pub(crate) streams: BTreeMap<u64, Part>,
 }
 
@@ -253,8 +256,9 @@ pub(crate) fn segments(
     let bar = crate::style::bar(log.segments().len() as u64, "segments");
     let mut all = Vec::with_capacity(log.segments().len());
     let mut damage: Vec<Corruption> = log.damage().into_iter().cloned().collect();
+    let replay_start = log.checkpoint().map_or(Lsn::ZERO, Checkpoint::replay_start);
     for reader in log.segments() {
-        all.push(segment(reader, groups, &mut damage)?);
+        all.push(segment(reader, groups, replay_start, &mut damage)?);
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -264,16 +268,20 @@ pub(crate) fn segments(
 fn segment(
     reader: &SegmentReader,
     groups: Option<&Groups>,
+    replay_start: Lsn,
     damage: &mut Vec<Corruption>,
 ) -> Result<Segment, Failure> {
     let mut streams: BTreeMap<u64, Part> = BTreeMap::new();
     let mut heads = reader.salvage();
     let mut records = 0;
+    let mut replayed = Part::default();
     for head in heads.by_ref() {
         let head = match head {
             Ok(head) => head,
             Err(Error::Corruption(c)) => {
-                if !damage.iter().any(|d| d.file == c.file && d.lsns.start == c.lsns.start) {
+                let is_known = damage.iter().any(|d| d.file == c.file && d.lsns.start == c.lsns.start);
+                // If corruption from before the checkpoint reaches beyond it, verification says so.
+                if !is_known && c.lsns.start >= replay_start {
                     damage.push(*c);
                 }
                 continue;
@@ -281,6 +289,10 @@ fn segment(
             Err(e) => return Err(e.into()),
         };
         records += 1;
+        if head.lsn >= replay_start {
+            replayed.records += 1;
+            replayed.bytes += size(&head);
+        }
         let Some(label) = head.label else { continue };
         let bytes = size(&head);
         let liveness = liveness(groups, &head);
@@ -299,6 +311,7 @@ fn segment(
         blocks: heads.blocks(),
         records,
         bytes: reader.used_bytes(),
+        replayed,
         streams,
     })
 }

@@ -287,7 +287,8 @@ impl RepairPlan {
         }
         let cuts = self.salvage.as_ref().and_then(Salvage::cut).is_some_and(|cut| !cut.is_empty());
         let changes_groups = self.cleanup != Cleanup::None || self.changed_groups().next().is_some();
-        restores_files || is_superblock_lost || cuts || changes_groups || !self.torn.is_empty()
+        let writes_superblock = is_superblock_lost || self.diagnosis.after_covered_segments().is_some();
+        restores_files || writes_superblock || cuts || changes_groups || !self.torn.is_empty()
     }
 
     /// Whether the log opens, so that entries and snapshots can be replaced before any loss.

@@ -91,6 +91,7 @@ fn foreign(disk: &Arc<dyn Disk>) -> Result<Vec<String>> {
 /// Drops the results for segments released during the pass, whose files may have been recycled.
 fn forget_released(report: &mut VerifyReport, oldest: SegmentId) {
     report.problems.retain(|p| Location::of(p).rests_on().is_none_or(|id| id >= oldest));
+    report.before_checkpoint.retain(|p| Location::of(p).rests_on().is_none_or(|id| id >= oldest));
     report.segments.retain(|s| s.id >= oldest);
     if let Some(first) = report.segments.first() {
         report.first_lsn = first.first_lsn;
@@ -113,7 +114,7 @@ fn in_order(
     let room = catalog.members.last().map_or(0, |m| extent(&m.segment, m.segment.limit()));
     meter.begin(ended.saturating_add(room));
     for (member, end) in catalog.sealed() {
-        check_sealed(member, &end, report)?;
+        check_sealed(member, &end, sb.covered(), report)?;
         meter.add(extent(&member.segment, end.end));
     }
     check_newest(catalog, sb, report)?;
@@ -129,16 +130,21 @@ fn extent(segment: &Segment, end: Lsn) -> u64 {
 }
 
 /// Checks every byte of a sealed segment, including its footer.
-fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyReport) -> Result<()> {
+fn check_sealed(
+    member: &ChainSegment,
+    end: &Predecessor,
+    covered: Lsn,
+    report: &mut VerifyReport,
+) -> Result<()> {
     let segment = &member.segment;
     let footer = load_footer(segment, end.end, ReadMode::Pread)?;
     let has_footer = footer.is_some();
-    let scanned = scan_sealed(member, end);
+    let scanned = scan_sealed(member, end, covered);
     let mut bad_footer = !has_footer && has_corrupt_footer(segment, end.end)?;
     if let Some(footer) = footer {
         bad_footer = match &scanned {
-            Ok(counts) => !footer.agrees_with(counts.blocks, counts.records),
-            Err(_) => !footer.is_whole(),
+            Ok(Some(counts)) => !footer.agrees_with(counts.blocks, counts.records),
+            Ok(None) | Err(_) => !footer.is_whole(),
         };
         if footer.footer.digest == end.digest {
             segment.set_footer(footer);
@@ -148,7 +154,8 @@ fn check_sealed(member: &ChainSegment, end: &Predecessor, report: &mut VerifyRep
         }
     }
     let counts = match scanned {
-        Ok(counted) => counted,
+        Ok(Some(counted)) => counted,
+        Ok(None) => covered_damage(member, end.end, report)?,
         Err(Error::Corruption(first)) => {
             report.add(*first);
             let previous = member.header.previous_digest();
@@ -169,7 +176,11 @@ fn check_newest(catalog: &Catalog, sb: &Superblock, report: &mut VerifyReport) -
     match scan_tail(catalog, sb, newest_only()) {
         Ok(tail_scan) => {
             report.end_lsn = tail_scan.end();
-            if let (Some(newest), Some(counted)) = (newest, tail_scan.newest_counts()) {
+            if let Some(newest) = newest {
+                let counted = match tail_scan.newest_counts() {
+                    Some(counted) => counted,
+                    None => covered_damage(newest, tail_scan.end(), report)?,
+                };
                 report.segments.push(segment_check(&newest.segment, tail_scan.end(), counted));
             }
             report.torn = tail_scan.into_cuts();
@@ -258,6 +269,13 @@ fn all_damage(
 ) -> Result<Counts> {
     let found = walk(segment, previous, end, Some(witness))?;
     found.damage.into_iter().for_each(|d| report.add(d));
+    Ok(Counts { blocks: found.blocks, records: found.records })
+}
+
+/// Like [`all_damage`], for a segment that is intact from the checkpoint on.
+fn covered_damage(member: &ChainSegment, end: Lsn, report: &mut VerifyReport) -> Result<Counts> {
+    let found = walk(&member.segment, Some(member.header.previous_digest()), end, None)?;
+    report.before_checkpoint.extend(found.damage);
     Ok(Counts { blocks: found.blocks, records: found.records })
 }
 

@@ -24,6 +24,9 @@ pub struct VerifyReport {
     /// All corruption of data that is proven to have been durable. Problems that prevent opening
     /// the log come first.
     pub problems: Vec<Corruption>,
+    /// The corruption that the log's [checkpoint](crate::Wal::checkpoint) covers. Neither an open
+    /// nor a replay needs those bytes, and a later checkpoint frees them.
+    pub before_checkpoint: Vec<Corruption>,
     /// The torn tail that opening would truncate. With a concurrent writer, this may be a block
     /// that is being written.
     pub torn: Vec<Cut>,
@@ -57,7 +60,7 @@ pub struct SegmentCheck {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 pub enum Verdict {
-    /// The log opens unchanged, and all of it can be read.
+    /// The log opens unchanged, and all of it can be read, except for what its checkpoint covers.
     Whole,
     /// The log opens after truncating a torn tail that is not proven durable. With
     /// [`TailPolicy::Refuse`](crate::TailPolicy::Refuse), opening fails instead.
@@ -93,6 +96,7 @@ impl VerifyReport {
             end_lsn: Lsn::ZERO,
             segments: Vec::new(),
             problems: Vec::new(),
+            before_checkpoint: Vec::new(),
             torn: Vec::new(),
             foreign: Vec::new(),
         }
@@ -115,6 +119,9 @@ impl fmt::Display for VerifyReport {
         write!(f, "{} segments, {blocks} blocks, {records} records verified", self.segments.len())?;
         for problem in &self.problems {
             write!(f, "\ncorrupt: {problem}")?;
+        }
+        for covered in &self.before_checkpoint {
+            write!(f, "\nbefore the checkpoint, and not needed: {covered}")?;
         }
         for torn in &self.torn {
             write!(f, "\nwould be truncated: {torn}")?;

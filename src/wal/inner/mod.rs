@@ -45,6 +45,9 @@ pub(crate) struct Log {
     /// directory itself, because the primary may be stalled.
     pub(crate) drop_marks: Vec<String>,
     pub(crate) holds: Arc<Holds>,
+    /// Whether the application has called `Wal::replay`. It then needs every record until its first
+    /// checkpoint.
+    pub(crate) is_replayed: AtomicBool,
     closer: Arc<Closer>,
 }
 

@@ -41,10 +41,9 @@ impl SegmentManager {
         self.release_with(lsn, None)
     }
 
-    /// Durably stores the LSN of a durable record as the checkpoint, and releases the segments that
-    /// end at or below `release`.
-    pub(crate) fn checkpoint(&self, checkpoint: Lsn, release: Lsn) -> Result<()> {
-        debug_assert!(release <= checkpoint && checkpoint < self.progress.durable());
+    /// Durably stores a checkpoint, and releases the segments that end at or below `release`.
+    pub(crate) fn checkpoint(&self, checkpoint: Checkpoint, release: Lsn) -> Result<()> {
+        debug_assert!((release..=self.progress.durable()).contains(&checkpoint.replay_start()));
         self.release_with(release, Some(checkpoint))?;
         if !self.is_marked_checkpointed.load(Ordering::Relaxed) {
             match create_mark(&*self.dirs.active_disk(), CHECKPOINTED) {
@@ -57,7 +56,7 @@ impl SegmentManager {
         Ok(())
     }
 
-    fn release_with(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Result<usize> {
+    fn release_with(&self, lsn: Lsn, checkpoint: Option<Checkpoint>) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());
         let released = self.release_segments(lsn, checkpoint);
         self.monitor.report_resumed();
@@ -79,12 +78,16 @@ impl SegmentManager {
 
     /// The part of a release that runs under locks. Returns the released segments, and the result
     /// of deleting the files that are not recycled.
-    fn release_segments(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Result<(Vec<SegmentId>, Result<()>)> {
+    fn release_segments(
+        &self,
+        lsn: Lsn,
+        checkpoint: Option<Checkpoint>,
+    ) -> Result<(Vec<SegmentId>, Result<()>)> {
         let one_at_a_time = self.pause_releases();
         let mut superblock = self.superblock.lock();
         let record_checkpoint = |sb: &mut Superblock| {
             if let Some(checkpoint) = checkpoint {
-                sb.set_checkpoint(Checkpoint::At(checkpoint));
+                sb.set_checkpoint(checkpoint);
                 // Recovery must never take the checkpoint's record for a torn tail.
                 self.prove_durable(sb, self.progress.durable());
             }

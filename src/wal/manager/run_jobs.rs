@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::SegmentManager;
 use super::jobs::{Job, Work};
 use super::recycle_pool::SMALL_SPARES;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::PAGE;
 use crate::format::superblock::Superblock;
 use crate::io::{Dirs, Side};
@@ -323,7 +323,11 @@ impl SegmentManager {
         let _span = span!(DEBUG, "seal", segment = id.get());
         self.table.map_for_reading(&segment);
         let reader = SegmentReader::new(Arc::clone(&segment), end, self.options.decoder.clone());
-        let (blocks, records) = reader.count()?;
+        let (blocks, records) = match reader.count() {
+            // An archiver copies a corrupt segment only with its footer.
+            Err(Error::Corruption(c)) if c.lsns.start < self.superblock().covered() => (0, 0),
+            counts => counts?,
+        };
         let mut summary = match &self.summarizer {
             Some(summarizer) => summarizer.summarize(&reader, records)?,
             None => Summary::default(),

@@ -1,8 +1,8 @@
 //! Decides at an open whether the log's checkpoint still describes its records.
 //!
-//! A crash never invalidates a checkpoint, but a repair, a restore or a lost standby can. Those
-//! tools leave the checkpoint as it is, and the next open judges the result before any LSN is
-//! reused. An invalid checkpoint stays in the superblock until the application sets a new one.
+//! A crash never invalidates a checkpoint, but a repair can. It leaves the checkpoint as it is, and
+//! the next open judges the result before any LSN is reused. The result stays in the superblock
+//! until the application sets a new checkpoint.
 
 use super::Opened;
 use crate::error::{Error, Result};
@@ -16,7 +16,10 @@ impl Opened {
         let end = self.tip.end;
         match self.superblock.content().checkpoint {
             None if self.is_checkpointed && !self.report.created => Some(Checkpoint::Lost),
-            Some(Checkpoint::At(lsn)) if lsn >= end => Some(Checkpoint::BeyondEnd { lsn, end }),
+            Some(Checkpoint::At { lsn, .. }) if lsn >= end => Some(Checkpoint::BeyondEnd { lsn, end }),
+            Some(Checkpoint::BeyondEnd { lsn, end: earlier }) => {
+                Some(Checkpoint::BeyondEnd { lsn, end: earlier.min(end) })
+            }
             stored => stored,
         }
     }

@@ -9,12 +9,13 @@
 //!   \____________________ members _________________/ | \______________________ beyond ______________________/
 //! ```
 //!
-//! This module only reads.
+//! Corruption that the checkpoint covers does not end the prefix. This module only reads.
 
 use std::sync::Arc;
 
 use super::broken_chain::{LooseFile, Unchained, UnchainedSegment};
-use super::scan::scan;
+use super::covered::scan_uncovered;
+use super::scan::{BlockBoundary, Scan, scan};
 use super::segment_catalog::{ChainSegment, check_neighbours};
 use crate::error::Result;
 use crate::format::superblock::Superblock;
@@ -41,6 +42,15 @@ pub(crate) struct KeptSegment {
     pub(crate) member: ChainSegment,
     pub(crate) end: Lsn,
     pub(crate) footer_state: FooterState,
+    /// From this block on, the segment is intact and can be copied. It is the first block, unless
+    /// the checkpoint covers corruption here. `None` if no intact block follows that corruption.
+    pub(crate) copy_from: Option<BlockBoundary>,
+}
+
+impl KeptSegment {
+    pub(crate) fn is_copied_whole(&self) -> bool {
+        self.copy_from == Some(self.member.start())
+    }
 }
 
 /// The intact prefix of a corrupt log: the valid data from the oldest segment up to the first
@@ -68,18 +78,28 @@ impl Prefix {
         while let Some(member) = next.take() {
             let successor = chain.next().and_then(as_member).filter(|later| continues(&member, later));
             let named = successor.as_ref().and_then(|later| later.header.predecessor);
-            let previous = member.header.previous_digest();
-            let found = scan(&member.segment, previous, named.map(|named| named.end), Cores::ONE)?;
+            let found = scan_uncovered(&member, named.as_ref(), Cores::ONE, sb.covered())?;
             let mut state = FooterState::Missing;
             if named.is_some_and(|named| found.end == named.end && found.digest == named.digest) {
-                state = footer_state(&member, found.end, (found.blocks, found.records))?;
+                state = footer_state(&member, &found)?;
                 next = successor;
             }
-            kept.push(KeptSegment { member, end: found.end, footer_state: state });
+            let copy_from = if found.is_partial { found.last_block } else { Some(member.start()) };
+            kept.push(KeptSegment { member, end: found.end, footer_state: state, copy_from });
         }
-        // A segment may have been sealed before its first block. Do not end the prefix with such an
-        // empty segment.
-        while kept.pop_if(|k| k.end == k.member.segment.first_lsn()).is_some() {}
+        // A truncation copies the end of the last segment, which must have an intact block for
+        // that. A segment may also have been sealed before its first block.
+        while let Some(last) = kept.last_mut() {
+            let start = last.member.start();
+            if last.copy_from.is_none() {
+                last.end = scan(&last.member.segment, start.digest, Some(last.end), Cores::ONE)?.end;
+                last.copy_from = Some(start);
+            }
+            if last.end > start.lsn {
+                break;
+            }
+            kept.pop();
+        }
         let mut beyond = Vec::new();
         for UnchainedSegment { segment, header, .. } in files.segments {
             if kept.binary_search_by_key(&segment.id(), |k| k.member.segment.id()).is_err() {
@@ -102,9 +122,11 @@ impl Prefix {
     }
 }
 
-fn footer_state(member: &ChainSegment, end: Lsn, counted: (u64, u64)) -> Result<FooterState> {
+fn footer_state(member: &ChainSegment, scan: &Scan) -> Result<FooterState> {
+    let end = scan.end;
     Ok(match load_footer(&member.segment, end, ReadMode::Pread)? {
-        Some(footer) if footer.agrees_with(counted.0, counted.1) => FooterState::Good,
+        Some(footer) if scan.is_partial && footer.is_whole() => FooterState::Good,
+        Some(footer) if footer.agrees_with(scan.blocks, scan.records) => FooterState::Good,
         Some(_) => FooterState::Damaged,
         None if has_corrupt_footer(&member.segment, end)? => FooterState::Damaged,
         None => FooterState::Missing,

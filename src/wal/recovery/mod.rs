@@ -4,7 +4,8 @@
 //! ```text
 //! superblock -> files -> chain -> sealed segments: footer, else scan   -> newest: scan -> X
 //!                                                                         evidence     -> D
-//!      X below D ------------------------------> corruption: refused, unless it is `replaceable`
+//!      X below D ------------------------------> corruption: refused, unless it is `replaceable`,
+//!                                                or the checkpoint covers it
 //!      X at or above D, something torn there --> truncated (reported), or refused: TailPolicy
 //!      blocks from D to X ---------------------> rewritten into a fresh segment, synced
 //! ```
@@ -36,6 +37,7 @@
 
 mod broken_chain;
 mod checkpoint;
+mod covered;
 mod file_classification;
 mod find_corruption;
 mod flipped_bit;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::replaceable::{CorruptBlock, Replaceable};
+use super::segment_catalog::ChainSegment;
 use super::verify_ahead::{VerifiedBlock, VerifyAhead};
 use crate::error::{CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::Invalid;
@@ -33,6 +34,13 @@ pub(crate) struct BlockBoundary {
     pub(crate) digest: u32,
 }
 
+impl ChainSegment {
+    /// The start of the segment's first block.
+    pub(crate) fn start(&self) -> BlockBoundary {
+        BlockBoundary { lsn: self.segment.first_lsn(), digest: self.header.previous_digest() }
+    }
+}
+
 /// The result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scan {
@@ -54,18 +62,23 @@ pub(crate) struct Scan {
     pub(crate) unproven: VecDeque<BlockBoundary>,
     /// The blocks that count as valid despite corruption.
     pub(crate) corrupt: Vec<CorruptBlock>,
+    /// The start of the last valid block.
+    pub(crate) last_block: Option<BlockBoundary>,
+    /// Whether the scan began after the segment's first block, and so has not counted all blocks.
+    pub(crate) is_partial: bool,
 }
 
 /// Scans a segment from its first block to `end`, or to the first invalid block. Without `end`, the
 /// rest of the file is then searched in parallel.
 pub(crate) fn scan(segment: &Segment, previous: u32, end: Option<Lsn>, cores: Cores) -> Result<Scan> {
-    scan_accepting(segment, previous, end, cores, None)
+    scan_from(segment, BlockBoundary { lsn: segment.first_lsn(), digest: previous }, end, cores, None)
 }
 
-/// Like [`scan`], but continues after blocks whose corruption is `replaceable`.
-pub(super) fn scan_accepting(
+/// Like [`scan`], but begins at `start`, and continues after blocks whose corruption is
+/// `replaceable`.
+pub(super) fn scan_from(
     segment: &Segment,
-    previous: u32,
+    start: BlockBoundary,
     end: Option<Lsn>,
     cores: Cores,
     replaceable: Option<Replaceable>,
@@ -76,16 +89,18 @@ pub(super) fn scan_accepting(
     let mut window = Window::new(&*segment.file, window_end);
     let mut ahead = VerifyAhead::new(segment, window_end, cores);
     let mut scan = Scan {
-        end: segment.first_lsn(),
+        end: start.lsn,
         stop: Stop::End,
-        written: segment.first_lsn(),
-        digest: previous,
+        written: start.lsn,
+        digest: start.digest,
         blocks: 0,
         records: 0,
         witness: None,
         ends_with_marker: false,
         unproven: VecDeque::new(),
         corrupt: Vec::new(),
+        last_block: None,
+        is_partial: start.lsn > segment.first_lsn(),
     };
     while scan.end < end.unwrap_or(segment.limit()) {
         let next = match ahead.take(scan.end, scan.digest)? {
@@ -115,7 +130,10 @@ pub(super) fn scan_accepting(
         // A file is synced at its full length before it joins the log, and keeps that length until
         // it gets its footer.
         scan.tear(segment.limit(), CorruptionReason::ShortFile);
-    } else if end.is_none() && scan.blocks == 0 && matches!(scan.stop, Stop::Unwritten | Stop::End) {
+    } else if end.is_none()
+        && scan.end == segment.first_lsn()
+        && matches!(scan.stop, Stop::Unwritten | Stop::End)
+    {
         // The header page is written together with the first block, so a segment that has a header
         // and no block is a torn write.
         scan.tear(scan.end, CorruptionReason::BlockHeader);
@@ -131,7 +149,9 @@ impl Scan {
     }
 
     fn accept(&mut self, header: &BlockHeader, digest: u32, align: u32) {
-        self.unproven.push_back(BlockBoundary { lsn: self.end, digest: self.digest });
+        let start = BlockBoundary { lsn: self.end, digest: self.digest };
+        self.unproven.push_back(start);
+        self.last_block = Some(start);
         self.add_evidence(header);
         self.end = self.end.plus(header.padded_len(align));
         self.digest = digest;

@@ -4,9 +4,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::covered::scan_uncovered;
 use super::flipped_bit::has_flipped_bit;
 use super::replaceable::{CorruptBlock, IsReplaceable, Replaceable};
-use super::scan::{BlockBoundary, Scan, Stop, scan, scan_accepting};
+use super::scan::{BlockBoundary, Scan, Stop, scan_from};
 use super::segment_catalog::{Catalog, ChainSegment};
 use super::tail_verdict::{Facts, Found, Proof, Verdict, Within, decide};
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
@@ -48,8 +49,12 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    fn of(scan: &Scan) -> Counts {
-        Counts { blocks: scan.blocks, records: scan.records }
+    /// `None` if the scan has skipped corruption that the checkpoint covers.
+    fn of(scan: &Scan) -> Option<Counts> {
+        if scan.is_partial {
+            return None;
+        }
+        Some(Counts { blocks: scan.blocks, records: scan.records })
     }
 }
 
@@ -85,7 +90,7 @@ impl TailScan {
         self.scanned += 1;
         self.blocks += scan.blocks;
         self.records += scan.records;
-        self.newest = Some(Counts::of(scan));
+        self.newest = Counts::of(scan);
         self.corrupt.extend_from_slice(&scan.corrupt);
     }
 
@@ -138,7 +143,8 @@ impl TailScan {
         self.tip.end
     }
 
-    /// Blocks and records in the newest segment.
+    /// Blocks and records in the newest segment; `None` if there is none, or if it has corruption
+    /// that the checkpoint covers.
     pub(crate) fn newest_counts(&self) -> Option<Counts> {
         self.newest
     }
@@ -198,7 +204,7 @@ pub(crate) fn scan_tail(catalog: &Catalog, sb: &Superblock, scan_options: ScanOp
         return Ok(tail_scan);
     }
     if !scan_options.newest_only {
-        read_sealed(catalog, scan_options, &mut tail_scan)?;
+        read_sealed(catalog, sb, scan_options, &mut tail_scan)?;
     }
     check_empty(catalog, sb)?;
     while let Some((newest, earlier)) = members.split_last() {
@@ -224,15 +230,14 @@ fn check_newest_segment(
     scan_options: ScanOptions,
     tail_scan: &mut TailScan,
 ) -> Result<bool> {
-    let previous = newest.header.previous_digest();
-    let mut scan = scan(&newest.segment, previous, None, scan_options.cores)?;
+    let mut scan = scan_uncovered(newest, None, scan_options.cores, sb.covered())?;
     let witness = best_witness(newest, before, &scan, sb).better(tail_scan.dropped_evidence);
     // The evidence that a block was durable comes after it, so accepting its corruption takes a
     // second scan.
     if scan.end < witness.durable
         && let Some(replaceable) = scan_options.replaceable_below(witness.durable)
     {
-        scan = scan_accepting(&newest.segment, previous, None, scan_options.cores, Some(replaceable))?;
+        scan = scan_from(&newest.segment, newest.start(), None, scan_options.cores, Some(replaceable))?;
     }
     if let Some(referenced) = load_footer(&newest.segment, scan.end, ReadMode::Pread)? {
         successor_missing(&newest.segment, referenced.footer.end)?;
@@ -359,7 +364,12 @@ fn drop_unproven_marker(scan: &Scan, proven: Lsn) -> BlockBoundary {
 }
 
 /// Loads the footers of the sealed segments, and scans those that have none.
-fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut TailScan) -> Result<()> {
+fn read_sealed(
+    catalog: &Catalog,
+    sb: &Superblock,
+    scan_options: ScanOptions,
+    tail_scan: &mut TailScan,
+) -> Result<()> {
     let mut without = Vec::new();
     for (member, end) in catalog.sealed() {
         match load_footer(&member.segment, end.end, scan_options.read_mode)? {
@@ -378,7 +388,7 @@ fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut Tai
         }
     }
     let scan_one = |(member, end): &(&ChainSegment, Predecessor)| {
-        scan_sealed_accepting(member, end, scan_options.replaceable_below(end.end))
+        scan_sealed_accepting(member, end, sb.covered(), scan_options.replaceable_below(end.end))
     };
     for scan in scan_options.cores.map(&without, scan_one)? {
         tail_scan.scanned += 1;
@@ -390,19 +400,22 @@ fn read_sealed(catalog: &Catalog, scan_options: ScanOptions, tail_scan: &mut Tai
 }
 
 /// Scans a sealed segment. All of it must be valid, up to the end and digest that its successor
-/// records.
-pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor) -> Result<Counts> {
-    scan_sealed_accepting(member, end, None).map(|scan| Counts::of(&scan))
+/// records, except for the bytes below `covered`. Returns `None` if any of those are corrupt.
+pub(crate) fn scan_sealed(member: &ChainSegment, end: &Predecessor, covered: Lsn) -> Result<Option<Counts>> {
+    scan_sealed_accepting(member, end, covered, None).map(|scan| Counts::of(&scan))
 }
 
 fn scan_sealed_accepting(
     member: &ChainSegment,
     end: &Predecessor,
+    covered: Lsn,
     replaceable: Option<Replaceable>,
 ) -> Result<Scan> {
     let segment = &member.segment;
-    let scan =
-        scan_accepting(segment, member.header.previous_digest(), Some(end.end), Cores::ONE, replaceable)?;
+    let scan = match replaceable {
+        Some(_) => scan_from(segment, member.start(), Some(end.end), Cores::ONE, replaceable)?,
+        None => scan_uncovered(member, Some(end), Cores::ONE, covered)?,
+    };
     let (found, reason) = match scan.stop {
         _ if scan.end == end.end && scan.digest == end.digest => return Ok(scan),
         Stop::Torn(damage) => (Found::Torn, damage.reason),

@@ -111,7 +111,7 @@ impl Segment {
         if end <= self.first_lsn() || self.generation.version < WITH_TIMES {
             return Ok((0, 0));
         }
-        let first = self.read_block_header(self.first_lsn(), end)?.time;
+        let first = self.time_at(self.first_lsn())?;
         // `newest_time` cannot be used: a failover may have moved its block to another segment.
         Ok((first, self.time_at(Lsn::new(end.get() - 1))?))
     }

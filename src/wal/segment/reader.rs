@@ -285,6 +285,30 @@ impl SegmentReader {
         }
         Ok(total)
     }
+
+    /// Verifies the records at and above `from`, and returns their number. Earlier records may be
+    /// corrupt.
+    pub(crate) fn verify_from(&self, from: Lsn) -> Result<u64> {
+        if from >= self.limit {
+            return Ok(0);
+        }
+        let mut blocks = Blocks::new(&self.segment, self.segment.seek_block(from)?, self.limit);
+        let Some(BlockSpan { mut start, end, .. }) = blocks.next().transpose()? else { return Ok(0) };
+        if from >= end {
+            start = end;
+        } else if from > start {
+            start = self.segment.seek_record(from, &(start..end))?;
+        }
+        let mut records = 0;
+        for head in (Heads { blocks, in_block: Some(start..end) }) {
+            let lsn = head?.lsn;
+            if lsn >= from {
+                self.read_stored(lsn)?;
+                records += 1;
+            }
+        }
+        Ok(records)
+    }
 }
 
 /// The position of a block.

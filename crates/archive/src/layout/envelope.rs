@@ -16,6 +16,9 @@ pub(crate) const WITH_SHRINKING: u32 = 3;
 /// that superblock for corrupt.
 pub(crate) const WITH_CHECKPOINT: u32 = 4;
 
+/// The layout of a manifest whose checkpoint may record where the replay begins.
+pub(crate) const WITH_REPLAY_START: u32 = 5;
+
 const MAGIC: &str = "seawall archive ";
 
 /// Puts the version line before `body`, which consists of whole lines, and a checksum line after
@@ -40,7 +43,7 @@ pub(crate) fn decode<T>(
     // The checksum is checked before the version. Later archive formats keep the same checksum
     // line, so a flipped bit in the version is not taken for an upgrade.
     let (found, body) = open(bytes).ok_or_else(corrupt)?;
-    if found > WITH_CHECKPOINT {
+    if found > WITH_REPLAY_START {
         return Err(Error::NewerLayout { name: name.to_owned() });
     }
     let mut lines = Lines(body);

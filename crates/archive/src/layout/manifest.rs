@@ -11,7 +11,7 @@ use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, PAGE, crc32, trim_zeros};
 
 use super::archived_file_names::FileRef;
-use super::envelope::{self, LAYOUT, Lines, WITH_CHECKPOINT, WITH_SHRINKING};
+use super::envelope::{self, LAYOUT, Lines, WITH_CHECKPOINT, WITH_REPLAY_START, WITH_SHRINKING};
 use super::identity_and_claims::MAX_NUMBER;
 use super::restore_point::{Point, PointId};
 use crate::error::Result;
@@ -226,7 +226,8 @@ impl Manifest {
             format!("tail {} {} {fingerprint} {last_digest}\n", start.get(), end.get())
         });
         let layout = match self.contents.superblock.version {
-            seawall::format::WITH_CHECKPOINT.. => WITH_CHECKPOINT,
+            seawall::format::WITH_REPLAY_START.. => WITH_REPLAY_START,
+            seawall::format::WITH_CHECKPOINT => WITH_CHECKPOINT,
             seawall::format::WITH_SHRINKING => WITH_SHRINKING,
             _ => LAYOUT,
         };

@@ -167,6 +167,9 @@ fn lossless_steps(planned: &Planned, is_applied: bool) -> Vec<String> {
     if plan.diagnosis().is_superblock_lost() {
         lines.extend(planned.superblock().into_iter().flat_map(|new| superblock(planned, new)));
     }
+    if let Some(oldest) = plan.diagnosis().after_covered_segments() {
+        lines.push(format!("free the segments before {oldest}, which the checkpoint covers"));
+    }
     lines.extend(plan.diagnosis().steps().iter().map(file_step));
     let is_copy =
         |step: &FileStep| matches!(step.action, FileAction::CopyBytes(..) | FileAction::CopyFile(_));
@@ -290,7 +293,7 @@ fn discarded_start(planned: &Planned) -> Option<String> {
             "discard the segments before {}, and all records before LSN {start}; a replay needs a checkpoint that covers them",
             new.oldest
         ),
-        _ => "discard all records, because no segment begins with an intact block".to_owned(),
+        _ => "discard all records, because the first one that is needed is lost".to_owned(),
     })
 }
 

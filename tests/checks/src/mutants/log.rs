@@ -11,7 +11,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("ReplayFromFirst", "a replay without a checkpoint begins wherever the log does",
         &[at("wal", &["checkpoints::an_older"])], &[
-        edit("src/wal/checkpoint.rs", "first > Lsn::ZERO", "false"),
+        edit("src/wal/checkpoint.rs", "first > start", "false"),
+    ]),
+    mutant("ReleaseBeyondCheckpoint", "a release frees records that the replay needs",
+        &[at("wal", &["checkpoints::a_release_never"])], &[
+        edit("src/wal/mod.rs", "self.needed_for_replay()", "Lsn::MAX"),
+    ]),
+    mutant("BackupWithLaterCheckpoint", "a backup has a checkpoint from after the copy of the state",
+        &[at("wal", &["checkpoints::a_backup_covers"])], &[
+        edit("src/wal/backup.rs", "capture.superblock.checkpoint = before.checkpoint", "()"),
     ]),
     mutant("CheckpointWithRelease", "a checkpoint that releases segments is not stored",
         &[at("wal", &["crash_states::w31_replay"])], &[

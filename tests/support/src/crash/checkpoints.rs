@@ -2,7 +2,7 @@
 //!
 //! After any crash, a replay must return exactly the records after the last acknowledged
 //! checkpoint, or after a later one whose call did not succeed. It may fail only if the workload
-//! has released records beyond that checkpoint by itself.
+//! has released records before its first checkpoint.
 
 use std::sync::Arc;
 
@@ -63,8 +63,8 @@ impl Checkpointed {
                 let records = batches.iter().flat_map(|batch| &batch.records);
                 records.skip(usize::from(checkpoint.is_some())).eq(found)
             }
-            Err(Error::Replay { problem: ReplayProblem::Released { checkpoint: lsn, .. }, .. }) => {
-                *lsn == self.lsn_of(checkpoint) && self.released > checkpoint.unwrap_or(0)
+            Err(Error::Replay { problem: ReplayProblem::Released { checkpoint: None, .. }, .. }) => {
+                checkpoint.is_none() && self.released > 0
             }
             Err(_) => false,
         }

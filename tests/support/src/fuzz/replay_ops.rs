@@ -1,10 +1,10 @@
 //! Fuzzes checkpoints and replays of a plain log, with restarts, backups and repairs in between.
 //!
-//! A replay must return exactly the records after its checkpoint. It may fail only for a reason
-//! that the model knows: a release beyond the checkpoint, or a repair that has invalidated it.
+//! A replay must return exactly the records after its checkpoint, or all that are left if a repair
+//! has lost it. It may fail only after a release that came before the first checkpoint.
 
 use seawall::error::ReplayProblem;
-use seawall::format::DATA_START;
+use seawall::format::PAGE;
 use seawall::format::segment::file_name;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::repair::{Choice, Plan};
@@ -21,8 +21,10 @@ type Records = Vec<(Lsn, Vec<u8>)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kept {
     Checkpoint(Option<Lsn>),
-    BeyondEnd,
-    Lost,
+    /// A repair has discarded the checkpoint's record, and all from this LSN on.
+    BeyondEnd(Lsn),
+    /// A repair has lost the checkpoint. The state lacks the records from this LSN on.
+    Lost(Lsn),
 }
 
 struct Model {
@@ -129,9 +131,14 @@ impl Model {
 
     fn check_replay(&self) {
         match (self.kept, self.wal.replay()) {
-            (Kept::Checkpoint(checkpoint), replay) => self.check(checkpoint, replay),
-            (Kept::BeyondEnd, Err(Error::Replay { problem: ReplayProblem::BeyondEnd { .. }, .. }))
-            | (Kept::Lost, Err(Error::Replay { problem: ReplayProblem::CheckpointLost, .. })) => {}
+            (Kept::Checkpoint(None), replay) => self.check(None, replay),
+            (Kept::Checkpoint(checkpoint), Ok(replay)) => self.check(checkpoint, Ok(replay)),
+            (Kept::BeyondEnd(end), Ok(replay)) => assert!(collect(replay) == self.records_from(end)),
+            (Kept::Lost(needed), Ok(replay)) => {
+                let replayed = collect(replay);
+                assert!(replayed == self.records_from(self.wal.first_lsn()));
+                assert!(replayed.ends_with(&self.records_from(needed)));
+            }
             (kept, wrong) => panic!("{kept:?}: {wrong:?}"),
         }
     }
@@ -185,13 +192,15 @@ impl Model {
         disk.take("superblock").unwrap();
         let plan = Plan::of(&shared(&disk), Choice::RebuildSuperblock { owner: None, oldest });
         plan.unwrap().apply(Some(&shared(&SimDisk::new()))).unwrap();
-        if self.kept != Kept::Checkpoint(None) {
-            self.kept = Kept::Lost;
+        match self.kept {
+            Kept::Checkpoint(Some(lsn)) => self.kept = Kept::Lost(lsn.plus(1)),
+            Kept::BeyondEnd(end) => self.kept = Kept::Lost(end),
+            Kept::Checkpoint(None) | Kept::Lost(_) => {}
         }
         self.reopen_on(disk);
     }
 
-    /// Corrupts a block, and lets a repair truncate the log there. Later records reuse its LSNs.
+    /// Corrupts a segment, and lets a repair truncate the log there. Later records reuse its LSNs.
     fn truncate(&mut self, input: &mut Cursor<'_>) {
         self.wal.sync().unwrap();
         let segments = self.wal.segments();
@@ -204,12 +213,14 @@ impl Model {
         let disk = self.closed();
         let name = file_name(segment.id, segment.first_lsn);
         let mut bytes = disk.contents(&name).unwrap();
-        bytes[usize::try_from(DATA_START).unwrap()] ^= 1;
+        // No checkpoint covers the header page.
+        bytes[PAGE] ^= 1;
         disk.put(&name, bytes);
         Plan::of(&shared(&disk), Choice::Cut).unwrap().apply(Some(&shared(&SimDisk::new()))).unwrap();
         self.records.retain(|(lsn, _)| *lsn < segment.first_lsn);
-        if matches!(self.kept, Kept::Checkpoint(Some(lsn)) if lsn >= segment.first_lsn) {
-            self.kept = Kept::BeyondEnd;
+        if matches!(self.kept, Kept::Checkpoint(Some(lsn)) | Kept::BeyondEnd(lsn) if lsn >= segment.first_lsn)
+        {
+            self.kept = Kept::BeyondEnd(segment.first_lsn);
         }
         self.reopen_on(disk);
     }

@@ -1,0 +1,82 @@
+//! [`StateCopy`]: the subdirectory of a backup into which the application copies its saved state.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use crate::error::{Error, Result};
+use crate::io::{Disk, Opener, RealDisk, sync_names};
+
+const DIRECTORY: &str = "state";
+
+/// A durable copy of the application's state. Dropping it removes the copy, unless it is kept.
+#[derive(Debug)]
+pub(super) struct StateCopy {
+    opener: Opener,
+    /// `None` once the copy is kept.
+    path: Option<PathBuf>,
+}
+
+impl StateCopy {
+    /// Creates the directory in `backup`, lets the application fill it, and syncs all that it has
+    /// written. The directory is left out if it stays empty.
+    pub(super) fn make(backup: &dyn Disk, fill: impl FnOnce(&Path) -> io::Result<()>) -> Result<StateCopy> {
+        // The application may change its working directory meanwhile.
+        let path =
+            std::path::absolute(backup.path_of(DIRECTORY)).map_err(Error::at("open", backup.path()))?;
+        // A directory that this backup has not created must never be removed.
+        if path.symlink_metadata().is_ok() {
+            return Err(Error::io("back up into", backup.path(), ErrorKind::AlreadyExists.into()));
+        }
+        let copy = StateCopy { opener: Opener::of(&path), path: Some(path.clone()) };
+        backup.subdir(DIRECTORY).map_err(Error::at("create", &path))?;
+        fill(&path).map_err(Error::at("copy the state into", &path))?;
+        if fs::read_dir(&path).map_err(Error::at("list", &path))?.next().is_none() {
+            fs::remove_dir(&path).map_err(Error::at("remove", &path))?;
+        } else {
+            sync_tree(&path)?;
+        }
+        sync_names(backup)?;
+        Ok(copy)
+    }
+
+    pub(super) fn keep(mut self) {
+        self.path = None;
+    }
+}
+
+impl Drop for StateCopy {
+    fn drop(&mut self) {
+        if let Some(path) = &self.path
+            && self.opener.is_here()
+        {
+            // Best effort: the next backup refuses the directory if anything remains.
+            drop(fs::remove_dir_all(path));
+        }
+    }
+}
+
+/// Removes the copy that an interrupted backup has left.
+pub(super) fn remove(backup: &dyn Disk) -> Result<()> {
+    let path = backup.path_of(DIRECTORY);
+    match fs::remove_dir_all(&path) {
+        Err(e) if e.kind() != ErrorKind::NotFound => Err(Error::io("remove", path, e)),
+        _ => Ok(()),
+    }
+}
+
+fn sync_tree(dir: &Path) -> Result<()> {
+    for entry in fs::read_dir(dir).map_err(Error::at("list", dir))? {
+        let entry = entry.map_err(Error::at("list", dir))?;
+        let path = entry.path();
+        let kind = entry.file_type().map_err(Error::at("stat", &path))?;
+        if kind.is_dir() {
+            sync_tree(&path)?;
+        } else if kind.is_file() {
+            // Windows syncs only a file that is open for writing.
+            let file = fs::File::options().read(true).write(cfg!(windows)).open(&path);
+            file.and_then(|file| file.sync_all()).map_err(Error::at("fsync", &path))?;
+        }
+    }
+    sync_names(&RealDisk::open(dir).map_err(Error::at("open", dir))?)
+}
