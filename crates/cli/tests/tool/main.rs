@@ -60,6 +60,8 @@ mod repair_refusals;
 mod repair_scale;
 #[cfg(feature = "cluster")]
 mod replace;
+#[cfg(all(feature = "raft-protobuf", feature = "encryption"))]
+mod replays;
 #[cfg(feature = "raft-protobuf")]
 mod report;
 #[cfg(feature = "raft-protobuf")]
