@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use seawall::Lsn;
+use seawall::{LogUuid, Lsn};
 
 use crate::time::utc;
 
@@ -88,17 +88,29 @@ pub enum Error {
         after: SystemTime,
     },
 
-    /// The requested LSN lies inside an atomic batch.
+    /// The log keeps a checkpoint, and the restore was not told how old the application's state is.
     #[error(
-        "that LSN lies inside a batch, whose records were written atomically: restore below LSN {}{after}, \
-         or split the batch with `Plan::force`",
+        "this log keeps a checkpoint, so the records to restore depend on how old the application's state \
+         is: say that with `Plan::for_state`"
+    )]
+    NeedsStateAge,
+
+    /// No log that fits the application's state can be restored.
+    #[error(transparent)]
+    State(#[from] StateProblem),
+
+    /// The requested LSN lies inside an atomic batch, or inside a group commit whose batches the
+    /// archive does not know.
+    #[error(
+        "that LSN lies inside a batch, or inside a group commit whose batches the archive does not know: \
+         restore below LSN {}{after}, or accept a split batch with `Plan::force`",
         before.map(|before| format!("{before} or ")).unwrap_or_default()
     )]
     SplitsBatch {
-        /// The LSN of the batch's first record; `None` if the archive has no earlier record, so
-        /// that a restore below it would be refused.
+        /// The LSN of its first record; `None` if the archive has no earlier record, so that a
+        /// restore below it would be refused.
         before: Option<Lsn>,
-        /// The end of the batch.
+        /// The end of its last record.
         after: Lsn,
     },
 
@@ -196,6 +208,94 @@ pub enum Error {
         /// The panic's message.
         message: String,
     },
+}
+
+/// Why [`Plan::for_state`](crate::Plan::for_state) cannot fit a log to the application's state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StateProblem {
+    /// The state needs records from before the archive's oldest one.
+    #[error(
+        "the state needs the log from LSN {needed}, but the archive has it only from LSN {first}: earlier \
+         records have expired, or were never archived. Use a newer copy of the state"
+    )]
+    Expired {
+        /// Where the restored log would have to begin.
+        needed: Lsn,
+        /// Where it can begin.
+        first: Lsn,
+    },
+
+    /// The state needs records that the log released before they were archived.
+    #[error(
+        "the state needs the records between LSN {before} and {after}, where the archive has a gap. Use a \
+         copy of the state from after the gap, or restore below LSN {before} with one from before it"
+    )]
+    Gap {
+        /// The end of the restore point before the gap.
+        before: Lsn,
+        /// Where the archive continues.
+        after: Lsn,
+    },
+
+    /// The state may include records after the requested time or LSN.
+    #[error(
+        "the state is newer than the time or LSN to restore, so a replay would mix old records into it. Use \
+         an older copy of the state, or restore to a later point"
+    )]
+    NewerThanTarget,
+
+    /// The state may include records that were never archived.
+    #[error(
+        "the state is newer than the archive, which ends at LSN {end}, {}, so a replay would mix old records \
+         into it. Keep the state and start a new log; if the state is a backup's, restore that backup alone",
+        utc(*until)
+    )]
+    NewerThanArchive {
+        /// The end of the latest restore point.
+        end: Lsn,
+        /// The last time at which the log is known to have ended there.
+        until: SystemTime,
+    },
+
+    /// The state may include records that an earlier restore or a repair has discarded, or that
+    /// another copy of the log wrote.
+    #[error(
+        "the state belongs to another timeline than the one to restore. Use a copy of the state from before \
+         the two branched, or restore the state's own timeline; `seawall archive status` lists them"
+    )]
+    OtherHistory,
+
+    /// The archive cannot tell what the log held at the state's time.
+    #[error(
+        "the archive cannot tell what the log held at the state's time: the clock was stepped, or the log \
+         has changed its timeline since. Use a backup's state, a newer copy, or an empty state"
+    )]
+    UnknownTime,
+
+    /// The backup is of another log.
+    #[error("the backup is of log {backup}, and the archive of log {archived}: check both paths")]
+    OtherLog {
+        /// The log in the archive.
+        archived: LogUuid,
+        /// The log in the backup.
+        backup: LogUuid,
+    },
+
+    /// The directory is not as `Wal::backup` left it.
+    #[error(
+        "{} is not a backup, or it is corrupt, or it has been opened as a log. Use another backup, or give \
+         the time at which the state was copied",
+        dir.display()
+    )]
+    NotABackup {
+        /// The directory.
+        dir: PathBuf,
+    },
+
+    /// The log belongs to groups, streams or Raft, which keep their own positions.
+    #[error("this log belongs to groups, streams or Raft: restore it without the age of a state")]
+    HasGroups,
 }
 
 fn describe_lacking(groups: &[u64]) -> String {

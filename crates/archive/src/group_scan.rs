@@ -112,6 +112,10 @@ impl GroupScan {
         }
     }
 
+    pub(crate) fn has_groups(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
     /// Each group's last entry, or the last purged one if it has none.
     pub(crate) fn last_entries(&self) -> BTreeMap<u64, Position> {
         self.groups.iter().map(|(id, group)| (*id, group.last())).collect()

@@ -46,8 +46,9 @@
 //! | The order of restore points does not depend on the clock, and a jump of the clock does not age them. | `layout/restore_point.rs`, `writer/ages.rs` |
 //! | A restore point expires only by its own age, and not before its own timeline's retention has passed. | `writer/ages.rs`, `writer/expiry.rs` |
 //! | No single object, file or disk stops the restore points of everything else. | `store/retrying_client.rs`, `writer/uploader.rs`, `writer/log_records.rs` |
-//! | A restore has the snapshots that its groups refer to, and splits no batch that it knows of. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
-//! | A restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
+//! | A restore has the snapshots that its groups refer to, and splits no batch. | `restore.rs`, `group_scan.rs`, `layout/batch_boundaries.rs` |
+//! | A log that is restored for a state has all that the state lacks, and all that it includes since its checkpoint. | `state_age.rs`, `earlier_segments.rs` |
+//! | Any other restored log is marked before it can be opened, whatever its kind or codec. | `restore.rs` |
 //!
 //! # Design
 //!
@@ -82,6 +83,7 @@
 mod catalog;
 mod current_timeline;
 mod download;
+mod earlier_segments;
 mod error;
 mod gap;
 mod group_scan;
@@ -92,6 +94,8 @@ mod restorable_times;
 mod restore;
 mod restore_target;
 mod segment_walk;
+mod state_age;
+mod state_backup;
 mod status_and_verify;
 mod store;
 mod time;
@@ -99,11 +103,12 @@ mod truncate_restored_log;
 mod writer;
 
 pub use current_timeline::promote;
-pub use error::{Error, Result};
+pub use error::{Error, Result, StateProblem};
 pub use gap::Gap;
 pub use keys::{KeyReport, NeededBy, keys};
 pub use restore::{Plan, Restored, moments, restore};
 pub use restore_target::Moment;
+pub use state_age::StateAge;
 pub use status_and_verify::{Progress, Report, Role, Status, Timeline, status, verify};
 #[cfg(feature = "object-store")]
 pub use store::Bucket;

@@ -7,15 +7,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use seawall::format::WITH_CHECKPOINT;
 use seawall::format::block::BLOCK_HEADER;
-use seawall::format::superblock::Superblock;
+use seawall::format::superblock::{Checkpoint, Superblock};
 use seawall::groups::Position;
 use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, Options, UnfinishedBackup};
 
 use crate::catalog::Catalog;
 use crate::download::{DEFAULT_MEMORY, Download};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, StateProblem};
 use crate::group_scan::GroupScan;
 use crate::layout::archived_file_names::FileRef;
 use crate::layout::batch_boundaries::{BatchBoundaries, Boundary};
@@ -25,6 +26,7 @@ use crate::layout::restore_point::{Point, PointId};
 use crate::local_archiver_state;
 use crate::restore_target::{self, Cut, Moment, Target};
 use crate::segment_walk::Scanned;
+use crate::state_age::{self, StateAge};
 use crate::status_and_verify::Progress;
 use crate::store::{Client, Store};
 use crate::truncate_restored_log::{self, Truncated};
@@ -39,8 +41,7 @@ pub struct Restored {
     pub segments: usize,
     /// The size of the files that were downloaded, after decompression.
     pub bytes: u64,
-    /// Whether the log may end inside an atomic batch: [`Moment::Below`] cut a group commit whose
-    /// batches the archive does not know, or [`Plan::force`] allowed a split.
+    /// Whether the log may end inside an atomic batch. Only [`Plan::force`] allows that.
     pub may_split_batch: bool,
     /// The number of Raft groups that lack their snapshot. Only [`Plan::force`] allows any.
     pub missing_snapshots: usize,
@@ -63,18 +64,24 @@ pub fn moments(store: &dyn Store) -> Result<Vec<(Lsn, SystemTime)>> {
 /// marked as restored: when a `RaftLog` opens it, its members neither vote nor campaign until they
 /// have caught up with what they had acknowledged. See [`Plan::for_node`] for a whole cluster.
 ///
+/// A log that keeps a checkpoint is restored with [`Plan::for_state`] instead.
+///
 /// # Errors
-/// As [`Plan::new`]; [`Error::SplitsBatch`]; [`Error::MissingSnapshots`]; [`Error::Log`] if the
-/// directory is not empty or cannot be written. After an error, the directory holds no log.
+/// As [`Plan::new`]; [`Error::NeedsStateAge`]; [`Error::SplitsBatch`]; [`Error::MissingSnapshots`];
+/// [`Error::Log`] if the directory is not empty or cannot be written. After an error, the directory
+/// holds no log.
 pub fn restore(store: &dyn Store, dir: impl AsRef<Path>, moment: Moment) -> Result<Restored> {
     Plan::new(store, moment)?.restore(dir, |_| {})
 }
 
 /// A restore that has been planned but not run, for dry runs and progress reports.
 pub struct Plan<'a> {
-    client: Client<'a>,
+    catalog: Catalog<'a>,
     moment: Moment,
     target: Target,
+    /// Whether the segments and the checkpoint were chosen for the application's state.
+    has_state: bool,
+    checkpoint: Option<Checkpoint>,
     /// The node to restore for, if the whole cluster is being restored.
     node: Option<u64>,
     is_forced: bool,
@@ -116,20 +123,19 @@ impl<'a> Plan<'a> {
     }
 
     fn resolve(store: &'a dyn Store, timeline: Option<u32>, moment: Moment) -> Result<Plan<'a>> {
-        let client = Client::new(store);
-        let target = restore_target::resolve(&Catalog::load(client)?, timeline, moment)?;
+        let catalog = Catalog::load(Client::new(store))?;
+        let target = restore_target::resolve(&catalog, timeline, moment)?;
         let Contents { segments, side_files, replaced, .. } = target.manifest.contents.clone();
         let (segments, side_files) = match target.cut {
             Some(_) => (target.manifest.contents.segments_since_previous(), [replaced, side_files].concat()),
             None => (segments, side_files),
         };
-        let files = segments.iter().chain(&side_files);
-        let mut parts = Parts::list(client, &files.clone().map(|file| &*file.key).collect::<Vec<_>>())?;
-        parts.relist_incomplete(client, files.clone())?;
-        files.into_iter().try_for_each(|file| parts.needed_for(file).map(drop))?;
+        let parts = Parts::list_complete(catalog.client(), segments.iter().chain(&side_files))?;
         Ok(Plan {
-            client,
+            catalog,
             moment,
+            has_state: false,
+            checkpoint: target.manifest.contents.superblock.checkpoint,
             target,
             node: None,
             is_forced: false,
@@ -138,6 +144,49 @@ impl<'a> Plan<'a> {
             side_files,
             parts,
         })
+    }
+
+    /// Restores a plain log for the state onto which the application will replay it.
+    ///
+    /// The log then has all records that this state lacks, from as many earlier restore points as
+    /// that takes, and a checkpoint from before the state was copied. Its replay may repeat records
+    /// that the state includes, and skips none. A log that keeps a checkpoint cannot be restored
+    /// without this call. An application that uses `Wal::replay_after` needs it whenever the log
+    /// has released records since the state was copied.
+    ///
+    /// ```no_run
+    /// use seawall_archive::{Directory, Moment, Plan, StateAge};
+    ///
+    /// fn main() -> Result<(), Box<dyn std::error::Error>> {
+    ///     let store = Directory::open("/mnt/backup/log")?;
+    ///     let age = StateAge::Backup("/mnt/backup/nightly".into());
+    ///     Plan::new(&store, Moment::Latest)?.for_state(&age)?.restore("/var/lib/log", |_| {})?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::State`] if the archive cannot supply those records, or if the state has records
+    /// that the restored log would lack; [`Error::Log`] if the backup cannot be read;
+    /// [`Error::Damaged`]; [`Error::Store`]. A log of groups without Raft is refused only by
+    /// [`Plan::restore`], because that takes reading its records.
+    pub fn for_state(mut self, age: &StateAge) -> Result<Self> {
+        let fit = state_age::fit(&self.catalog, &self.target, &self.segments, age)?;
+        self.parts.replace(Parts::list_complete(self.client(), fit.earlier.iter())?);
+        self.segments = [fit.earlier, self.segments].concat();
+        self.checkpoint = fit.checkpoint;
+        self.has_state = true;
+        Ok(self)
+    }
+
+    /// Whether the restore would fail with [`Error::NeedsStateAge`].
+    #[must_use]
+    pub fn needs_state_age(&self) -> bool {
+        self.target.keeps_checkpoint && !self.has_state
+    }
+
+    fn client(&self) -> Client<'a> {
+        self.catalog.client()
     }
 
     /// Restores the log for node `id` of a cluster whose nodes are *all* restored from this plan.
@@ -231,7 +280,14 @@ impl<'a> Plan<'a> {
     /// # Errors
     /// As [`restore`].
     pub fn restore_on(&self, disk: Arc<dyn Disk>, mut progress: impl FnMut(Progress)) -> Result<Restored> {
-        let archived = self.target.manifest.contents.superblock;
+        if self.needs_state_age() {
+            return Err(Error::NeedsStateAge);
+        }
+        let mut archived = self.target.manifest.contents.superblock;
+        if self.checkpoint.is_some() {
+            // The log may have taken its first checkpoint after the archiver's last run.
+            archived.version = archived.version.max(WITH_CHECKPOINT);
+        }
         // Dropping `copy` before its `finish` removes everything that was written.
         let mut copy = UnfinishedBackup::begin(Arc::clone(&disk), archived)?;
         let mut directories: BTreeMap<&str, Arc<dyn Disk>> = BTreeMap::new();
@@ -260,7 +316,7 @@ impl<'a> Plan<'a> {
             newest: ids().next_back(),
             durable: end,
             owner: self.node.or(archived.owner),
-            checkpoint: self.target.checkpoint(end),
+            checkpoint: self.checkpoint,
             ..archived
         };
         let restored = Restored {
@@ -270,9 +326,14 @@ impl<'a> Plan<'a> {
             may_split_batch: self.check_batches(&log)?,
             missing_snapshots: self.check_snapshots(&*disk, &log)?,
         };
-        // Mark the log as restored, which keeps its Raft members from voting until they have caught
-        // up. Every kind of log is marked, so safety does not depend on knowing the kind.
-        if self.node.is_none() {
+        if self.has_state {
+            // A manifest does not show groups without Raft, but those cannot take a checkpoint.
+            if !self.target.keeps_checkpoint && scan_groups(&*disk, &log)?.has_groups() {
+                return Err(StateProblem::HasGroups.into());
+            }
+        } else if self.node.is_none() {
+            // The mark keeps Raft members from voting until they have caught up. Every kind of log
+            // is marked, so safety does not depend on knowing the kind.
             copy.mark_restored()?;
         }
         local_archiver_state::write_origin(
@@ -324,7 +385,7 @@ impl<'a> Plan<'a> {
     /// Writes and syncs the files. `progress` gets the number of bytes so far.
     fn download(&self, files: &[(&FileRef, &dyn Disk)], progress: &mut dyn FnMut(u64)) -> Result<()> {
         let mut download =
-            Download::of(self.client, &self.parts, files.iter().map(|(file, _)| *file), self.max_memory)?;
+            Download::of(self.client(), &self.parts, files.iter().map(|(file, _)| *file), self.max_memory)?;
         let mut done = 0;
         for (file, directory) in files {
             let output = Output::create(*directory, file)?;
@@ -339,19 +400,23 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// Refuses a log that ends inside a batch. Returns whether it may do so all the same.
+    /// Refuses a log that may end inside a batch, unless it is forced. Returns whether it may.
     fn check_batches(&self, log: &Truncated) -> Result<bool> {
-        let Some(end) = log.inside_block else { return Ok(false) };
-        let boundaries = BatchBoundaries::read(self.client, self.target.manifest.point.id)?;
-        match boundaries.map_or(Boundary::Unknown, |boundaries| boundaries.at(end)) {
-            Boundary::Inside(batch) if !self.is_forced => {
-                let oldest = log.segments.iter().chain(&log.split).next();
-                let first_record = oldest.map(|oldest| oldest.first_lsn().plus(BLOCK_HEADER as u64));
-                let before = Some(batch.start).filter(|start| Some(*start) > first_record);
-                Err(Error::SplitsBatch { before, after: batch.end })
-            }
-            boundary => Ok(boundary != Boundary::BetweenBatches),
+        let (Some(block), Some(end)) = (&log.divided_block, log.fork) else { return Ok(false) };
+        let boundaries = BatchBoundaries::read(self.client(), self.target.manifest.point.id)?;
+        let batch = match boundaries.map_or(Boundary::Unknown, |boundaries| boundaries.at(end)) {
+            Boundary::BetweenBatches => return Ok(false),
+            Boundary::Inside(batch) => batch,
+            // A block holds whole batches.
+            Boundary::Unknown => block.clone(),
+        };
+        if self.is_forced {
+            return Ok(true);
         }
+        let oldest = log.segments.iter().chain(&log.split).next();
+        let first_record = oldest.map(|oldest| oldest.first_lsn().plus(BLOCK_HEADER as u64));
+        let before = Some(batch.start).filter(|start| Some(*start) > first_record);
+        Err(Error::SplitsBatch { before, after: batch.end })
     }
 
     /// Refuses a log whose Raft groups lack snapshots. Returns the number of such groups.
@@ -359,15 +424,7 @@ impl<'a> Plan<'a> {
         if self.is_raft() != Some(true) {
             return Ok(0);
         }
-        let mut scan = GroupScan::default();
-        for segment in log.segments.iter().chain(&log.split) {
-            let path = disk.path_of(segment.name());
-            let file = disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
-            scan.add_segment(segment, None, |offset, bytes| {
-                read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path))
-            })?;
-        }
-        match scan.lacking_snapshots(&self.side_files) {
+        match scan_groups(disk, log)?.lacking_snapshots(&self.side_files) {
             groups if groups.is_empty() || self.is_forced => Ok(groups.len()),
             groups => Err(Error::MissingSnapshots { groups }),
         }
@@ -380,7 +437,7 @@ impl<'a> Plan<'a> {
     /// [`Error::Damaged`]; [`Error::Store`].
     #[doc(hidden)]
     pub fn last_entries(&self) -> Result<BTreeMap<u64, Position>> {
-        let mut download = Download::of(self.client, &self.parts, self.segments.iter(), self.max_memory)?;
+        let mut download = Download::of(self.client(), &self.parts, self.segments.iter(), self.max_memory)?;
         let mut scan = GroupScan::default();
         for segment in &self.segments {
             let contents = download.buffer(segment)?;
@@ -391,6 +448,18 @@ impl<'a> Plan<'a> {
         }
         Ok(scan.last_entries())
     }
+}
+
+fn scan_groups(disk: &dyn Disk, log: &Truncated) -> Result<GroupScan> {
+    let mut scan = GroupScan::default();
+    for segment in log.segments.iter().chain(&log.split) {
+        let path = disk.path_of(segment.name());
+        let file = disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
+        scan.add_segment(segment, None, |offset, bytes| {
+            read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path))
+        })?;
+    }
+    Ok(scan)
 }
 
 /// A file that is being restored.

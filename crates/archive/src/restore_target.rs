@@ -5,7 +5,6 @@ use std::time::SystemTime;
 
 use seawall::Lsn;
 use seawall::format::block::BlockHeader;
-use seawall::format::superblock::Checkpoint;
 
 use crate::catalog::Catalog;
 use crate::current_timeline::Succession;
@@ -38,8 +37,8 @@ use crate::time::{Millis, Seconds};
 /// # Batches
 ///
 /// Only the process that wrote a batch knows where it ends, and only for its last 16,384 batches of
-/// several records. If a restore by LSN cuts a group commit that was archived later than that, the
-/// restore succeeds with a warning (`Restored::may_split_batch`).
+/// several records. A group commit that was archived later than that is restored whole or not at
+/// all: an LSN inside it is refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Moment {
     /// The latest restore point of the current timeline.
@@ -57,8 +56,7 @@ pub enum Moment {
     /// The records whose LSN is below this one, in the history of the current timeline.
     ///
     /// Use the LSN of a batch's first record, or the end of its ticket. An LSN inside a batch is
-    /// refused with [`Error::SplitsBatch`]. Where the archive does not know the batches,
-    /// [`Restored::may_split_batch`](crate::Restored::may_split_batch) says so.
+    /// refused with [`Error::SplitsBatch`], which names the nearest ones that work.
     Below(Lsn),
 }
 
@@ -90,22 +88,8 @@ pub(crate) struct Target {
     pub(crate) cut: Option<Cut>,
     /// The latest restore point of the timeline that was asked for.
     pub(crate) latest: Point,
-    /// Whether the manifest's checkpoint may have been set after the moment of `cut`.
-    may_have_later_checkpoint: bool,
-}
-
-impl Target {
-    /// The checkpoint for the restored log, which ends at `end`. A later checkpoint would make a
-    /// replay skip records that a state from the requested moment lacks.
-    pub(crate) fn checkpoint(&self, end: Lsn) -> Option<Checkpoint> {
-        match self.manifest.contents.superblock.checkpoint {
-            // The log's open reports a checkpoint beyond the end by itself.
-            Some(Checkpoint::At(lsn)) if self.may_have_later_checkpoint && lsn < end => {
-                Some(Checkpoint::Lost)
-            }
-            archived => archived,
-        }
-    }
+    /// Whether the application lets the log keep its checkpoint, then or at `latest`.
+    pub(crate) keeps_checkpoint: bool,
 }
 
 pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Moment) -> Result<Target> {
@@ -131,22 +115,11 @@ pub(crate) fn resolve(catalog: &Catalog<'_>, timeline: Option<u32>, moment: Mome
     if cut.is_some() && manifest.point.link == Link::Gap {
         return Err(gap_before(catalog, point));
     }
-    let may_have_later_checkpoint = cut.is_some() && may_have_new_checkpoint(catalog, point, &manifest)?;
-    Ok(Target { manifest, cut, latest: *latest, may_have_later_checkpoint })
-}
-
-/// Whether the log may have set its checkpoint since the previous restore point. The archive does
-/// not know at what time in between.
-fn may_have_new_checkpoint(catalog: &Catalog<'_>, point: &Point, manifest: &Manifest) -> Result<bool> {
-    let checkpoint = manifest.contents.superblock.checkpoint;
-    if checkpoint.is_none() {
-        return Ok(false);
-    }
-    let Some(previous) = catalog.previous(point) else { return Ok(true) };
-    match tolerate_damage(catalog.manifest(previous))? {
-        Ok(previous) => Ok(previous.contents.superblock.checkpoint != checkpoint),
-        Err(_) => Ok(true),
-    }
+    // A Raft log can only have inherited a checkpoint from the plain log that it once was.
+    let has_checkpoint = |manifest: &Manifest| manifest.contents.superblock.checkpoint.is_some();
+    let keeps_checkpoint = manifest.is_raft != Some(true)
+        && (has_checkpoint(&manifest) || catalog.head(last).is_some_and(has_checkpoint));
+    Ok(Target { manifest, cut, latest: *latest, keeps_checkpoint })
 }
 
 fn beyond_end(latest: &Point) -> Error {
@@ -160,7 +133,7 @@ fn gap_before(catalog: &Catalog<'_>, point: &Point) -> Error {
     }
 }
 
-fn at<'a>(
+pub(crate) fn at<'a>(
     catalog: &'a Catalog<'_>,
     spans: &[Span<'a>],
     latest: &'a Point,

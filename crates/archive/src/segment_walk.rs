@@ -6,9 +6,12 @@ use seawall::format::segment::Generation;
 use seawall::format::{DATA_START, PAGE, crc32};
 use seawall::{Lsn, uncompressed_block};
 
+use crate::download::{DEFAULT_MEMORY, Download};
 use crate::error::{Error, Result};
 use crate::layout::archived_file_names::FileRef;
+use crate::layout::parts::Parts;
 use crate::restore_target::Cut;
+use crate::store::Client;
 
 /// One item of a walk over a segment.
 pub(crate) enum Found<'a> {
@@ -21,6 +24,7 @@ pub(crate) enum Found<'a> {
 pub(crate) struct Record<'a> {
     pub(crate) lsn: Lsn,
     pub(crate) header: RecordHeader,
+    pub(crate) block: BlockHeader,
     stored: &'a [u8],
 }
 
@@ -73,6 +77,18 @@ pub(crate) fn walk(
     Ok(Scanned::Whole)
 }
 
+/// Like [`walk`], for a segment that is first downloaded into memory.
+pub(crate) fn walk_archived(
+    client: Client<'_>,
+    file: &FileRef,
+    cut: Option<Cut>,
+    visit: impl FnMut(Found<'_>),
+) -> Result<Scanned> {
+    let parts = Parts::list_complete(client, [file].into_iter())?;
+    let contents = Download::of(client, &parts, [file].into_iter(), DEFAULT_MEMORY)?.buffer(file)?;
+    walk(file, cut, |offset, bytes| contents.read_at(offset, bytes), visit)
+}
+
 /// Returns `None` at the first corruption.
 fn walk_block(
     generation: &Generation,
@@ -89,7 +105,7 @@ fn walk_block(
         let record = RecordHeader::decode(bytes, &identity, lsn).ok()?;
         let stored = bytes.get(record.header_len()..)?.get(..record.payload_len as usize)?;
         at += usize::try_from(record.padded_len()).ok()?;
-        visit(Found::Record(Record { lsn, header: record, stored }));
+        visit(Found::Record(Record { lsn, header: record, block: *header, stored }));
     }
     Some(())
 }

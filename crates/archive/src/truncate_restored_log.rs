@@ -1,5 +1,6 @@
 //! Truncates downloaded segments at the requested time or LSN.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -24,8 +25,8 @@ pub(crate) struct Truncated {
     pub(crate) split: Option<FileRef>,
     /// The LSN after the last record in `split`.
     pub(crate) fork: Option<Lsn>,
-    /// `fork`, if records of the same block were dropped after it.
-    pub(crate) inside_block: Option<Lsn>,
+    /// The records of the block that `fork` lies in, if some of them were dropped.
+    pub(crate) divided_block: Option<Range<Lsn>>,
     /// The end of the log; `None` if it is empty.
     pub(crate) end: Option<Lsn>,
 }
@@ -35,7 +36,7 @@ pub(crate) struct Truncated {
 pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -> Result<Truncated> {
     let mut segments = Vec::new();
     let mut split = None;
-    let mut inside_block = None;
+    let mut divided_block = None;
     for file in downloaded {
         let segment = Segment::open(disk, file)?;
         let Some(block) = cut.map(|cut| segment.first_excluded(cut)).transpose()?.flatten() else {
@@ -47,7 +48,9 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
             && lsn > block.lsn.plus(BLOCK_HEADER as u64)
         {
             let kept = segment.split(&block, lsn)?;
-            inside_block = Some(kept.records_end).filter(|end| *end < block.records_end());
+            if kept.records_end < block.records_end() {
+                divided_block = Some(block.lsn.plus(BLOCK_HEADER as u64)..block.records_end());
+            }
             split = Some(kept);
         }
         break;
@@ -66,7 +69,7 @@ pub(crate) fn apply(disk: &dyn Disk, downloaded: &[FileRef], cut: Option<Cut>) -
     if end.is_none() && cut.is_some() {
         return Err(Error::NoMoment);
     }
-    Ok(Truncated { segments, split, fork, inside_block, end })
+    Ok(Truncated { segments, split, fork, divided_block, end })
 }
 
 fn write_split(disk: &dyn Disk, split: &SplitBlock) -> Result<FileRef> {

@@ -1,7 +1,8 @@
 //! Manifests: the files that make up a restore point.
 //!
 //! A manifest is self-contained. It also names the files that were needed since the previous
-//! restore point, so no restore depends on a second manifest.
+//! restore point, so only a restore for an older state of the application reads a second
+//! manifest.
 
 use std::collections::BTreeSet;
 

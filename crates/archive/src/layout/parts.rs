@@ -119,6 +119,19 @@ impl Parts {
         Ok(Parts(unique.iter().map(entry).collect()))
     }
 
+    /// Lists the parts of these files, and fails unless they are all there.
+    pub(crate) fn list_complete<'a>(
+        client: Client<'_>,
+        files: impl Iterator<Item = &'a FileRef> + Clone,
+    ) -> Result<Parts> {
+        let mut parts = Parts::list(client, &files.clone().map(|file| &*file.key).collect::<Vec<_>>())?;
+        parts.relist_incomplete(client, files.clone())?;
+        for file in files {
+            parts.needed_for(file)?;
+        }
+        Ok(parts)
+    }
+
     /// Whether the store has all of these files.
     pub(crate) fn cover<'a>(
         client: Client<'_>,

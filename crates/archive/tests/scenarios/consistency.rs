@@ -1,7 +1,7 @@
 //! A restore yields a consistent state, or says why it cannot.
 
 use seawall::Source as _;
-use seawall_archive::{Archiver, Moment, Plan, moments, restore};
+use seawall_archive::{Archiver, Error, Moment, Plan, moments, restore};
 
 use crate::with_snapshots::WithSnapshots;
 use crate::world::{World, at, seconds_in};
@@ -72,20 +72,59 @@ fn a_batch_is_not_split() {
 }
 
 #[test]
-fn a_restore_says_when_it_does_not_know_the_batches() {
+fn a_group_commit_whose_batches_are_unknown_is_not_divided() {
     let world = World::new();
     let wal = world.open("log");
+    world.write(&wal, 0);
     let mut batch = wal.batch();
     (1..=2i64).for_each(|second| _ = batch.push(second.to_le_bytes()));
     wal.commit(batch).unwrap();
-    let next_block = world.write(&wal, 3);
+    world.write(&wal, 3);
     drop(wal);
     // Only the process that wrote a batch knows where it ends.
     let wal = world.open("log");
-    let inside = wal.iter().nth(1).unwrap().unwrap().lsn();
+    let inside = Moment::Below(wal.iter().nth(2).unwrap().unwrap().lsn());
     world.archiver(&wal).save().unwrap();
-    assert!(restore(&*world.store, world.dir("cut"), Moment::Below(inside)).unwrap().may_split_batch);
-    assert!(!restore(&*world.store, world.dir("whole"), Moment::Below(next_block)).unwrap().may_split_batch);
+    let Err(Error::SplitsBatch { before: Some(before), after }) = world.restored(inside) else {
+        panic!("the batch is split");
+    };
+    assert_eq!(world.restored(Moment::Below(before)).unwrap(), [0]);
+    assert_eq!(world.restored(Moment::Below(after)).unwrap(), [0, 1, 2]);
+    let forced = Plan::new(&*world.store, inside).unwrap().force().restore(world.dir("forced"), |_| {});
+    assert!(forced.unwrap().may_split_batch);
+}
+
+#[test]
+fn batches_that_were_written_without_a_sync_are_not_split() {
+    let world = World::new();
+    let wal = world.open("log");
+    for second in 1..=9i64 {
+        world.set_clock(second);
+        let mut batch = wal.batch();
+        (0..3).for_each(|_| _ = batch.push(second.to_le_bytes().repeat(200)));
+        drop(wal.write(&batch).unwrap());
+        if second % 4 == 0 {
+            wal.sync().unwrap();
+        }
+    }
+    // A killed process leaves its last block partial.
+    crate::golden::copy_tree(&world.dir("log"), &world.dir("killed"));
+    let killed = world.open("killed");
+    for log in [&wal, &killed] {
+        let world = World::new();
+        world.archiver(log).save().unwrap();
+        let by_time = (4..=9).map(|second| Moment::At(at(second)));
+        let by_lsn = log.iter().skip(3).map(|record| Moment::Below(record.unwrap().lsn()));
+        for moment in by_time.chain(by_lsn) {
+            match world.restored(moment) {
+                Ok(seconds) => assert_eq!(seconds.len() % 3, 0, "{moment:?}: {seconds:?}"),
+                Err(e) => {
+                    assert!(matches!((moment, &e), (Moment::Below(_), Error::SplitsBatch { .. })), "{e}")
+                }
+            }
+        }
+        assert_eq!(world.restored(Moment::Latest).unwrap().len(), 27);
+    }
 }
 
 #[test]

@@ -7,13 +7,13 @@
 
 use std::path::Path;
 
-use seawall::error::ReplayProblem;
+use seawall::format::superblock::{Checkpoint, Superblock};
 use seawall::groups::{GroupLog, GroupOptions};
-use seawall_archive::{Error, Moment, Plan, Store, status, verify};
+use seawall_archive::{Error, Moment, Plan, StateAge, Store, status, verify};
 
-use crate::world::{World, all, at, seconds_in};
+use crate::world::{World, all, at, replayed, seconds_in};
 
-fn copy_tree(from: &Path, to: &Path) {
+pub fn copy_tree(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         match entry.path().is_dir() {
@@ -80,22 +80,26 @@ fn layout_3_restores_every_second() {
 /// The log has a record in each of the seconds 1 to 6, a checkpoint at the fourth, and one restore
 /// point at the end.
 #[test]
-fn layout_4_restores_the_checkpoint() {
+fn layout_4_has_the_checkpoint() {
     let world = golden("layout-4/checkpoint");
     let manifest = world.store.get(world.objects("catalog/points/").last().unwrap()).unwrap();
     assert!(manifest.starts_with(b"seawall archive 4\n"));
     assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
     for second in 1..=6 {
-        let wal = world.restore_and_open(&format!("restored-{second}"), Moment::At(at(second)));
-        assert_eq!(seconds_in(&wal), all(1..=second));
-        match (second, wal.replay()) {
-            (1..=3, Err(seawall::Error::Replay { problem: ReplayProblem::BeyondEnd { .. }, .. })) => {}
-            // The checkpoint was set in second 6.
-            (4..=5, Err(seawall::Error::Replay { problem: ReplayProblem::CheckpointLost, .. })) => {}
-            (6, Ok(records)) => assert_eq!(records.count(), 2),
-            (_, other) => panic!("{second}: {:?}", other.map(Iterator::count)),
-        }
+        assert!(matches!(world.as_of(second), Err(Error::NeedsStateAge)));
+        // No restore point precedes the state, so the replay begins with the first record.
+        let wal = world.restore_for(Moment::At(at(second)), &StateAge::At(at(second))).unwrap();
+        assert_eq!(replayed(&wal), all(1..=second));
     }
+    let manifest = String::from_utf8(manifest).unwrap();
+    let hex = manifest.lines().find_map(|line| line.strip_prefix("superblock ")).unwrap();
+    let mut page = [0; seawall::format::PAGE];
+    for (byte, digits) in page.iter_mut().zip(hex.as_bytes().chunks(2)) {
+        *byte = u8::from_str_radix(std::str::from_utf8(digits).unwrap(), 16).unwrap();
+    }
+    let wal = world.restore_for(Moment::Latest, &StateAge::Empty).unwrap();
+    let fourth = wal.iter().nth(3).unwrap().unwrap().lsn();
+    assert_eq!(Superblock::decode(&page).unwrap().checkpoint, Some(Checkpoint::At(fourth)));
 }
 
 #[test]

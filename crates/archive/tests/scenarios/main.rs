@@ -9,6 +9,7 @@ mod golden;
 mod limits;
 mod manifests;
 mod outages;
+mod state_search;
 mod store;
 mod timelines;
 mod with_snapshots;

@@ -236,8 +236,7 @@ fn credentials_for_only_the_required_prefixes_can_archive_expire_and_restore() {
     assert_eq!(world.restored(Moment::Latest).unwrap(), [1, 1, 2, 2, 200, 200, 400, 400]);
     assert!(world.as_of(1).is_err());
     let inside = wal.iter().last().unwrap().unwrap().lsn();
-    let cut = seawall_archive::restore(&*world.store, world.dir("cut"), Moment::Below(inside)).unwrap();
-    assert!(cut.may_split_batch);
+    assert!(matches!(world.restored(Moment::Below(inside)), Err(seawall_archive::Error::SplitsBatch { .. })));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use seawall::{Lsn, Options, Wal};
-use seawall_archive::{Archiver, Directory, Error, Moment, Store, restore, status};
+use seawall_archive::{Archiver, Directory, Error, Moment, Plan, StateAge, Store, restore, status};
 
 const START: i64 = 1_700_000_000;
 pub const TEN_YEARS: i64 = 315_360_000;
@@ -130,6 +130,27 @@ impl World {
         self.open(name)
     }
 
+    /// Restores the log for a state into a new directory, verifies it and opens it.
+    pub fn restore_for(&self, moment: Moment, age: &StateAge) -> Result<Wal, Error> {
+        let dir = self.new_dir();
+        Plan::new(&*self.store, moment)?.for_state(age)?.restore(&dir, |_| {})?;
+        assert!(!dir.join("restored").exists());
+        let report = seawall::verify(&dir).unwrap();
+        assert!(report.is_ok(), "{report}");
+        Ok(self.options().open(dir).unwrap())
+    }
+
+    /// Backs up the log. The tests keep its state in memory.
+    pub fn backup(&self, wal: &Wal) -> StateAge {
+        let dir = self.new_dir();
+        wal.backup(&dir).unwrap();
+        StateAge::Backup(dir)
+    }
+
+    fn new_dir(&self) -> PathBuf {
+        (0..).map(|number| self.dir(&format!("copy-{number}"))).find(|dir| !dir.exists()).unwrap()
+    }
+
     /// The seconds in the records of a restored log.
     pub fn restored(&self, moment: Moment) -> Result<Vec<i64>, Error> {
         let dir = tempfile::tempdir().unwrap();
@@ -157,7 +178,16 @@ impl World {
 }
 
 pub fn seconds_in(wal: &Wal) -> Vec<i64> {
-    wal.iter().map(|record| i64::from_le_bytes(record.unwrap().payload()[..8].try_into().unwrap())).collect()
+    wal.iter().map(|record| second_in(&record.unwrap())).collect()
+}
+
+/// The seconds in the records that a replay returns.
+pub fn replayed(wal: &Wal) -> Vec<i64> {
+    wal.replay().unwrap().map(|record| second_in(&record.unwrap())).collect()
+}
+
+fn second_in(record: &seawall::Record) -> i64 {
+    i64::from_le_bytes(record.payload()[..8].try_into().unwrap())
 }
 
 pub fn all(seconds: impl IntoIterator<Item = i64>) -> Vec<i64> {

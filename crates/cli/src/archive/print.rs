@@ -148,10 +148,15 @@ impl From<Error> for Failure {
                 utc(after)
             ),
             Error::SplitsBatch { before, after } => format!(
-                "that LSN lies inside a batch, whose records were written atomically. Nothing was restored: \
-                 use {}--below {after}, or split the batch with --force",
+                "that LSN lies inside a batch, or inside a group commit whose batches the archive does not \
+                 know. Nothing was restored: use {}--below {after}, or accept a split batch with --force",
                 before.map(|before| format!("--below {before} or ")).unwrap_or_default()
             ),
+            Error::NeedsStateAge => {
+                "this log keeps a checkpoint, so the records to restore depend on how old \
+                the application's state is. Add --state-backup BACKUP, --state-at TIME or --state-empty"
+                    .to_owned()
+            }
             e @ Error::MissingSnapshots { .. } => e.to_string().replace("`Plan::force`", "--force"),
             Error::Contested { timelines } => format!(
                 "timelines {timelines:?} may each be the one in production: restore with --timeline, or \

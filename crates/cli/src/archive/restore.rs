@@ -1,12 +1,12 @@
 //! `seawall archive restore`.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use indicatif::HumanBytes;
 use seawall::Lsn;
 use seawall::error::quoted;
-use seawall_archive::{Error, Moment, Plan, Restored};
+use seawall_archive::{Error, Moment, Plan, Restored, StateAge};
 use serde_json::{Value, json};
 
 use super::location::Location;
@@ -36,6 +36,20 @@ pub(crate) struct Args {
     /// Restore the records below this LSN; give the first LSN of a batch
     #[arg(long, value_name = "LSN", conflicts_with = "at")]
     below: Option<u64>,
+    /// The application will start from the state in this backup, which `Wal::backup` wrote
+    ///
+    /// The restored log then has every record that this state lacks. A log that keeps a checkpoint
+    /// needs one of the --state options.
+    #[arg(long, value_name = "BACKUP", group = "state")]
+    state_backup: Option<PathBuf>,
+    /// The application will start from its state as it was at this time
+    ///
+    /// For a state that has outlived its log, give the time at which it was last saved.
+    #[arg(long, value_name = "TIME", value_parser = time::parse, group = "state")]
+    state_at: Option<u64>,
+    /// The application will start without a state, and needs every record since the log began
+    #[arg(long, group = "state")]
+    state_empty: bool,
     /// Restore from this timeline instead of the current one
     #[arg(long, value_name = "NUMBER")]
     timeline: Option<u32>,
@@ -44,9 +58,9 @@ pub(crate) struct Args {
     ///
     /// Its members vote at once. Without this option they wait until the other members have brought
     /// them up to date. The guide's chapter on restoring Raft members has the steps.
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", conflicts_with = "state")]
     whole_cluster: Option<u64>,
-    /// Restore even if --below splits a batch, or a Raft group lacks its snapshot
+    /// Restore even if --below may split a batch, or a Raft group lacks its snapshot
     #[arg(long)]
     force: bool,
     /// The memory for objects that are being downloaded, in MiB [default: 64]
@@ -60,9 +74,24 @@ pub(crate) struct Args {
     dry_run: bool,
 }
 
+impl Args {
+    fn state_age(&self) -> Option<StateAge> {
+        match (&self.state_backup, self.state_at) {
+            (Some(dir), _) => Some(StateAge::Backup(dir.clone())),
+            (_, Some(second)) => Some(StateAge::At(last_instant_of(second))),
+            _ if self.state_empty => Some(StateAge::Empty),
+            _ => None,
+        }
+    }
+}
+
 /// The state at the end of a second since 1970.
 pub(super) fn end_of(second: u64) -> Moment {
-    Moment::At(UNIX_EPOCH + Duration::new(second, 999_999_999))
+    Moment::At(last_instant_of(second))
+}
+
+fn last_instant_of(second: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::new(second, 999_999_999)
 }
 
 pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
@@ -79,6 +108,12 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let plan =
         args.timeline.map_or_else(|| Plan::new(store, moment), |n| Plan::on_timeline(store, n, moment));
     let mut plan = plan.map_err(|e| location.failed(store, e))?;
+    if let Some(age) = args.state_age() {
+        plan = plan.for_state(&age)?;
+    }
+    if plan.needs_state_age() {
+        return Err(Error::NeedsStateAge.into());
+    }
     if let Some(node) = args.whole_cluster {
         plan = plan.for_node(node);
     }
@@ -118,7 +153,7 @@ pub(super) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         "waiting_groups": replicas.waiting, "removed_groups": replicas.removed,
         "may_split_batch": restored.may_split_batch,
         "missing_snapshots": restored.missing_snapshots.max(replicas.lacking_snapshots.len()),
-        "marked_restored": args.whole_cluster.is_none(),
+        "marked_restored": args.whole_cluster.is_none() && args.state_age().is_none(),
     });
     match (document.as_object_mut(), result) {
         (Some(fields), Value::Object(result)) if format == Format::Json => {
@@ -141,9 +176,7 @@ fn accept(restored: Restored, replicas: &Replicas, args: &Args) -> Result<(), Fa
         warn(&format!("{missing} groups lack their snapshots; `seawall verify` names them"));
     }
     if restored.may_split_batch {
-        warn(
-            &"the log may end inside a batch. It is consistent only if --below was the first LSN of a batch",
-        );
+        warn(&"the log may end inside a batch");
     }
     Ok(())
 }

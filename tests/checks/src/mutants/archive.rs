@@ -39,9 +39,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[ARCHIVE], &[
         edit("crates/archive/src/restore.rs", "self.node.is_none()", "false"),
     ]),
-    mutant("LaterCheckpoint", "a restore to an earlier moment keeps a later checkpoint",
+    mutant("LaterCheckpoint", "a restore keeps a checkpoint that is later than the application's state",
         &[at("scenarios", &["checkpoints::"])], &[
-        edit("crates/archive/src/restore_target.rs", "self.may_have_later_checkpoint && lsn < end", "false"),
+        edit("crates/archive/src/state_age.rs", "point.time.next() < second", "true"),
     ]),
     mutant("SwallowPanic", "a panic in `Store::put` counts as success", &[ARCHIVE], &[
         edit("crates/archive/src/store/retrying_client.rs",

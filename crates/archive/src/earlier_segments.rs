@@ -1,0 +1,127 @@
+//! Finds the segments that a log had released before the restore point that is restored.
+//!
+//! The earliest restore point that reaches into a segment also lists that segment's predecessors,
+//! so the search reads at most one manifest for each segment, and none for the runs in between.
+//!
+//! LSNs are reused after a restore, so they identify a segment only on its own timeline, and on the
+//! parent's below the branch point. Any other timeline must list the same key, which fixes the
+//! segment's header, and so its predecessor.
+
+use std::iter::successors;
+
+use seawall::Lsn;
+use seawall::format::DATA_START;
+
+use crate::catalog::Catalog;
+use crate::error::{Result, StateProblem, tolerate_damage};
+use crate::layout::archived_file_names::FileRef;
+use crate::layout::restore_point::Point;
+
+/// What shows that a manifest lists the predecessors of a segment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Match {
+    Lsn,
+    Key,
+}
+
+/// The segments that one restore point lists before a given one, oldest first.
+struct Listed<'a> {
+    point: &'a Point,
+    segments: Vec<FileRef>,
+}
+
+/// The segments before `oldest`, which `point` lists, from the one that contains `from`.
+pub(crate) fn find<'a>(
+    catalog: &'a Catalog<'_>,
+    mut point: &'a Point,
+    oldest: &FileRef,
+    from: Lsn,
+) -> Result<Vec<FileRef>> {
+    let mut oldest = oldest.clone();
+    let mut newest_first = Vec::new();
+    while oldest.first_lsn() > from {
+        let mut listed = listed_before(catalog, point, &oldest, Match::Lsn)?;
+        if listed.segments.is_empty() {
+            let first = oldest.first_lsn();
+            let problem = match catalog.previous(listed.point) {
+                Some(previous) => StateProblem::Gap { before: previous.end, after: first },
+                None => StateProblem::Expired { needed: from, first },
+            };
+            listed = on_another_timeline(catalog, point.id.timeline, &oldest)?.ok_or(problem)?;
+        }
+        point = listed.point;
+        for mut segment in listed.segments.into_iter().rev() {
+            if oldest.first_lsn() <= from {
+                break;
+            }
+            // Crash recovery or a restore may have moved or dropped the segment's last blocks.
+            let len = oldest.first_lsn().distance_from(segment.first_lsn()).unwrap_or(0);
+            segment.len = segment.len.min(DATA_START + len);
+            oldest = segment.clone();
+            newest_first.push(segment);
+        }
+    }
+    newest_first.reverse();
+    Ok(newest_first)
+}
+
+fn on_another_timeline<'a>(
+    catalog: &'a Catalog<'_>,
+    own: u32,
+    segment: &FileRef,
+) -> Result<Option<Listed<'a>>> {
+    let parent = catalog.lineage(own).parent;
+    for timeline in catalog.timelines().into_iter().rev().filter(|timeline| *timeline != own) {
+        let (last, by) = match parent {
+            Some(parent) if parent.point.timeline == timeline && segment.first_lsn() < parent.fork => {
+                (catalog.timeline(timeline).iter().rfind(|point| point.id <= parent.point), Match::Lsn)
+            }
+            _ => (catalog.latest(timeline), Match::Key),
+        };
+        if let Some(last) = last
+            && last.end > segment.first_lsn()
+        {
+            let listed = listed_before(catalog, last, segment, by)?;
+            if !listed.segments.is_empty() {
+                return Ok(Some(listed));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Reads the earliest intact manifest, up to that of `last`, that reaches into `segment`.
+fn listed_before<'a>(
+    catalog: &'a Catalog<'_>,
+    last: &'a Point,
+    segment: &FileRef,
+    by: Match,
+) -> Result<Listed<'a>> {
+    let first_lsn = segment.first_lsn();
+    let reaches = |point: &&Point| point.end > first_lsn;
+    let points: Vec<&Point> =
+        successors(Some(last), |point| catalog.previous(point).filter(reaches)).collect();
+    let mut listed = Listed { point: last, segments: Vec::new() };
+    let mut damage = None;
+    for point in points.into_iter().rev() {
+        let mut segments = match tolerate_damage(catalog.manifest(point))? {
+            Ok(manifest) => manifest.contents.segments_since_previous(),
+            Err(e) => {
+                damage = Some(e);
+                continue;
+            }
+        };
+        let count = match segments.iter().position(|other| other.key == segment.key) {
+            Some(position) => position,
+            None if by == Match::Lsn => segments.partition_point(|other| other.first_lsn() < first_lsn),
+            None => 0,
+        };
+        segments.truncate(count);
+        listed = Listed { point, segments };
+        break;
+    }
+    match damage {
+        Some(e) if listed.segments.is_empty() && by == Match::Lsn => Err(e),
+        _ => Ok(listed),
+    }
+}

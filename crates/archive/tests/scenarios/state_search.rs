@@ -1,0 +1,139 @@
+//! A random search: a program is killed and restored again and again, from any copy of its state,
+//! to any point of its history.
+//!
+//! Each record holds the second in which it was written, and a state is the list of the records
+//! that it includes. A restore may succeed only if it has all that the log had at the copy, and
+//! for a backup it then must.
+
+use std::sync::Arc;
+
+use seawall::io::sim::{Rng, SimDisk};
+use seawall::{Lsn, Wal};
+use seawall_archive::{Archiver, Error, Moment, Plan, StateAge};
+use seawall_test_support::search::seeds;
+
+use crate::world::{World, at, replayed};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Record {
+    second: i64,
+    lsn: Lsn,
+}
+
+struct StateCopy {
+    age: StateAge,
+    /// All records of the log at the time of the copy.
+    log: Vec<Record>,
+    /// How many of them the state includes.
+    saved: usize,
+}
+
+struct Process {
+    archiver: Archiver,
+    wal: Wal,
+    disk: SimDisk,
+}
+
+impl Process {
+    fn start(world: &World, disk: SimDisk) -> Process {
+        let options = world.options().segment_size(16 << 10).block_align(256);
+        let wal = options.open_on(Arc::new(disk.clone())).unwrap();
+        Process { archiver: world.archiver(&wal).keep_until_saved(1 << 30).unwrap(), wal, disk }
+    }
+}
+
+fn pick(rng: &mut Rng, len: usize) -> usize {
+    rng.below(len as u64).try_into().unwrap()
+}
+
+/// Returns the number of restores that succeeded.
+fn search(seed: u64) -> usize {
+    let mut rng = Rng::new(seed);
+    let world = World::new();
+    let mut process = Process::start(&world, SimDisk::new());
+    let mut log = Vec::<Record>::new();
+    let mut saved = 0;
+    let mut copies = vec![StateCopy { age: StateAge::Empty, log: Vec::new(), saved }];
+    // The log after each second in which it was written, on whichever timeline.
+    let mut writes = Vec::<(i64, Vec<Record>)>::new();
+    let mut restores = 0;
+    for second in 1..150 {
+        world.set_clock(second);
+        match rng.below(16) {
+            0 | 1 if saved < log.len() => {
+                saved += 1 + pick(&mut rng, log.len() - saved);
+                process.wal.checkpoint(log[saved - 1].lsn).unwrap();
+            }
+            2 | 3 => _ = process.archiver.save().unwrap(),
+            4 => {
+                let disk = process.disk.kill();
+                drop(process);
+                process = Process::start(&world, disk);
+            }
+            5 => copies.push(StateCopy { age: world.backup(&process.wal), log: log.clone(), saved }),
+            6 => copies.push(StateCopy { age: StateAge::At(at(second)), log: log.clone(), saved }),
+            7 | 8 if !log.is_empty() => {
+                process.archiver.save().unwrap();
+                let copy = &copies[pick(&mut rng, copies.len())];
+                let last = log.len() - 1 - pick(&mut rng, log.len().min(12));
+                let (moment, target) = match rng.below(3) {
+                    0 => (Moment::Latest, log.clone()),
+                    1 => (Moment::Below(log[last].lsn.plus(1)), log[..=last].to_vec()),
+                    _ => {
+                        let (second, then) = &writes[writes.len() - 1 - pick(&mut rng, writes.len().min(12))];
+                        (Moment::At(at(*second)), then.clone())
+                    }
+                };
+                let context = format!("seed {seed}, second {second}: {moment:?} for {:?}", copy.age);
+                let fits = target.starts_with(&copy.log);
+                let plan = match Plan::new(&*world.store, moment).unwrap().for_state(&copy.age) {
+                    Ok(plan) => plan,
+                    // A time says less than a backup about what the state includes.
+                    Err(Error::State(p)) if !fits || matches!(copy.age, StateAge::At(_)) => { if fits {eprintln!("REFUSED {p:?} {context}");} continue},
+                    Err(e) => panic!("{context}: {e}"),
+                };
+                assert!(fits, "{context}");
+                let disk = SimDisk::new();
+                match plan.restore_on(Arc::new(disk.clone()), |_| {}) {
+                    // A killed process takes the ends of its batches with it.
+                    Err(Error::SplitsBatch { .. }) => continue,
+                    restored => _ = restored.expect(&context),
+                }
+                drop(process);
+                process = Process::start(&world, disk);
+                log = target;
+                saved = copy.saved;
+                let seconds: Vec<i64> = log.iter().map(|record| record.second).collect();
+                let replay = replayed(&process.wal);
+                assert!(
+                    seconds.ends_with(&replay) && replay.len() >= log.len() - saved,
+                    "{context}: {replay:?}"
+                );
+                restores += 1;
+            }
+            _ => {
+                // Two batches share a block, so that a restore can end between them.
+                let submit = |_| {
+                    let mut batch = process.wal.batch();
+                    batch.push(second.to_le_bytes().repeat(300));
+                    process.wal.submit(&batch).unwrap()
+                };
+                let tickets: Vec<_> = (0..=rng.below(2)).map(submit).collect();
+                process.wal.sync().unwrap();
+                let written = process.wal.iter().map(|record| record.unwrap().lsn());
+                let written: Vec<Lsn> = written.collect();
+                log.extend(
+                    written[written.len() - tickets.len()..].iter().map(|lsn| Record { second, lsn: *lsn }),
+                );
+                writes.push((second, log.clone()));
+            }
+        }
+    }
+    restores
+}
+
+#[test]
+fn a_restore_fits_every_copy_of_the_state_or_is_refused() {
+    let restores: usize = seeds(0..8).map(search).sum();
+    assert!(restores >= 24, "{restores}");
+}
