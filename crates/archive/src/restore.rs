@@ -7,9 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use seawall::format::WITH_CHECKPOINT;
 use seawall::format::block::BLOCK_HEADER;
-use seawall::format::superblock::{Checkpoint, Superblock};
+use seawall::format::superblock::Superblock;
 use seawall::groups::Position;
 use seawall::io::{Access, Disk, File, read_exact_at, write_all_at};
 use seawall::{Lsn, Options, UnfinishedBackup};
@@ -81,7 +80,8 @@ pub struct Plan<'a> {
     target: Target,
     /// Whether the segments and the checkpoint were chosen for the application's state.
     has_state: bool,
-    checkpoint: Option<Checkpoint>,
+    /// That of the restore point, with the checkpoint for the restored log.
+    superblock: Superblock,
     /// The node to restore for, if the whole cluster is being restored.
     node: Option<u64>,
     is_forced: bool,
@@ -135,7 +135,7 @@ impl<'a> Plan<'a> {
             catalog,
             moment,
             has_state: false,
-            checkpoint: target.manifest.contents.superblock.checkpoint,
+            superblock: target.manifest.contents.superblock,
             target,
             node: None,
             is_forced: false,
@@ -174,7 +174,8 @@ impl<'a> Plan<'a> {
         let fit = state_age::fit(&self.catalog, &self.target, &self.segments, age)?;
         self.parts.replace(Parts::list_complete(self.client(), fit.earlier.iter())?);
         self.segments = [fit.earlier, self.segments].concat();
-        self.checkpoint = fit.checkpoint;
+        self.superblock.checkpoint = fit.checkpoint;
+        self.superblock.version = self.superblock.version.max(fit.version);
         self.has_state = true;
         Ok(self)
     }
@@ -283,11 +284,7 @@ impl<'a> Plan<'a> {
         if self.needs_state_age() {
             return Err(Error::NeedsStateAge);
         }
-        let mut archived = self.target.manifest.contents.superblock;
-        if self.checkpoint.is_some() {
-            // The log may have taken its first checkpoint after the archiver's last run.
-            archived.version = archived.version.max(WITH_CHECKPOINT);
-        }
+        let archived = self.superblock;
         // Dropping `copy` before its `finish` removes everything that was written.
         let mut copy = UnfinishedBackup::begin(Arc::clone(&disk), archived)?;
         let mut directories: BTreeMap<&str, Arc<dyn Disk>> = BTreeMap::new();
@@ -316,7 +313,6 @@ impl<'a> Plan<'a> {
             newest: ids().next_back(),
             durable: end,
             owner: self.node.or(archived.owner),
-            checkpoint: self.checkpoint,
             ..archived
         };
         let restored = Restored {

@@ -24,7 +24,8 @@ pub(crate) enum Found<'a> {
 pub(crate) struct Record<'a> {
     pub(crate) lsn: Lsn,
     pub(crate) header: RecordHeader,
-    pub(crate) block: BlockHeader,
+    /// The timestamp of its block.
+    pub(crate) time: u32,
     stored: &'a [u8],
 }
 
@@ -105,7 +106,7 @@ fn walk_block(
         let record = RecordHeader::decode(bytes, &identity, lsn).ok()?;
         let stored = bytes.get(record.header_len()..)?.get(..record.payload_len as usize)?;
         at += usize::try_from(record.padded_len()).ok()?;
-        visit(Found::Record(Record { lsn, header: record, block: *header, stored }));
+        visit(Found::Record(Record { lsn, header: record, time: header.time, stored }));
     }
     Some(())
 }

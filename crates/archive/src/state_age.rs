@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use seawall::Lsn;
-use seawall::format::superblock::Checkpoint;
+use seawall::format::WITH_CHECKPOINT;
+use seawall::format::superblock::{Checkpoint, Superblock};
 
 use crate::catalog::Catalog;
 use crate::earlier_segments;
@@ -46,17 +47,21 @@ pub(crate) struct Fit {
     /// The segments before those of the restore point, oldest first.
     pub(crate) earlier: Vec<FileRef>,
     pub(crate) checkpoint: Option<Checkpoint>,
+    /// The format version that `checkpoint` needs. The log may have taken its first checkpoint
+    /// after the archiver's last run.
+    pub(crate) version: u32,
 }
 
 /// The log at some time before the state was copied.
 #[derive(Clone, Copy)]
 struct Start {
+    version: u32,
     checkpoint: Option<Checkpoint>,
     first_lsn: Lsn,
 }
 
 impl Start {
-    const OF_NEW_LOG: Start = Start { checkpoint: None, first_lsn: Lsn::ZERO };
+    const OF_NEW_LOG: Start = Start { version: 1, checkpoint: None, first_lsn: Lsn::ZERO };
 
     fn fit(self, catalog: &Catalog<'_>, target: &Target, segments: &[FileRef]) -> Result<Fit> {
         let from = match self.checkpoint {
@@ -67,13 +72,12 @@ impl Start {
             Some(oldest) => earlier_segments::find(catalog, &target.manifest.point, oldest, from)?,
             None => Vec::new(),
         };
-        let mut checkpoint = self.checkpoint;
-        if checkpoint.is_none() && from > Lsn::ZERO && target.keeps_checkpoint {
+        if self.checkpoint.is_none() && from > Lsn::ZERO && target.keeps_checkpoint {
             // The application released records before it began to take checkpoints. Without one,
             // its replay would ask for those records.
-            checkpoint = Some(Checkpoint::Lost);
+            return Ok(Fit { earlier, checkpoint: Some(Checkpoint::Lost), version: WITH_CHECKPOINT });
         }
-        Ok(Fit { earlier, checkpoint })
+        Ok(Fit { earlier, checkpoint: self.checkpoint, version: self.version })
     }
 }
 
@@ -103,22 +107,23 @@ fn fit_backup(catalog: &Catalog<'_>, target: &Target, segments: &[FileRef], dir:
     if backup.superblock.uuid != archived {
         return Err(StateProblem::OtherLog { archived, backup: backup.superblock.uuid }.into());
     }
-    let start = Start { checkpoint: backup.superblock.checkpoint, first_lsn: backup.first_lsn() };
+    let Superblock { version, checkpoint, .. } = backup.superblock;
+    let start = Start { version, checkpoint, first_lsn: backup.first_lsn() };
     let fit = start.fit(catalog, target, segments)?;
-    let last = backup.last_record()?;
-    let needed = last.map_or(start.first_lsn, |last| last.lsn.plus(1));
+    let needed = backup.last_record.map_or(start.first_lsn, |last| last.plus(1));
     if !backup.agrees_with(catalog.client(), &[&fit.earlier, segments].concat(), needed)? {
         return Err(StateProblem::OtherHistory.into());
     }
     if needed > target.latest.end && target.manifest.point.id.timeline == target.latest.id.timeline {
         return Err(newer_than_archive(target).into());
     }
-    let is_cut_off = match (target.cut, last) {
+    let point = &target.manifest.point;
+    let is_cut_off = match (target.cut, backup.last_record) {
         (Some(Cut::Lsn(below)), _) => needed > below,
-        (Some(cut), Some(last)) => cut.excludes(&last.block),
+        (Some(cut), Some(last)) if last >= point.base => !has_record_from(catalog, point, Some(cut), last)?,
         _ => false,
     };
-    if is_cut_off || needed > target.manifest.point.end {
+    if is_cut_off || needed > point.end {
         return Err(StateProblem::NewerThanTarget.into());
     }
     Ok(fit)
@@ -248,7 +253,8 @@ fn start_before(catalog: &Catalog<'_>, last: &Point, second: Seconds) -> Result<
             && let Ok(manifest) = tolerate_damage(catalog.manifest(point))?
         {
             let first_lsn = manifest.contents.segments.first().map_or(point.end, FileRef::first_lsn);
-            return Ok(Start { checkpoint: manifest.contents.superblock.checkpoint, first_lsn });
+            let Superblock { version, checkpoint, .. } = manifest.contents.superblock;
+            return Ok(Start { version, checkpoint, first_lsn });
         }
     }
     Ok(Start::OF_NEW_LOG)

@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use seawall::LogView;
 use seawall::Lsn;
-use seawall::format::block::BlockHeader;
 use seawall::format::segment::Generation;
-use seawall::format::superblock::{self, Superblock};
+use seawall::format::superblock::{self, Checkpoint, Superblock};
 use seawall::format::{DATA_START, PAGE};
 use seawall::io::{Access, Disk, open_directory, read_exact_at};
 
@@ -27,6 +26,9 @@ pub(crate) struct StateBackup {
     /// It has the checkpoint from before the state was copied.
     pub(crate) superblock: Superblock,
     segments: Vec<FileRef>,
+    /// The newest record that the state may include. The backup's end would not do: it counts
+    /// marker blocks, which a restore may leave out.
+    pub(crate) last_record: Option<Lsn>,
 }
 
 /// Identifies a record, even after crash recovery or a restore has moved it to another segment.
@@ -37,11 +39,15 @@ struct Fingerprint {
     checksum: u32,
 }
 
-/// The newest record that the state may include.
-#[derive(Clone, Copy)]
-pub(crate) struct LastRecord {
-    pub(crate) lsn: Lsn,
-    pub(crate) block: BlockHeader,
+impl Fingerprint {
+    fn within(range: &Range<Lsn>, found: Found<'_>) -> Option<Fingerprint> {
+        match found {
+            Found::Record(record) if range.contains(&record.lsn) => {
+                Some(Fingerprint { lsn: record.lsn, time: record.time, checksum: record.header.payload_crc })
+            }
+            _ => None,
+        }
+    }
 }
 
 impl StateBackup {
@@ -65,23 +71,18 @@ impl StateBackup {
             Err(_) => Superblock::decode(&read_page(&*disk, superblock::FILE_NAME, PAGE as u64)?)
                 .map_err(|_| not_a_backup(&*disk))?,
         };
-        Ok(StateBackup { disk, superblock, segments })
+        // Records that the checkpoint covers may be corrupt, its own included.
+        let mut newest_first = view.segments().iter().rev();
+        let last_head = newest_first.find_map(|segment| segment.salvage().flatten().last());
+        let mut last_record = last_head.map(|head| head.lsn);
+        if let Some(Checkpoint::At(lsn)) = superblock.checkpoint {
+            last_record = last_record.max(Some(lsn));
+        }
+        Ok(StateBackup { disk, superblock, segments, last_record })
     }
 
     pub(crate) fn first_lsn(&self) -> Lsn {
         self.segments.first().map_or(self.superblock.durable, FileRef::first_lsn)
-    }
-
-    /// The backup's end would not do: it includes marker blocks, which a restore may leave out.
-    pub(crate) fn last_record(&self) -> Result<Option<LastRecord>> {
-        let mut last = None;
-        for segment in self.segments.iter().rev() {
-            self.walk(segment, |lsn, block, _| last = Some(LastRecord { lsn, block }))?;
-            if last.is_some() {
-                break;
-            }
-        }
-        Ok(last)
     }
 
     /// Whether the backup has the same records below `limit` as the `archived` segments, where the
@@ -106,14 +107,7 @@ impl StateBackup {
                 continue;
             }
             let mut records = Vec::new();
-            walk_archived(client, file, None, |found| {
-                if let Found::Record(record) = found
-                    && range.contains(&record.lsn)
-                {
-                    let checksum = record.header.payload_crc;
-                    records.push(Fingerprint { lsn: record.lsn, time: record.block.time, checksum });
-                }
-            })?;
+            walk_archived(client, file, None, |found| records.extend(Fingerprint::within(&range, found)))?;
             if records != self.records_in(&range)? {
                 return Ok(false);
             }
@@ -124,29 +118,17 @@ impl StateBackup {
     fn records_in(&self, range: &Range<Lsn>) -> Result<Vec<Fingerprint>> {
         let mut records = Vec::new();
         for segment in &self.segments {
-            if segment.first_lsn() < range.end && range.start < segment.end_lsn() {
-                self.walk(segment, |lsn, block, checksum| {
-                    if range.contains(&lsn) {
-                        records.push(Fingerprint { lsn, time: block.time, checksum });
-                    }
-                })?;
+            if segment.end_lsn() <= range.start || range.end <= segment.first_lsn() {
+                continue;
             }
+            let path = self.disk.path_of(segment.name());
+            let file = self.disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
+            let read = |offset, bytes: &mut [u8]| {
+                read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path))
+            };
+            walk(segment, None, read, |found| records.extend(Fingerprint::within(range, found)))?;
         }
         Ok(records)
-    }
-
-    /// Visits each record's LSN, block and checksum.
-    fn walk(&self, segment: &FileRef, mut visit: impl FnMut(Lsn, BlockHeader, u32)) -> Result<()> {
-        let path = self.disk.path_of(segment.name());
-        let file = self.disk.open(segment.name(), Access::Read).map_err(Error::io("open", &path))?;
-        let read =
-            |offset, bytes: &mut [u8]| read_exact_at(&*file, bytes, offset).map_err(Error::io("read", &path));
-        let mut is_intact = true;
-        walk(segment, None, read, |found| match found {
-            Found::Record(record) => visit(record.lsn, record.block, record.header.payload_crc),
-            Found::Corruption => is_intact = false,
-        })?;
-        if is_intact { Ok(()) } else { Err(not_a_backup(&*self.disk)) }
     }
 }
 

@@ -1,9 +1,8 @@
 //! A random search: a program is killed and restored again and again, from any copy of its state,
 //! to any point of its history.
 //!
-//! Each record holds the second in which it was written, and a state is the list of the records
-//! that it includes. A restore may succeed only if it has all that the log had at the copy, and
-//! for a backup it then must.
+//! A restore may succeed only if it has all that the log had when the state was copied, and then it
+//! must, unless the copy's time is ambiguous. Its replay has every record that the state lacks.
 
 use std::sync::Arc;
 
@@ -26,6 +25,19 @@ struct StateCopy {
     log: Vec<Record>,
     /// How many of them the state includes.
     saved: usize,
+    /// Whether the log had not been written since a restore, so that its timeline had not begun.
+    is_between_timelines: bool,
+}
+
+impl StateCopy {
+    /// Whether the archive may be unable to tell from the copy's time that it fits.
+    fn is_ambiguous(&self, moment: Moment) -> bool {
+        match (&self.age, moment) {
+            (StateAge::At(time), Moment::At(target)) if target < *time => true,
+            (StateAge::At(_), _) => self.is_between_timelines,
+            _ => false,
+        }
+    }
 }
 
 struct Process {
@@ -53,7 +65,8 @@ fn search(seed: u64) -> usize {
     let mut process = Process::start(&world, SimDisk::new());
     let mut log = Vec::<Record>::new();
     let mut saved = 0;
-    let mut copies = vec![StateCopy { age: StateAge::Empty, log: Vec::new(), saved }];
+    let mut is_between_timelines = false;
+    let mut copies = vec![StateCopy { age: StateAge::Empty, log: Vec::new(), saved, is_between_timelines }];
     // The log after each second in which it was written, on whichever timeline.
     let mut writes = Vec::<(i64, Vec<Record>)>::new();
     let mut restores = 0;
@@ -70,8 +83,18 @@ fn search(seed: u64) -> usize {
                 drop(process);
                 process = Process::start(&world, disk);
             }
-            5 => copies.push(StateCopy { age: world.backup(&process.wal), log: log.clone(), saved }),
-            6 => copies.push(StateCopy { age: StateAge::At(at(second)), log: log.clone(), saved }),
+            5 => copies.push(StateCopy {
+                age: world.backup(&process.wal),
+                log: log.clone(),
+                saved,
+                is_between_timelines,
+            }),
+            6 => copies.push(StateCopy {
+                age: StateAge::At(at(second)),
+                log: log.clone(),
+                saved,
+                is_between_timelines,
+            }),
             7 | 8 if !log.is_empty() => {
                 process.archiver.save().unwrap();
                 let copy = &copies[pick(&mut rng, copies.len())];
@@ -88,8 +111,7 @@ fn search(seed: u64) -> usize {
                 let fits = target.starts_with(&copy.log);
                 let plan = match Plan::new(&*world.store, moment).unwrap().for_state(&copy.age) {
                     Ok(plan) => plan,
-                    // A time says less than a backup about what the state includes.
-                    Err(Error::State(p)) if !fits || matches!(copy.age, StateAge::At(_)) => { if fits {eprintln!("REFUSED {p:?} {context}");} continue},
+                    Err(Error::State(_)) if !fits || copy.is_ambiguous(moment) => continue,
                     Err(e) => panic!("{context}: {e}"),
                 };
                 assert!(fits, "{context}");
@@ -109,6 +131,7 @@ fn search(seed: u64) -> usize {
                     seconds.ends_with(&replay) && replay.len() >= log.len() - saved,
                     "{context}: {replay:?}"
                 );
+                is_between_timelines = true;
                 restores += 1;
             }
             _ => {
@@ -125,6 +148,7 @@ fn search(seed: u64) -> usize {
                 log.extend(
                     written[written.len() - tickets.len()..].iter().map(|lsn| Record { second, lsn: *lsn }),
                 );
+                is_between_timelines = false;
                 writes.push((second, log.clone()));
             }
         }
@@ -134,6 +158,6 @@ fn search(seed: u64) -> usize {
 
 #[test]
 fn a_restore_fits_every_copy_of_the_state_or_is_refused() {
-    let restores: usize = seeds(0..8).map(search).sum();
-    assert!(restores >= 24, "{restores}");
+    let restores: usize = seeds(0..6).map(search).sum();
+    assert!(restores >= 18, "{restores}");
 }

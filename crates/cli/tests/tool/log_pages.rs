@@ -51,13 +51,24 @@ fn a_log_is_checked_after_a_stall() {
     page.run(0);
 }
 
+#[cfg(unix)]
 #[test]
-fn a_log_is_restored_from_its_archive() {
+fn a_log_and_its_state_are_restored() {
+    use crate::restore::{replayed_minutes, run_with_checkpoints};
+
     let root = TempDir::new().unwrap();
     let mut page = Page::read("restore-from-archive.md", root.path());
-    std::fs::rename(archive(), page.path("/mnt/backup/log")).unwrap();
+    let [log, state] = ["/var/lib/log", "/var/lib/state"].map(|path| page.path(path));
+    run_with_checkpoints(&log, &page.path("/mnt/backup/log"), &page.path("/mnt/backup/nightly"));
+    std::fs::create_dir(&state).unwrap();
     (0..3).for_each(|_| page.run(0));
-    assert_eq!(Wal::open(page.path("/var/lib/log.new")).unwrap().iter().count(), 27);
+    assert_eq!(replayed_minutes(&log), [10, 11]);
+
+    std::fs::remove_dir_all(&log).unwrap();
+    std::fs::remove_dir(&state).unwrap();
+    (0..4).for_each(|_| page.run(0));
+    assert!(state.is_dir());
+    assert_eq!(replayed_minutes(&log), (10..27).collect::<Vec<_>>());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `seawall archive restore`: restores a log from an archive to a point in time.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -29,6 +30,79 @@ pub(crate) fn archive() -> TempDir {
         }
     }
     archive
+}
+
+/// Runs a log that gets a record each minute for an hour, takes a checkpoint every five minutes,
+/// and is archived every ten. It is backed up with its state after twelve.
+pub(crate) fn run_with_checkpoints(log: &Path, archive: &Path, backup: &Path) {
+    let clock = Arc::new(AtomicU64::new(START));
+    let now = Arc::clone(&clock);
+    let wal = Options::new().clock(move || UNIX_EPOCH + Duration::from_secs(now.load(Ordering::Relaxed)));
+    let wal = wal.segment_size(64 << 10).open(log).unwrap();
+    let archiver = Archiver::new(&wal, Arc::new(Directory::open(archive).unwrap()));
+    let mut archiver = archiver.keep_until_saved(1 << 30).unwrap();
+    for minute in 0..60u8 {
+        clock.store(START + 60 * u64::from(minute), Ordering::Relaxed);
+        let lsn = wal.append([minute; 10_000]).unwrap();
+        if minute % 10 == 9 {
+            archiver.save().unwrap();
+        }
+        if minute % 5 == 4 {
+            wal.checkpoint(lsn).unwrap();
+        }
+        if minute == 11 {
+            wal.backup(backup).unwrap();
+            std::fs::create_dir_all(backup.join("state")).unwrap();
+        }
+    }
+}
+
+/// The minutes of the records that the replay of such a log returns.
+pub(crate) fn replayed_minutes(log: &Path) -> Vec<u8> {
+    Wal::open(log).unwrap().replay().unwrap().map(|record| record.unwrap().payload()[0]).collect()
+}
+
+#[test]
+fn a_log_with_a_checkpoint_is_restored_for_its_state() {
+    let above = TempDir::new().unwrap();
+    let [log, archive, backup, new] = ["log", "archive", "backup", "new"].map(|name| above.path().join(name));
+    run_with_checkpoints(&log, &archive, &backup);
+    let restore = |options: &[&str]| {
+        seawall(
+            &[&["archive", "restore", archive.to_str().unwrap(), new.to_str().unwrap()], options].concat(),
+        )
+    };
+    let backup = backup.to_str().unwrap();
+    for (options, why) in [
+        (&[][..], "Add --state-backup BACKUP, --state-at TIME or --state-empty"),
+        (&["--dry-run", "--force"], "Add --state-backup"),
+        (&["--state-empty", "--state-backup", backup], "cannot be used with"),
+        (&["--state-empty", "--whole-cluster", "1"], "cannot be used with"),
+        (&["--state-backup", backup, "--at", "2023-11-14 22:20:00", "--dry-run"], "newer than the time"),
+        (&["--state-at", "2023-11-15 00:00:00"], "Keep the state and start a new log"),
+        (&["--state-backup", log.to_str().unwrap()], "is not a backup"),
+    ] {
+        let refused = restore(options);
+        assert!(refused.status.code() == Some(2) && text(&refused).contains(why), "{}", text(&refused));
+        assert!(!new.exists());
+    }
+    for (options, first) in [
+        (&["--state-backup", backup][..], 10),
+        (&["--state-at", "2023-11-14 22:45:00"], 25),
+        (&["--state-empty"], 0),
+    ] {
+        let json = |more: &[&str]| {
+            let output = restore(&[options, more].concat());
+            assert!(output.status.success(), "{}", text(&output));
+            serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
+        };
+        let planned = json(&["--json", "--dry-run"]);
+        let restored = json(&["--json"]);
+        assert_eq!(planned["segments"], restored["segments"]);
+        assert_eq!(restored["marked_restored"], false);
+        assert_eq!(replayed_minutes(&new), (first..60).collect::<Vec<_>>());
+        std::fs::remove_dir_all(&new).unwrap();
+    }
 }
 
 #[test]
