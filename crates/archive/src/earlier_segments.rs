@@ -54,6 +54,12 @@ pub(crate) fn find<'a>(
             if oldest.first_lsn() <= from {
                 break;
             }
+            // A segment that was already corrupt when it was archived would stop the replay.
+            if segment.stored_len() > segment.len && segment.first_lsn() > from {
+                return Err(
+                    StateProblem::Gap { before: segment.first_lsn(), after: oldest.first_lsn() }.into()
+                );
+            }
             // Crash recovery or a restore may have moved or dropped the segment's last blocks.
             let len = oldest.first_lsn().distance_from(segment.first_lsn()).unwrap_or(0);
             segment.len = segment.len.min(DATA_START + len);

@@ -226,13 +226,14 @@ pub enum StateProblem {
         first: Lsn,
     },
 
-    /// The state needs records that the log released before they were archived.
+    /// The state needs records that the log released before they were archived, or that were
+    /// corrupt by then.
     #[error(
         "the state needs the records between LSN {before} and {after}, where the archive has a gap. Use a \
          copy of the state from after the gap, or restore below LSN {before} with one from before it"
     )]
     Gap {
-        /// The end of the restore point before the gap.
+        /// Where the gap begins.
         before: Lsn,
         /// Where the archive continues.
         after: Lsn,

@@ -133,8 +133,8 @@ fn newer_than_archive(target: &Target) -> StateProblem {
     StateProblem::NewerThanArchive { end: target.latest.end, until: target.latest.until().to_time() }
 }
 
-/// Whether the log may have been written by `time`, but after the timeline's `latest` restore point.
-/// An application that stops saves its state and stops its archiver, often in the same second.
+/// Whether a state from `time` may have records that the timeline's `latest` restore point lacks.
+/// At a shutdown, an application often saves its state and stops its archiver in the same second.
 fn is_after(time: SystemTime, latest: &Point) -> bool {
     if latest.has_stopped() {
         Seconds::from(time) > latest.until()

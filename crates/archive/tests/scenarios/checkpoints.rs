@@ -197,6 +197,23 @@ fn a_gap_and_expired_records_are_refused() {
 }
 
 #[test]
+fn a_segment_that_was_archived_corrupt_is_a_gap() {
+    let world = World::new();
+    let mut program = Program::start(&world, world.open("log"));
+    program.run(1..=110);
+    let names = program.wal.segment_names();
+    let unarchived = world.dir("log").join(&names[names.len() - 3]);
+    let mut bytes = std::fs::read(&unarchived).unwrap();
+    bytes[8192 + 1000] ^= 1;
+    std::fs::write(&unarchived, bytes).unwrap();
+    program.archiver.save().unwrap_err();
+    program.archiver.save().unwrap();
+    program.run(111..=240);
+    let refused = problem(world.restore_for(Moment::Latest, &StateAge::Empty));
+    assert!(matches!(refused, StateProblem::Gap { .. }), "{refused}");
+}
+
+#[test]
 fn only_an_unopened_backup_of_the_same_log_counts() {
     let world = World::new();
     let mut program = Program::start(&world, world.open("log"));
