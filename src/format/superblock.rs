@@ -121,7 +121,7 @@ pub enum Checkpoint {
         /// Where the log ended.
         end: Lsn,
     },
-    /// The checkpoint was lost with a superblock or a standby. No release has freed a record after it.
+    /// The checkpoint was lost with a superblock. No release has freed a record after it.
     Lost,
 }
 

@@ -11,7 +11,6 @@
 use super::diagnosis::Diagnosis;
 use super::{Choice, Plan};
 use crate::error::{Error, RepairProblem, Result};
-use crate::format::superblock::Checkpoint;
 use crate::lsn::SegmentId;
 use crate::wal::recovery::walk;
 
@@ -65,13 +64,9 @@ impl Salvage {
 
     /// Keeps the records up to the first corruption after the checkpoint.
     fn for_replay(diagnosis: &mut Diagnosis) -> Result<Salvage> {
-        // A log that has lost its checkpoint has also lost the record of its last release. Missing
-        // segments before the remaining ones are then no further loss.
-        let mut after_release = diagnosis.newest_chain();
-        if diagnosis.superblock().checkpoint == Some(Checkpoint::Lost) {
-            let chain = diagnosis.chain()?;
-            after_release = chain.segments.first().filter(|one| one.follows_gap).map(|one| one.segment.id());
-        }
+        // Without its superblock, a log cannot tell its released files from the others. A gap after
+        // them is no further loss.
+        let after_release = diagnosis.newest_chain();
         if let Some(first) = after_release {
             diagnosis.begin_with(first)?;
         }

@@ -19,7 +19,7 @@ pub(super) struct StateCopy {
 
 impl StateCopy {
     /// Creates the directory in `backup`, lets the application fill it, and syncs all that it has
-    /// written. The directory is left out if it stays empty.
+    /// written.
     pub(super) fn make(backup: &dyn Disk, fill: impl FnOnce(&Path) -> io::Result<()>) -> Result<StateCopy> {
         // The application may change its working directory meanwhile.
         let path =
@@ -31,11 +31,7 @@ impl StateCopy {
         let copy = StateCopy { opener: Opener::of(&path), path: Some(path.clone()) };
         backup.subdir(DIRECTORY).map_err(Error::at("create", &path))?;
         fill(&path).map_err(Error::at("copy the state into", &path))?;
-        if fs::read_dir(&path).map_err(Error::at("list", &path))?.next().is_none() {
-            fs::remove_dir(&path).map_err(Error::at("remove", &path))?;
-        } else {
-            sync_tree(&path)?;
-        }
+        sync_tree(&path)?;
         sync_names(backup)?;
         Ok(copy)
     }

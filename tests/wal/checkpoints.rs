@@ -310,7 +310,7 @@ fn a_checkpoint_beyond_a_repaired_log_skips_no_record_that_reuses_its_lsn() {
 }
 
 #[test]
-fn only_a_lost_standby_loses_the_checkpoint() {
+fn a_log_without_its_standby_keeps_the_primarys_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let [primary, standby, copy] = ["primary", "standby", "copy"].map(|name| dir.path().join(name));
     let wal = options().standby(&standby).open(&primary).unwrap();
@@ -323,7 +323,7 @@ fn only_a_lost_standby_loses_the_checkpoint() {
 
     std::fs::remove_dir_all(&standby).unwrap();
     let wal = options().give_up_standby(true).open(&copy).unwrap();
-    assert_eq!(lsns(wal.replay()), all);
+    assert_eq!(lsns(wal.replay()), all[1..]);
 }
 
 #[test]
@@ -533,7 +533,7 @@ fn a_backup_removes_only_a_state_that_it_has_copied() {
 
     assert!(interrupted.join("state/half").exists() && options().open(&interrupted).is_err());
     wal.backup(&interrupted, |_| Ok(())).unwrap();
-    assert!(!interrupted.join("state").exists());
+    assert!(!interrupted.join("state/half").exists());
 
     std::fs::create_dir(backup.join("state")).unwrap();
     std::fs::write(backup.join("state/precious"), "").unwrap();

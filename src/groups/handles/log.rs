@@ -27,7 +27,7 @@ use crate::groups::types::error::{Error, Result};
 use crate::groups::types::options::{GroupOptions, ScrubSchedule};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::State;
-use crate::io::Disk;
+use crate::io::{Disk, make_directory};
 use crate::wal::codec::cipher::KeyUsage;
 use crate::wal::inner::FoundLog;
 use crate::{BackupReport, BatchLsns, Flush, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
@@ -259,7 +259,7 @@ impl GroupLog {
     pub fn backup(&self, dir: impl AsRef<Path>) -> Result<BackupReport> {
         self.shared.store().check_opener()?;
         self.restore_quarantined()?;
-        Ok(self.shared.store().wal.backup(dir, |_| Ok(()))?)
+        Ok(self.shared.store().wal.capture()?.copy_to(make_directory(dir.as_ref())?)?.finish()?)
     }
 
     /// Replaces tombstones by their originals, where those can be read again.

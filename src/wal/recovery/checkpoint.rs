@@ -6,7 +6,7 @@
 
 use super::Opened;
 use crate::error::{Error, Result};
-use crate::format::superblock::{Checkpoint, Superblock};
+use crate::format::superblock::Checkpoint;
 use crate::io::{Disk, sync_names};
 use crate::wal::segment::{CHECKPOINTED, create_mark};
 
@@ -40,12 +40,5 @@ impl Opened {
             sync_names(primary)?;
         }
         Ok(())
-    }
-}
-
-/// Records that a newer checkpoint may have been lost with the standby's superblock.
-pub(super) fn lose_with_standby(sb: &mut Superblock) {
-    if sb.checkpoint.is_some() {
-        sb.set_checkpoint(Checkpoint::Lost);
     }
 }

@@ -164,9 +164,6 @@ impl Opened {
         let primary = dirs.at(Side::Primary);
         if self.report.lost_standby.is_some() {
             self.history.rewind(&*primary)?;
-            with_reserve_fallback(dirs, &mut self.superblock, |superblock| {
-                superblock.update(checkpoint::lose_with_standby)
-            })?;
         }
         self.history.settle(&*primary, random)?;
         let version = version_of(dirs, options, self.superblock.content());

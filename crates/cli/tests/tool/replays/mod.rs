@@ -51,7 +51,7 @@ const ACTIONS: [Action; 14] = [
     Action::Backup,
     Action::RestoreBackup,
     Action::Archive,
-    Action::Archive, // TEMP
+    Action::RestoreArchive,
 ];
 
 /// The outcomes that the known seeds must reach.
@@ -135,6 +135,7 @@ impl Search {
         });
         assert!(is_rotated || (self.is_disturbed && !self.runs.is_empty()), "the old key stays in use");
         if self.backups.is_empty() && self.runs.is_empty() {
+            (1..30).for_each(|n| self.world.remove(&format!("log/repair-{n}")));
             assert_eq!(self.world.run(&format!("key remove /keys {old} --log /log")).0, 0);
             keys.reload().unwrap();
             self.reached.insert(Outcome::KeyRemoved);
@@ -196,10 +197,9 @@ impl Search {
         if world.run("verify /log").0 == 1 {
             let (_, plan) = world.run("repair /log");
             // The step of `docs/recover/replay-refused.md`, for a log without a checkpoint yet.
-            let keeps_start = if plan.contains("instead, use --cut") { " --cut" } else { "" };
-            let loss = if plan.contains("--accept-loss") { " --accept-loss" } else { "" };
-            assert_eq!(world.run(&format!("repair /log --yes{keeps_start}{loss}")).0, 0);
-            if !loss.is_empty() {
+            let loss = ["--cut", "--accept-loss"].into_iter().find(|flag| plan.contains(flag));
+            assert_eq!(world.run(format!("repair /log --yes {}", loss.unwrap_or_default()).trim_end()).0, 0);
+            if loss.is_some() {
                 self.reached.insert(Outcome::RepairWithLoss);
             }
         }
@@ -212,7 +212,8 @@ impl Search {
         let view = LogView::open(world.path("log")).unwrap();
         let first = view.segments().first().map_or(Lsn::MAX, |segment| segment.first_lsn());
         // Without a checkpoint, a log that has lost its start cannot supply a replay.
-        let lacks_start = first > Lsn::ZERO && view.checkpoint().is_none() && !world.path("log/checkpointed").exists();
+        let lacks_start =
+            first > Lsn::ZERO && view.checkpoint().is_none() && !world.path("log/checkpointed").exists();
         let history = &mut world.history;
         for step in &mut history.steps {
             step.stored = step.stored.filter(|stored| stored.lsns.last < view.end_lsn());
@@ -221,7 +222,8 @@ impl Search {
             history.checkpoint = 0;
         }
         let saved = history.saved;
-        let last_record = history.steps.iter().rposition(|step| step.stored.is_some_and(|it| it.lsns.last >= first));
+        let last_record =
+            history.steps.iter().rposition(|step| step.stored.is_some_and(|it| it.lsns.last >= first));
         if last_record.is_some_and(|last| last < saved) || lacks_start {
             assert!(promised <= saved, "the log has lost step {promised}");
             world.note("the state is kept, with a new log");
@@ -401,7 +403,8 @@ impl Search {
 #[test]
 fn the_tutorials_program_always_starts_with_an_acknowledged_state() {
     let mut reached = BTreeSet::new();
-    for seed in search::seeds(0..std::env::var("K").map_or(search::sized(12, 40), |_| 0)) { // TEMP
+    for seed in search::seeds(0..std::env::var("K").map_or(search::sized(12, 40), |_| 0)) {
+        // TEMP
         let mut world = World::draw(seed);
         let mut actions: Vec<Action> = ACTIONS.into_iter().filter(|_| world.rng.below(3) > 0).collect();
         actions.push(Action::Checkpoint);
