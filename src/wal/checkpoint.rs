@@ -69,6 +69,7 @@ impl Wal {
             self.sync()?;
         }
         let _at_work = self.log.pipeline.begin_work();
+        self.discard_files_of_earlier_keys()?;
         // This guard also excludes other checkpoints and releases.
         let held = self.log.holds.lowest();
         let (lsn, next) = match self.log.segments.superblock().checkpoint {

@@ -105,6 +105,19 @@ impl Wal {
         [files, copies].concat()
     }
 
+    /// Keeps a plain log from recycling the files that may have records under an earlier key. A repair
+    /// that rebuilds the superblock would bring those back, after the key has been removed.
+    pub(super) fn discard_files_of_earlier_keys(&self) -> Result<()> {
+        let Some(cipher) = self.keys().cipher() else { return Ok(()) };
+        let keys = cipher.keys_in_use();
+        let mut recyclable = self.log.keys_of_recyclable.lock();
+        if *recyclable != keys {
+            self.log.segments.discard_stale_files()?;
+            *recyclable = keys;
+        }
+        Ok(())
+    }
+
     /// Deletes the recycled files, and recycles no file that exists now. Returns the id from which
     /// on segments have no stale bytes from before this call.
     pub(crate) fn discard_stale_files(&self) -> Result<SegmentId> {

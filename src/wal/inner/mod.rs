@@ -6,10 +6,11 @@ mod found_log;
 mod open;
 mod standby_config;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, KeyId, Result};
 use crate::io::Opener;
 use crate::io::{Dirs, Lock, Side};
 use crate::lsn::Lsn;
@@ -48,6 +49,8 @@ pub(crate) struct Log {
     /// Whether the application has called `Wal::replay`. It then needs every record until its first
     /// checkpoint.
     pub(crate) is_replayed: AtomicBool,
+    /// The encryption keys that were in use at the last checkpoint since the open.
+    pub(crate) keys_of_recyclable: Mutex<BTreeSet<KeyId>>,
     closer: Arc<Closer>,
 }
 

@@ -128,6 +128,7 @@ impl Log {
         let log = Log {
             holds: Arc::new(Holds::new(opener.clone())),
             is_closed: AtomicBool::new(false),
+            keys_of_recyclable: Mutex::default(),
             is_replayed: AtomicBool::new(false),
             history: opened.history.number(),
             has_history_file: AtomicBool::new(opened.history.is_tracked()),

@@ -81,8 +81,13 @@ fn layout_3_restores_every_second() {
 /// The log has a record in each of the seconds 1 to 6, a checkpoint at the fourth, and one restore
 /// point at the end.
 #[test]
-fn layout_4_has_the_checkpoint() {
-    let world = golden("layout-4/checkpoint");
+fn layouts_4_and_5_have_the_checkpoint() {
+    check_checkpoint(4, |fourth| fourth.plus(1));
+    check_checkpoint(5, |fourth| Lsn::new(fourth.get().next_multiple_of(4096)));
+}
+
+fn check_checkpoint(layout: u32, replay_start: fn(Lsn) -> Lsn) {
+    let world = golden(&format!("layout-{layout}/checkpoint"));
     let manifest = world.store.get(world.objects("catalog/points/").last().unwrap()).unwrap();
     assert!(manifest.starts_with(format!("seawall archive {layout}\n").as_bytes()));
     assert!(verify(&*world.store, |_| {}).unwrap().is_ok());
