@@ -11,15 +11,15 @@ use crate::wal::inner::durable_end;
 use crate::wal::segment::Remains;
 
 impl Wal {
-    /// The first durable record written at or after `time`. Returns `None` if there is none, or if
-    /// `time` is in the future. Reads only a few pages, regardless of the log's length.
+    /// The first retained durable record written at or after `time`. Returns `None` if there is
+    /// none, or if `time` is in the future. Reads only a few pages, regardless of the log's length.
     ///
     /// Timestamps have a resolution of one second. The result may be early but is never late:
-    /// [`Wal::iter_from`] at that LSN returns every record written since `time`. If the clock was
-    /// set back, later records keep the timestamp from before the jump until the log rotates to the
-    /// next segment. A timestamp in the future is not trusted: that record counts as written just
-    /// before the next record with a known time. The same holds for records written before the log
-    /// had timestamps ([`Options::newest_format`](crate::Options::newest_format)).
+    /// [`Wal::iter_from`] at that LSN returns every retained record written since `time`. If the
+    /// clock was set back, later records keep the timestamp from before the jump until the log
+    /// rotates to the next segment. A timestamp in the future is not trusted: that record counts as
+    /// written just before the next record with a known time. The same holds for records written
+    /// before the log had timestamps ([`Options::newest_format`](crate::Options::newest_format)).
     ///
     /// # Errors
     /// [`Error::Corruption`] when a block header fails its checksum; [`Error::Io`].

@@ -345,16 +345,17 @@ impl Wal {
         Reader::new(Arc::clone(&self.log))
     }
 
-    /// The durable records that the log still has, oldest first. To rebuild a state, use
-    /// [`Wal::replay`], which fails if records are missing.
+    /// The durable records that the log still has, oldest first. The iterator returns
+    /// [`Error::Released`] if a release overtakes it after its first record. To rebuild a state,
+    /// use [`Wal::replay`], which fails if earlier records are missing.
     #[must_use]
     pub fn iter(&self) -> Iter {
-        self.iter_from(self.first_lsn())
+        Iter::from_oldest(Arc::clone(&self.log))
     }
 
-    /// The durable records, starting with the first one at or after `lsn`. Any LSN is accepted,
-    /// even one that was released or is beyond the end. To rebuild a state, use
-    /// [`Wal::replay_after`], which fails if records are missing.
+    /// The durable records, starting with the first one at or after `lsn`, which may be beyond the
+    /// end. The iterator never skips a record: it returns [`Error::Released`] if `lsn` was
+    /// released, or if a release overtakes it. [`Wal::hold`] prevents both.
     #[must_use]
     pub fn iter_from(&self, lsn: Lsn) -> Iter {
         Iter::new(Arc::clone(&self.log), lsn)

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::format::record::record_len;
 use crate::lsn::Lsn;
 use crate::wal::inner::{Log, durable_end};
@@ -14,6 +14,8 @@ use crate::wal::segment::{Blocks, Record, RecordHead, Segment};
 #[derive(Debug)]
 pub struct Iter {
     cursor: Cursor,
+    /// Whether the first item is whichever record is the oldest by then.
+    seeks_oldest: bool,
     failed: bool,
 }
 
@@ -40,9 +42,7 @@ struct Cursor {
 }
 
 impl Cursor {
-    /// A cursor at `from`, or at the start of the log if `from` was released.
     fn new(log: Arc<Log>, from: Lsn) -> Self {
-        let from = from.max(log.first_lsn());
         Cursor { log, from, end: Lsn::MAX, block: None, rest: None }
     }
 
@@ -77,16 +77,18 @@ impl Cursor {
             if at >= durable {
                 return Ok(false);
             }
-            let segment = self.log.table().find(at).ok_or_else(|| self.log.released(at))?;
+            let Some(segment) = self.log.table().find(at) else {
+                self.block = Some(self.first_block_after_released(at)?);
+                continue;
+            };
             let limit = durable_end(&segment, durable);
             if at >= limit {
                 // There may be unused LSNs between two segments.
                 let Some(next) = self.log.table().after(at) else { return Ok(false) };
                 // After a concurrent release, `next` need not be the successor of `segment`.
-                if self.log.first_lsn() > at {
-                    return Err(self.log.released(at));
+                if self.log.first_lsn() <= at {
+                    self.block = Some(next.first_lsn());
                 }
-                self.block = Some(next.first_lsn());
                 continue;
             }
             let block = match self.block {
@@ -107,6 +109,18 @@ impl Cursor {
                 return Ok(true);
             }
         }
+    }
+
+    /// The start of the log, if only unused LSNs lie between it and `at`. A reader at the end of a
+    /// released segment has missed no record.
+    #[cold]
+    fn first_block_after_released(&self, at: Lsn) -> Result<Lsn> {
+        if let Some(oldest) = self.log.table().oldest()
+            && oldest.follows_directly(at)
+        {
+            return Ok(oldest.first_lsn());
+        }
+        Err(self.log.released(at))
     }
 }
 
@@ -161,14 +175,20 @@ impl Reader {
 
 impl Iter {
     pub(crate) fn new(log: Arc<Log>, from: Lsn) -> Self {
-        Iter { cursor: Cursor::new(log, from), failed: false }
+        Iter { cursor: Cursor::new(log, from), seeks_oldest: false, failed: false }
+    }
+
+    /// Begins with the record that is the oldest when the first item is read.
+    pub(crate) fn from_oldest(log: Arc<Log>) -> Self {
+        let first = log.first_lsn();
+        Iter { seeks_oldest: true, ..Iter::new(log, first) }
     }
 
     /// The records that begin within `lsns`, which must end at a durable block boundary. If any of
     /// them is released before it is read, the iterator fails.
     pub(crate) fn exactly(log: Arc<Log>, lsns: Range<Lsn>) -> Self {
         let cursor = Cursor { log, from: lsns.start, end: lsns.end, block: None, rest: None };
-        Iter { cursor, failed: false }
+        Iter { cursor, seeks_oldest: false, failed: false }
     }
 }
 
@@ -180,7 +200,14 @@ impl Iterator for Iter {
         if self.failed {
             return None;
         }
-        let next = self.cursor.next();
+        let mut next = self.cursor.next();
+        while self.seeks_oldest
+            && let Err(Error::Released { first, .. }) = next
+        {
+            self.cursor = Cursor::new(Arc::clone(&self.cursor.log), first);
+            next = self.cursor.next();
+        }
+        self.seeks_oldest = false;
         self.failed = next.is_err();
         next.transpose()
     }

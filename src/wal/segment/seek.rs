@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use super::Segment;
 use super::block_lookup::Located;
+use super::shrunk_file::read_header;
 use crate::error::Result;
 use crate::format::record::{LABELLED_HEADER, RecordHeader};
 use crate::lsn::Lsn;
@@ -20,6 +21,13 @@ const RECORD_ALIGN: u64 = 8;
 const MAX_LOOK_BACK: u64 = 16 << 10;
 
 impl Segment {
+    /// Whether `lsn` is one of the unused LSNs between this segment's predecessor and this segment.
+    /// Returns `false` if the header, which records the predecessor's end, cannot be read.
+    pub(crate) fn follows_directly(&self, lsn: Lsn) -> bool {
+        let Ok(header) = read_header(self) else { return false };
+        header.predecessor.is_some_and(|before| (before.end..self.first_lsn()).contains(&lsn))
+    }
+
     /// The start of the block that contains `lsn`, or of the corrupt range that does.
     pub(crate) fn seek_block(&self, lsn: Lsn) -> Result<Lsn> {
         Ok(match self.locate(lsn)? {

@@ -180,7 +180,7 @@ impl Drop for ShrunkFile {
 }
 
 /// The header page as it is stored, which recovery may have translated in memory.
-fn read_header(segment: &Segment) -> Result<SegmentHeader> {
+pub(super) fn read_header(segment: &Segment) -> Result<SegmentHeader> {
     let mut page = [0; PAGE];
     read_exact_at(&*segment.file, &mut page, PAGE as u64).map_err(Error::at("read", &segment.path))?;
     let first: Lsn = segment.first_lsn();

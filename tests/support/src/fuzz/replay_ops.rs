@@ -74,8 +74,11 @@ impl Model {
                 let lsn = self.any_lsn(input);
                 self.check(Some(lsn), self.wal.replay_after(Some(lsn)));
                 self.check(None, self.wal.replay_after(None));
-                let from = lsn.max(self.wal.first_lsn());
-                assert!(collect(self.wal.iter_from(lsn)) == self.records_from(from), "from {lsn}");
+                if let Some(Err(Error::Released { .. })) = self.wal.iter_from(lsn).next() {
+                    assert!(lsn < self.wal.first_lsn());
+                } else {
+                    assert!(collect(self.wal.iter_from(lsn)) == self.records_from(lsn), "from {lsn}");
+                }
             }
             12 | 13 => self.restart(input),
             14 => self.rebuild_superblock(),
