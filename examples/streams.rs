@@ -65,7 +65,8 @@ impl Broker {
 
     /// The consumer's next messages. It calls [`Broker::commit`] when it has processed them.
     fn consume(&self, partition: &Stream) -> Result<Vec<Message>> {
-        Ok(partition.read(partition.position(CONSUMER)?.unwrap_or(0), 64 << 10)?)
+        let next = partition.position(CONSUMER)?.unwrap_or(partition.offsets()?.start);
+        Ok(partition.read(next, 64 << 10)?)
     }
 
     /// Durably moves the consumer past this message.

@@ -37,6 +37,14 @@ pub enum Error {
         /// The stream's next offset.
         end: u64,
     },
+
+    /// The message at this offset was trimmed. To skip the lost messages, read from `first`.
+    Trimmed {
+        /// The offset that was passed.
+        offset: u64,
+        /// The stream's first offset.
+        first: u64,
+    },
 }
 
 impl Error {
@@ -78,6 +86,10 @@ impl fmt::Display for Error {
                 "position {offset} is beyond the end of the stream, {end}: check that it came from this stream, \
                  and that the stream was not replaced, restored or truncated since (`Stream::id`)"
             ),
+            Error::Trimmed { offset, first } => write!(
+                f,
+                "offset {offset} was trimmed: the stream starts at {first}. To skip the lost messages, read from there"
+            ),
         }
     }
 }
@@ -96,6 +108,7 @@ impl From<Error> for io::Error {
     fn from(e: Error) -> Self {
         let kind = match &e {
             Error::Groups(below) => below.kind_for_io_error(),
+            Error::Trimmed { .. } => io::ErrorKind::NotFound,
             _ => io::ErrorKind::InvalidInput,
         };
         io::Error::new(kind, e)

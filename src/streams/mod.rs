@@ -19,7 +19,7 @@
 //! assert_eq!(offsets, 1..501);
 //!
 //! let since = orders.find_time(SystemTime::now() - Duration::from_secs(60))?;
-//! for message in orders.read(since.unwrap_or(0), 1 << 20)? {
+//! for message in orders.read(since.unwrap_or(offsets.end), 1 << 20)? {
 //!     println!("{:?}: {:?}", message.offsets, message.payload);
 //! }
 //!
@@ -40,7 +40,8 @@
 //!    stored position skips a message, and a stream that is created again has none.
 //! 4. [`Streams::trim`] drops only expired records, and drops them eventually, even after a wrong
 //!    clock, corruption in any stream, or a full disk.
-//! 5. A record that cannot be read is never skipped, and a read error that goes away loses nothing.
+//! 5. A read never skips a record that was trimmed or cannot be read, and a read error that goes
+//!    away loses nothing.
 //!
 //! # Storage
 //!

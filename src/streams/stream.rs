@@ -189,21 +189,21 @@ impl Stream {
         Ok(Some(offsets).filter(|offsets| offsets.contains(&offset)))
     }
 
-    /// Reads durable records, starting with the one that holds `offset`, or with the stream's first
-    /// record if `offset` was trimmed. Returns as many as fit into `max_bytes`, but at least one if
-    /// there is any. The result ends before a record that cannot be read.
+    /// Reads durable records, starting with the one that holds `offset`. Returns as many as fit
+    /// into `max_bytes`, but at least one if there is any. The result ends before a record that
+    /// cannot be read. The oldest message is at the start of [`Stream::offsets`].
     ///
     /// # Errors
-    /// [`Error::Groups`](super::Error::Groups) when the first record cannot be read, or the stream
-    /// was removed. [`Error::Position`] for an offset [beyond the
-    /// end](Stream#offsets-beyond-the-end) that the stream may have lost.
+    /// [`Error::Trimmed`] if `offset` was trimmed. [`Error::Groups`](super::Error::Groups) when the
+    /// first record cannot be read, or the stream was removed. [`Error::Position`] for an offset
+    /// [beyond the end](Stream#offsets-beyond-the-end) that the stream may have lost.
     pub fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>> {
         self.check_not_lost(offset)?;
         loop {
             match self.group.read_consistent(|| self.read_once(offset, max_bytes)) {
-                // The first record was trimmed after the lookup.
-                Err(GroupError::BelowFirst { .. }) => {}
-                read => return Ok(read?),
+                // The first record was trimmed after the lookup. The next lookup reports that.
+                Err(Error::Groups(GroupError::BelowFirst { .. })) => {}
+                read => return read,
             }
         }
     }
@@ -224,12 +224,15 @@ impl Stream {
         Ok(())
     }
 
-    fn read_once(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>, GroupError> {
+    fn read_once(&self, offset: u64, max_bytes: u64) -> Result<Vec<Message>> {
         let end = self.group.durable_end()?;
         let contents = self.group.read()?;
         let from = index_of(&contents, offset);
         let mut first = contents.offset_of(from);
         drop(contents);
+        if offset < first {
+            return Err(Error::Trimmed { offset, first });
+        }
         let mut messages = Vec::new();
         let mut bytes = 0u64;
         let read = self.group.read_each(from..end, |entry| {
@@ -249,8 +252,8 @@ impl Stream {
         }
     }
 
-    /// The first offset of the first durable record that was appended at or after `time`. The
-    /// result errs towards earlier records: see [`Group::find_time`].
+    /// The first offset of the first retained durable record that was appended at or after `time`.
+    /// The result errs towards earlier records: see [`Group::find_time`].
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the stream was removed.
@@ -292,10 +295,8 @@ impl Stream {
         Ok(positions)
     }
 
-    /// Waits until this offset is durable. Returns `false` if the log was closed first.
-    ///
-    /// Like [`Stream::read`], it takes a trimmed offset to mean the stream's first record. If all
-    /// records were trimmed, it therefore waits for the next append.
+    /// Waits until this offset is durable or trimmed, so that [`Stream::read`] has a message or an
+    /// error for it. Returns `false` if the log was closed first.
     ///
     /// # Errors
     /// [`Error::Groups`](super::Error::Groups) when the log fails, or the stream was removed.
@@ -325,17 +326,23 @@ impl Stream {
         Ok(true)
     }
 
-    /// The next entry to wait for, unless `offset` is durable. The caller must check again
-    /// afterwards, because a future entry may take any number of offsets. `rewinds` is the group's
-    /// count from the start of the wait.
+    /// The next entry to wait for, unless `offset` is durable or trimmed. The caller must check
+    /// again afterwards, because a future entry may take any number of offsets. `rewinds` is the
+    /// group's count from the start of the wait.
     fn awaited(&self, offset: u64, rewinds: u64) -> Result<Option<u64>> {
         self.check_not_lost(offset)?;
         let durable = self.group.durable_end()?;
-        let index = index_of(&*self.group.read()?, offset);
+        let contents = self.group.read()?;
+        let index = index_of(&contents, offset);
+        let is_trimmed = offset < contents.offsets().start;
+        drop(contents);
         if self.group.rewinds() != rewinds {
             return Err(Error::Position { offset, end: self.group.read()?.offsets().end });
         }
-        Ok((index >= durable).then_some(index))
+        if is_trimmed || index < durable {
+            return Ok(None);
+        }
+        Ok(Some(index))
     }
 }
 

@@ -32,6 +32,7 @@ mod newest_segment;
 mod observers;
 mod read_buffers;
 mod recycling;
+mod released_positions;
 mod repair;
 mod seeking;
 mod serialization;

@@ -52,7 +52,7 @@ fn check(stream: &Stream, known: &[Known]) {
     let end = known.last().map_or(0, |last| last.offsets.end);
     let first = known.first().map_or(end, |first| first.offsets.start);
     assert_eq!(stream.offsets().unwrap(), first..end);
-    let all = stream.read(0, u64::MAX).unwrap();
+    let all = stream.read(stream.offsets().unwrap().start, u64::MAX).unwrap();
     let all: Vec<_> = all.into_iter().map(|m| (m.offsets, m.payload.to_vec())).collect();
     let expected: Vec<_> = known.iter().map(|k| (k.offsets.clone(), k.payload.clone())).collect();
     assert_eq!(all, expected);
@@ -160,7 +160,7 @@ fn a_stream_keeps_about_as_many_bytes_as_it_should() {
     let keep = 500_000;
     streams.trim(|_| Keep::all().about(keep)).unwrap();
     // With its header, and up to the next multiple of 8.
-    let left = stream.read(0, u64::MAX).unwrap().len() as u64 * (900 + 44);
+    let left = stream.read(stream.offsets().unwrap().start, u64::MAX).unwrap().len() as u64 * (900 + 44);
     assert!((keep..keep + (64 << 10)).contains(&left), "{left} bytes are left");
     assert_eq!(stream.offsets().unwrap().end, 2000);
 }
@@ -176,7 +176,7 @@ fn a_stream_is_trimmed_to_the_same_size_each_time() {
             stream.append(vec![7; if n < 20 { 9000 } else { 300 }]).unwrap();
         }
         streams.trim(|_| Keep::all().about(keep)).unwrap();
-        let records = stream.read(0, u64::MAX).unwrap();
+        let records = stream.read(stream.offsets().unwrap().start, u64::MAX).unwrap();
         let left = records.iter().map(|record| (record.payload.len() as u64 + 40).next_multiple_of(8)).sum();
         assert!(round < 3 || (keep..keep + (64 << 10)).contains(&left), "{left} bytes are left");
     }
@@ -247,9 +247,10 @@ fn a_consumer_is_woken_for_its_message_and_for_no_other() {
     assert!(matches!(never.as_mut().poll(&mut context), Poll::Ready(Ok(false))));
 }
 
-/// A consumer that alternates between `wait_for` and `read` must not spin on an empty stream.
+/// A consumer that alternates between `wait_for` and `read` must neither spin nor hang on an
+/// empty stream.
 #[test]
-fn waiting_for_a_trimmed_offset_of_an_empty_stream_ends_with_the_next_append() {
+fn waiting_for_a_trimmed_offset_of_an_empty_stream_ends_at_once() {
     let place = Place::new();
     let streams = place.open();
     let stream = streams.stream("expired").unwrap();
@@ -261,8 +262,7 @@ fn waiting_for_a_trimmed_offset_of_an_empty_stream_ends_with_the_next_append() {
     let waker = Arc::new(Woken::default()).into();
     let mut context = Context::from_waker(&waker);
     let mut message = pin!(stream.wait_for_async(offset));
-    assert!(message.as_mut().poll(&mut context).is_pending());
-    stream.append(b"new").unwrap();
     assert!(matches!(message.as_mut().poll(&mut context), Poll::Ready(Ok(true))));
-    assert_eq!(stream.read(offset, u64::MAX).unwrap()[0].offsets, 1..2);
+    assert!(matches!(stream.read(offset, u64::MAX), Err(Error::Trimmed { offset: 0, first: 1 })));
+    assert!(pin!(stream.wait_for_async(1)).poll(&mut context).is_pending());
 }

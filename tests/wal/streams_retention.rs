@@ -253,7 +253,7 @@ fn the_expired_messages_of_a_quiet_stream_can_be_erased() {
 
     assert!(streams.log().erase().unwrap().remaining.is_empty());
     assert_eq!(files_with(dir.path(), b"an expired message"), [""; 0]);
-    assert_eq!(stream.read(0, u64::MAX).unwrap()[0].payload, "a recent message");
+    assert_eq!(stream.read(601, u64::MAX).unwrap()[0].payload, "a recent message");
     // The rewrite does not make the message younger.
     assert_eq!(trim(), 0);
     days.fetch_add(3, Ordering::Relaxed);

@@ -127,6 +127,6 @@ pub fn fill_segments(streams: &Streams, stream: &Stream, segments: usize) {
 
 /// The offsets and payloads of all durable records.
 pub fn contents(stream: &Stream) -> Vec<(std::ops::Range<u64>, String)> {
-    let messages = stream.read(0, u64::MAX).unwrap().into_iter();
+    let messages = stream.read(stream.offsets().unwrap().start, u64::MAX).unwrap().into_iter();
     messages.map(|m| (m.offsets, String::from_utf8(m.payload.to_vec()).unwrap())).collect()
 }

@@ -107,6 +107,20 @@ pub enum Error {
         producer: u64,
     },
 
+    /// The stream's message at this offset was trimmed. To skip the lost messages, read from
+    /// `first`.
+    #[error(
+        "group {group}: offset {offset} was trimmed: the stream starts at {first}. To skip the lost messages, read from there"
+    )]
+    Trimmed {
+        /// The group.
+        group: u64,
+        /// The offset that was passed.
+        offset: u64,
+        /// The first offset that this member retains.
+        first: u64,
+    },
+
     /// This member was removed from the group.
     #[error("group {group}: this member was removed from the group; ask another one")]
     Removed {
@@ -145,7 +159,10 @@ impl Error {
     /// Whether the call certainly had no effect and never will, so that any retry is safe.
     #[must_use]
     pub fn had_no_effect(&self) -> bool {
-        matches!(self, Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. })
+        matches!(
+            self,
+            Error::Invalid { .. } | Error::Unavailable { .. } | Error::Refused { .. } | Error::Trimmed { .. }
+        )
     }
 
     /// The error of a call whose earlier steps have had an effect, and whose next has this error.

@@ -51,6 +51,7 @@ impl From<Error> for Rejection {
     fn from(e: Error) -> Rejection {
         match e {
             Error::Refused { .. } | Error::UnknownProducer { .. } => reject(StatusCode::CONFLICT, e),
+            Error::Trimmed { .. } => reject(StatusCode::GONE, e),
             _ if e.had_no_effect() => unavailable(e),
             _ => reject(StatusCode::INTERNAL_SERVER_ERROR, e),
         }
@@ -115,9 +116,17 @@ async fn list(State(broker): State<Broker>, Path(id): Path<u64>, uri: Uri) -> Re
     let stream = route(&broker, id, &uri).await?;
     let mut offsets = stream.offsets().await?;
     let mut texts = Vec::new();
-    while let messages @ [.., last] = &stream.read(offsets.start, 1 << 20).await?[..]
-        && !offsets.is_empty()
-    {
+    while !offsets.is_empty() {
+        let messages = match stream.read(offsets.start, 1 << 20).await {
+            // The list has only retained messages, so a trim makes it start over.
+            Err(Error::Trimmed { first, .. }) => {
+                texts.clear();
+                offsets.start = first;
+                continue;
+            }
+            read => read?,
+        };
+        let Some(last) = messages.last() else { break };
         texts.extend(messages.iter().map(|message| String::from_utf8_lossy(&message.payload).into_owned()));
         offsets.start = last.offset + 1;
     }
@@ -131,8 +140,8 @@ async fn consume(
 ) -> Reply<Bytes> {
     let stream = route(&broker, id, &uri).await?;
     stream.wait_for(offset).await?;
-    let message = stream.read(offset, 1).await?.into_iter().find(|message| message.offset == offset);
-    Ok(message.ok_or_else(|| reject(StatusCode::GONE, format!("message {offset} has expired")))?.payload)
+    let message = stream.read(offset, 1).await?.into_iter().next();
+    Ok(message.ok_or_else(|| unavailable(format!("this host is catching up to message {offset}")))?.payload)
 }
 
 async fn delete_replica(State(broker): State<Broker>, Path(id): Path<u64>) -> Reply<()> {

@@ -29,7 +29,7 @@ fn buffered(socket: TcpStream) -> std::io::Result<BufStream<TcpStream>> {
 async fn serve(stream: Stream, socket: TcpStream) -> Result<(), Failure> {
     let mut socket = buffered(socket)?;
     let mut batch = vec![0; BATCH_BYTES as usize];
-    let mut next = 0;
+    let mut next = stream.offsets().await?.start;
     loop {
         if socket.read_u8().await? == PRODUCE {
             socket.read_exact(&mut batch).await?;

@@ -212,17 +212,17 @@ impl Stream {
         Ok(bounds.start.offset..bounds.end.offset)
     }
 
-    /// Reads committed messages from this member's log, starting at `offset`, or at the stream's
-    /// first message if `offset` was trimmed. Returns whole batches, apart from the messages before
-    /// `offset`: as many as fit into about `max_bytes`, but at least one if this member has any. So
-    /// the result can exceed `max_bytes` by a batch. It ends before a corrupt batch.
+    /// Reads committed messages from this member's log, starting at `offset`. Returns whole
+    /// batches, apart from the messages before `offset`: as many as fit into about `max_bytes`, but
+    /// at least one if this member has any. So the result can exceed `max_bytes` by a batch. It
+    /// ends before a corrupt batch. The oldest message is at the start of [`Stream::offsets`].
     ///
     /// The call contacts no other member, so it may miss the newest messages: see
     /// [`Stream::wait_for`].
     ///
     /// # Errors
-    /// [`Error::Unavailable`] while the first batch is corrupt here; [`Error::Storage`]; or the
-    /// reason why the replica has ended.
+    /// [`Error::Trimmed`] if `offset` was trimmed; [`Error::Unavailable`] while the first batch is
+    /// corrupt here; [`Error::Storage`]; or the reason why the replica has ended.
     pub async fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<StreamMessage>, Error> {
         let messages = self.search(move |reader| reader.read(offset, max_bytes)).await?;
         // Corruption that stops this member from applying must not look like the stream's end.
@@ -234,9 +234,8 @@ impl Stream {
         }
     }
 
-    /// Waits until this member can read the message at `offset`. Like [`Stream::read`], it takes a
-    /// trimmed offset to mean the stream's first message. The call has no timeout, and can be
-    /// cancelled at any time.
+    /// Waits until this member can read the message at `offset`, or it is trimmed, which
+    /// [`Stream::read`] then reports. The call has no timeout, and can be cancelled at any time.
     ///
     /// # Errors
     /// The reason why the replica has ended.
@@ -245,8 +244,8 @@ impl Stream {
             // Created before the check, so that no change after it is missed.
             let changed = self.replica.mailbox().state_changed().notified();
             self.check_running()?;
-            let StreamBounds { start, end, is_behind, .. } = self.feed.bounds();
-            if !is_behind && end.offset > offset.max(start.offset) {
+            let StreamBounds { end, is_behind, .. } = self.feed.bounds();
+            if !is_behind && end.offset > offset {
                 return Ok(());
             }
             changed.await;
@@ -329,6 +328,7 @@ impl Stream {
         self.check_running()?;
         found.map_err(|e| match e {
             StreamReadError::Store(e) => e.into(),
+            StreamReadError::Trimmed { offset, first } => Error::Trimmed { group, offset, first },
             corrupt @ StreamReadError::Corrupt { .. } => {
                 Error::Unavailable { group, why: corrupt.to_string() }
             }

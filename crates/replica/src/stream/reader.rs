@@ -31,6 +31,8 @@ pub(crate) enum StreamReadError {
          another member may have an intact one"
     )]
     Corrupt { index: u64, offset: u64 },
+    #[error("offset {offset} was trimmed: the stream starts at {first}")]
+    Trimmed { offset: u64, first: u64 },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -144,7 +146,9 @@ impl<'a> StreamReader<'a> {
 
     /// See [`Stream::read`](crate::Stream::read).
     pub(crate) fn read(&self, offset: u64, max_bytes: u64) -> Result<Vec<StreamMessage>, StreamReadError> {
-        let offset = offset.max(self.bounds.start.offset);
+        if offset < self.bounds.start.offset {
+            return Err(StreamReadError::Trimmed { offset, first: self.bounds.start.offset });
+        }
         let mut messages = Vec::new();
         if offset >= self.bounds.end.offset {
             return Ok(messages);
@@ -158,6 +162,12 @@ impl<'a> StreamReader<'a> {
             let entries = self.storage.intact_entries(index..self.bounds.applied + 1, max_bytes)?;
             index = entries.last().ok_or(StreamReadError::Corrupt { index, offset })?.index + 1;
             entries.into_iter().for_each(|entry| collect_messages(entry, offset, &mut messages));
+        }
+        // After a restart, the bounds may lack a trim that has already compacted the log.
+        if let Some(first) = messages.first()
+            && first.offset > offset
+        {
+            return Err(StreamReadError::Trimmed { offset, first: first.offset });
         }
         if let Some(last) = messages.last() {
             self.feed.add_bookmark(Bookmark { offset: last.offset + 1, index });

@@ -51,7 +51,11 @@ async fn append(stream: &Stream, offsets: std::ops::Range<u64>) {
 async fn assert_has(stream: &Stream, offsets: std::ops::Range<u64>) {
     timeout(Duration::from_secs(60), stream.wait_for(offsets.end - 1)).await.unwrap().unwrap();
     assert_eq!(stream.offsets().await.unwrap(), offsets);
-    let messages = stream.read(0, u64::MAX).await.unwrap();
+    if let Some(trimmed) = offsets.start.checked_sub(1) {
+        let read = stream.read(trimmed, 1).await.map(|messages| messages.len());
+        assert!(matches!(read, Err(Error::Trimmed { first, .. }) if first == offsets.start), "{read:?}");
+    }
+    let messages = stream.read(offsets.start, u64::MAX).await.unwrap();
     assert_eq!(messages.iter().map(|it| it.offset).collect::<Vec<_>>(), Vec::from_iter(offsets));
     assert!(messages.iter().all(|it| it.payload == message(it.offset)));
 }
@@ -129,6 +133,32 @@ async fn retention_is_replicated_and_frees_the_disk() {
         let segments = cluster.servers[&id].host.log().unwrap().wal().segments().len();
         assert!(segments <= 3, "{segments} of 256 KiB each");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_learns_of_a_trim_that_leaves_no_message() {
+    let cluster = Streams::three().await;
+    let stream = cluster.stream(2);
+    append(&stream, 0..3).await;
+    assert_eq!(stream.read(0, 1).await.unwrap().len(), 1);
+    stream.trim_before(3).await.unwrap();
+    timeout(Duration::from_secs(60), stream.wait_for(1)).await.unwrap().unwrap();
+    assert!(matches!(stream.read(1, 1).await, Err(Error::Trimmed { offset: 1, first: 3, .. })));
+    assert!(stream.read(3, 1).await.unwrap().is_empty());
+}
+
+/// Without its peers, a restarted member may not have replayed the trim that compacted its log.
+#[tokio::test(start_paused = true)]
+async fn a_restarted_member_does_not_skip_trimmed_messages() {
+    let mut cluster = Streams::three().await;
+    append(&cluster.stream(1), 0..250).await;
+    sleep(Duration::from_secs(5)).await;
+    cluster.stream(1).trim_before(100).await.unwrap();
+    status_when(cluster.replica(3), |status| status.node.first > 100).await;
+    let [_, _, third] = [1, 2, 3].map(|id| cluster.kill(id, CrashStyle::KeepAll));
+    cluster.run(3, third).await;
+    let read = cluster.stream(3).read(99, 1).await.map(|messages| messages.len());
+    assert!(matches!(read, Err(Error::Trimmed { offset: 99, first: 100, .. })), "{read:?}");
 }
 
 #[tokio::test(start_paused = true)]

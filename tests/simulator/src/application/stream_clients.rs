@@ -44,17 +44,19 @@ pub async fn append_once(handle: &Handle, id: BatchId, command: Command, forks: 
     offsets.map(drop)
 }
 
-/// Reads from an offset, and checks each message. Returns the offset after the last.
+/// Reads from an offset, and checks each message. Returns the offset at which to continue.
 async fn read(handle: &Handle, offset: u64, max_bytes: u64) -> Result<Option<u64>, Error> {
     let forks = handle.incarnation.history().forks();
-    let messages = stream_of(handle).read(offset, max_bytes).await?;
-    check(handle, forks, |history| {
-        if let Some(first) = messages.first().filter(|first| first.offset != offset) {
+    let messages = match stream_of(handle).read(offset, max_bytes).await {
+        Err(Error::Trimmed { first, .. }) if first > offset => {
             report::reached("a consumer is overtaken by a trim");
-            handle.incarnation.retention().check_start(history, first.offset);
+            check(handle, forks, |history| handle.incarnation.retention().check_start(history, first));
+            return Ok(Some(first));
         }
-        let expected = messages.first().map_or(0, |first| first.offset.max(offset))..;
-        for (at, StreamMessage { offset, payload, .. }) in expected.zip(&messages) {
+        read => read?,
+    };
+    check(handle, forks, |history| {
+        for (at, StreamMessage { offset, payload, .. }) in (offset..).zip(&messages) {
             if *offset != at || origin_of(payload) != history.message_at(at) {
                 let what = format!(
                     "{} reads {:?} with offset {offset} at {at}",
