@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use seawall::error::Corruption;
-use seawall::{Error, Lsn, SegmentReader};
+use seawall::{Error, LogView, Lsn, SegmentReader};
 use serde_json::json;
 
 use crate::exit_status::Health;
@@ -18,9 +18,9 @@ use crate::{open_log_view, style};
 pub(crate) struct Args {
     /// The log's directory
     dir: PathBuf,
-    /// Start at this LSN
-    #[arg(long, default_value_t = 0)]
-    from: u64,
+    /// Start at this LSN; by default at the oldest record
+    #[arg(long)]
+    from: Option<u64>,
     /// Stop before this LSN
     #[arg(long, default_value_t = u64::MAX)]
     to: u64,
@@ -31,36 +31,38 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     let args = &Args { dir: args.dir.clone(), filter: args.filter.for_log(&args.dir)?, ..*args };
     let log = open_log_view::open_damaged(&args.dir)?;
+    let from = args.from.unwrap_or(0);
+    if args.from.is_some() {
+        check_retained(&log, Lsn::new(from))?;
+    }
     let selection = args.filter.select(&log)?;
     let kind = space_usage::likely_kind(&args.dir, &log);
-    let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(args.from))).flatten();
+    let streams = (kind == Kind::Groups).then(|| Streams::of(&log, Lsn::new(from))).flatten();
     let mut health = Health::Good;
+    let mut seeks_oldest = args.from.is_none();
     let bar = style::bar_beside_output(log.segments().len() as u64, "segments");
     for segment in log.segments() {
         bar.inc(1);
         if !output::flush() {
             break;
         }
-        if segment.end_lsn().get() <= args.from || segment.first_lsn().get() >= args.to {
+        if segment.end_lsn().get() <= from || segment.first_lsn().get() >= args.to {
             continue;
         }
         for line in lines(args, &selection, kind, streams.as_ref(), segment, format) {
             let line = match line {
                 Ok(line) => line,
                 Err(Error::Corruption(_)) if log.has_released(segment.id()).unwrap_or(false) => {
-                    // The segment's file has left the log: either it was released, or its records
-                    // moved to another file, which only the newest segment's can. If the log cannot
-                    // be reopened to tell which, assume a release.
+                    // The newest segment may have been moved to a file that this view lacks.
                     let is_newest = log.segments().last().is_some_and(|last| last.id() == segment.id());
-                    let is_kept = || {
-                        open_log_view::open_damaged(&args.dir).is_ok_and(|now| now.oldest() <= segment.id())
-                    };
-                    if is_newest && is_kept() {
-                        let why = "the log's last records were moved to another file while they were read: try again";
-                        return Err(Failure::Undone(why.to_owned()));
+                    if seeks_oldest && !is_newest {
+                        break;
                     }
-                    // A writer released the segment meanwhile, and its file may have been recycled.
-                    break;
+                    return Err(Failure::Undone(format!(
+                        "the dump is incomplete: a writer released or moved the records of segment {} while they were read. \
+                         Try again",
+                        segment.id()
+                    )));
                 }
                 Err(Error::Corruption(c)) => {
                     health = Health::Damaged;
@@ -69,6 +71,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
                 Err(e) => return Err(e.into()),
             };
             say!("{line}");
+            seeks_oldest = false;
             if !output::is_open() {
                 return Ok(health);
             }
@@ -82,6 +85,17 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
     Ok(health)
 }
 
+/// Fails if records at or after `lsn` may have been released.
+pub(crate) fn check_retained(log: &LogView, lsn: Lsn) -> Result<(), Failure> {
+    let first = log.segments().first().map_or(Lsn::ZERO, SegmentReader::first_lsn);
+    if lsn < first {
+        return Err(Failure::Undone(format!(
+            "LSN {lsn} was released before it was read. To skip to the oldest record, pass --from {first}"
+        )));
+    }
+    Ok(())
+}
+
 /// One output line per selected record of a segment, interleaved with the corruption found.
 fn lines<'a>(
     args: &'a Args,
@@ -91,14 +105,15 @@ fn lines<'a>(
     segment: &'a SegmentReader,
     format: Format,
 ) -> impl Iterator<Item = seawall::Result<String>> + 'a {
+    let from = args.from.unwrap_or(0);
     segment.salvage().filter_map(move |head| match head {
-        Ok(head) if !(args.from..args.to).contains(&head.lsn.get()) || !selection.matches(&head) => None,
+        Ok(head) if !(from..args.to).contains(&head.lsn.get()) || !selection.matches(&head) => None,
         Ok(head) => {
             let entry = streams.and_then(|streams| streams.entry(&head));
             let line = |record| args.filter.line(&record, kind, entry.as_ref(), format);
             Some(DisplayRecord::read(segment, head.lsn).map(line))
         }
-        Err(Error::Corruption(c)) if c.lsns.end.get() <= args.from || c.lsns.start.get() >= args.to => None,
+        Err(Error::Corruption(c)) if c.lsns.end.get() <= from || c.lsns.start.get() >= args.to => None,
         Err(e) => Some(Err(e)),
     })
 }

@@ -110,11 +110,12 @@ fn read_new_records(
     most: u64,
     format: Format,
 ) -> Result<(Vec<String>, Progress), Failure> {
+    dump::check_retained(whole(log)?, at.next)?;
     let mut records = Vec::new();
     let mut next = at.next;
     let mut bytes = 0;
     let mut is_behind = false;
-    'all: for segment in whole(log)?.segments().iter().filter(|s| s.end_lsn() > at.next) {
+    'all: for segment in log.segments().iter().filter(|s| s.end_lsn() > at.next) {
         for head in heads(segment, at.next) {
             is_behind = bytes >= AT_ONCE || records.len() as u64 >= most;
             if is_behind {
@@ -134,6 +135,10 @@ fn read_new_records(
                 records.push((head, record));
             }
         }
+    }
+    // Leave the segments that were read to their end, so that their release is no gap.
+    if !is_behind && let Some(newest) = log.segments().last() {
+        next = next.max(newest.first_lsn());
     }
     let kind = if records.is_empty() { Kind::Records } else { space_usage::likely_kind(&args.dir, log) };
     let streams = (kind == Kind::Groups).then(|| Streams::of(log, at.next)).flatten();

@@ -265,10 +265,9 @@ fn a_dump_continues_after_corruption() {
     assert!(text(&seawall(&["dump", &at])).contains("corrupt: "));
 }
 
-/// Segments are released during the dump, and the log cannot be reopened to learn more about them.
 #[cfg(unix)]
 #[test]
-fn a_dump_skips_segments_released_meanwhile() {
+fn a_dump_fails_at_segments_released_meanwhile() {
     use std::io::{BufRead as _, Read as _};
     let dir = tempfile::tempdir().unwrap();
     let [from, to] = ["log", "moved"].map(|name| dir.path().join(name));
@@ -293,8 +292,46 @@ fn a_dump_skips_segments_released_meanwhile() {
     drop(wal);
     std::fs::rename(&from, &to).unwrap();
     shown.read_to_string(&mut lines).unwrap();
-    assert_eq!(dump.wait().unwrap().code(), Some(0));
+    assert_eq!(dump.wait().unwrap().code(), Some(2));
     assert!(lines.lines().count() < 200, "nothing was released too early for it");
+}
+
+#[test]
+fn dump_and_tail_refuse_a_released_lsn() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = dir.path().to_str().unwrap();
+    let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
+    let lsns: Vec<_> = (0..20).map(|_| wal.append([7; 9000]).unwrap()).collect();
+    wal.release(lsns[19]).unwrap();
+    let first = wal.first_lsn().to_string();
+    for command in [&["dump", at][..], &["tail", at, "--count", "1"]] {
+        let refused = seawall(&[command, &["--from", "0"]].concat());
+        assert_eq!(refused.status.code(), Some(2), "{}", text(&refused));
+        assert!(refused.stdout.is_empty() && text(&refused).contains(&format!("--from {first}")));
+        assert!(seawall(&[command, &["--from", &first]].concat()).status.success());
+    }
+    assert!(seawall(&["dump", at]).status.success());
+}
+
+#[test]
+fn a_tail_that_falls_behind_a_release_fails() {
+    use std::io::{BufRead as _, Read as _};
+    let dir = tempfile::tempdir().unwrap();
+    let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
+    let fill = || (0..50).map(|_| wal.append([7; 9000]).unwrap()).last().unwrap();
+    fill();
+    let mut tail = Command::new(env!("CARGO_BIN_EXE_seawall"))
+        .args(["tail", "--hex", "--from", "0", "--count", "51", dir.path().to_str().unwrap()])
+        .stdout(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut shown = std::io::BufReader::new(tail.stdout.take().unwrap());
+    let mut lines = String::new();
+    shown.read_line(&mut lines).unwrap();
+    // The tail blocks on its output pipe meanwhile.
+    wal.release(fill()).unwrap();
+    shown.read_to_string(&mut lines).unwrap();
+    assert_eq!((tail.wait().unwrap().code(), lines.lines().count()), (Some(2), 50));
 }
 
 #[test]

@@ -91,9 +91,9 @@ fn every_command_reports_a_tombstone() {
         assert!(!output.status.success() && !said.contains("refused"), "{command:?}: {said}");
     }
     let count = text(&seawall(&["dump", dir])).lines().count().to_string();
-    assert!(
-        text(&seawall(&["tail", dir, "--from", "0", "--count", &count])).contains("a tombstone for an entry")
-    );
+    let first = seawall::LogView::open(dir).unwrap().segments()[0].first_lsn().to_string();
+    let tail = seawall(&["tail", dir, "--from", &first, "--count", &count]);
+    assert!(text(&tail).contains("a tombstone for an entry"));
     let page = copy.path().join("report.html");
     assert!(!seawall(&["report", dir, "--html", page.to_str().unwrap()]).status.success());
     assert!(std::fs::read_to_string(page).unwrap().contains("It affects live data of group 1."));
