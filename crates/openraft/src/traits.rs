@@ -33,7 +33,12 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogReader<C> for GroupReader<C, K> {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let chunks = Chunks { reader: self.clone(), rest: indexes(&range), read: Vec::new().into_iter() };
+        let chunks = Chunks {
+            reader: self.clone(),
+            rest: indexes(&range),
+            has_begun: false,
+            read: Vec::new().into_iter(),
+        };
         stream::unfold(chunks, |mut chunks| async move {
             let next = chunks.next().await.transpose()?;
             Some((next, chunks))
@@ -49,6 +54,7 @@ impl<C: RaftTypeConfig, K: Codec> RaftLogReader<C> for GroupReader<C, K> {
 struct Chunks<C: RaftTypeConfig, K: Codec> {
     reader: GroupReader<C, K>,
     rest: Range<u64>,
+    has_begun: bool,
     read: std::vec::IntoIter<EntryOf<C>>,
 }
 
@@ -57,6 +63,12 @@ impl<C: RaftTypeConfig, K: Codec> Chunks<C, K> {
         if self.read.as_slice().is_empty() && !self.rest.is_empty() {
             let rest = std::mem::take(&mut self.rest);
             let chunk = self.reader.read_some(rest.clone()).await?;
+            // openraft tolerates purged entries only at the beginning of a range.
+            let first = chunk.first().map(|entry| position_of_entry::<C>(entry).index);
+            if self.has_begun && first != Some(rest.start) {
+                self.reader.check_not_purged(rest.start)?;
+            }
+            self.has_begun = true;
             if let Some(last) = chunk.last() {
                 self.rest = position_of_entry::<C>(last).index.saturating_add(1)..rest.end;
             }

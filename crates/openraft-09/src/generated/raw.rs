@@ -329,6 +329,14 @@ impl RawLog {
         Ok(())
     }
 
+    pub(crate) fn check_not_purged(&self, index: u64) -> Result<()> {
+        let first = self.group.indexes()?.start;
+        if index < first {
+            return Err(seawall::groups::Error::BelowFirst { group: self.id(), index, first }.into());
+        }
+        Ok(())
+    }
+
     /// The last entry, if there is one.
     pub(crate) async fn last(self: &Arc<Self>) -> Result<Option<Entry>> {
         let end = self.group.indexes()?.end;

@@ -173,6 +173,12 @@ impl<C: RaftTypeConfig, K: Codec> GroupReader<C, K> {
         self.entries(&self.raw.read(range, max_bytes).await?)
     }
 
+    /// Fails if the entry at `index` was purged.
+    #[allow(dead_code)] // Only openraft 0.10 reads a range in chunks.
+    pub(crate) fn check_not_purged(&self, index: u64) -> Result<()> {
+        self.raw.check_not_purged(index)
+    }
+
     /// The first entries of `range`, up to the configured read size.
     pub(crate) async fn read_some(&self, range: Range<u64>) -> Result<Vec<EntryOf<C>>> {
         self.read(range, self.options.read_bytes).await

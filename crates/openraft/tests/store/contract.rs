@@ -191,6 +191,14 @@ async fn reads_are_limited_by_bytes() {
     store.purge(id(1, 1, 9)).await.unwrap();
     let all: Vec<Entry> = reader.entries_stream(5..200).await.try_collect().await.unwrap();
     assert!(all.iter().map(|entry| entry.index()).eq(10..101));
+    // openraft tolerates purged entries only at the beginning of a range.
+    for (start, purged) in [(10, 49), (50, 100)] {
+        let mut stream = std::pin::pin!(reader.entries_stream(start..101).await);
+        stream.try_next().await.unwrap();
+        store.purge(id(1, 1, purged)).await.unwrap();
+        let rest = stream.map_ok(|entry| entry.index()).try_collect::<Vec<_>>().await;
+        assert!(rest.is_err(), "{rest:?}");
+    }
 }
 
 #[tokio::test]
