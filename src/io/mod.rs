@@ -45,7 +45,7 @@ pub use process::Opener;
 pub(crate) use process::Process;
 pub use real::leads_to;
 pub(crate) use real::make_directory;
-pub use real::{RealDisk, open_directory, sync_file};
+pub use real::{RealDisk, create_directory, is_shared_with_group, open_directory};
 #[doc(hidden)]
 pub use standby::pair::{Failover, Pair};
 #[doc(hidden)]

@@ -73,11 +73,8 @@ fn used_by_root() -> Result<(), Failed> {
     chown(dir.path(), Some(0), Some(SERVICE))?;
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o770))?;
     serve(dir.path());
-    for entry in fs::read_dir(dir.path())? {
-        fs::set_permissions(entry?.path(), fs::Permissions::from_mode(0o640))?;
-    }
     fs::remove_file(dir.path().join("lock"))?;
-    let theirs = BTreeSet::from([(SERVICE, SERVICE, 0o640)]);
+    let theirs = BTreeSet::from([(SERVICE, SERVICE, 0o660)]);
 
     // Root opens the log and writes to it.
     let wal = options().open(dir.path())?;

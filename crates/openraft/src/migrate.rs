@@ -10,12 +10,12 @@
 //! | between the copy and the record | checks that the old store is not ahead, and writes the record |
 //! | after the record | checks the log's identity and that the old store is unchanged |
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use seawall::io::{Disk as _, RealDisk};
+use seawall::io::{Disk as _, RealDisk, replace_file};
 use serde_json::{Value, json};
 
 use crate::codec::Codec;
@@ -94,7 +94,7 @@ impl Log {
         if let Some(record) = record {
             if record.log != log || self.group_log().group(id).is_none() {
                 let target = format!("the log {} in {}", record.log, record.path);
-                return Err(Error::AlreadyMigrated { group: id, target, record: file.path });
+                return Err(Error::AlreadyMigrated { group: id, target, record: file.path() });
             }
             if source.term() > record.term || source.has_entries_from(record.end) {
                 return Err(Error::SourceChanged { group: id });
@@ -179,24 +179,28 @@ struct Record {
 #[derive(Clone)]
 struct RecordFile {
     dir: PathBuf,
-    path: PathBuf,
+    name: String,
 }
 
 impl RecordFile {
     fn new(dir: &Path, group: u64) -> RecordFile {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        RecordFile { dir: dir.to_owned(), path: dir.join(format!("seawall-migrated-group-{group}")) }
+        RecordFile { dir: dir.to_owned(), name: format!("seawall-migrated-group-{group}") }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.dir.join(&self.name)
     }
 
     fn error(&self, source: io::Error) -> Error {
-        Error::MigrationRecord { path: self.path.clone(), source: Arc::new(source) }
+        Error::MigrationRecord { path: self.path(), source: Arc::new(source) }
     }
 
     fn read(&self) -> io::Result<Option<Record>> {
         // Fail if the directory is missing: its volume may be unmounted, so the migration record
         // may exist.
         drop(fs::read_dir(&self.dir)?);
-        let record: Value = match fs::read(&self.path) {
+        let record: Value = match fs::read(self.path()) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             bytes => serde_json::from_slice(&bytes?)?,
         };
@@ -224,12 +228,8 @@ impl RecordFile {
     fn write(&self, record: &Record) -> io::Result<()> {
         let Record { log, path, term, end } = record;
         let record = json!({ "version": VERSION, "log": log, "path": path, "term": term, "end": end });
-        let temporary = self.path.with_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(format!("{record}\n").as_bytes())?;
-        file.sync_all()?;
-        drop(file);
-        fs::rename(&temporary, &self.path)?;
-        RealDisk::open(&self.dir)?.sync()
+        let dir = RealDisk::open(&self.dir)?;
+        replace_file(&dir, &format!("{}.tmp", self.name), &self.name, format!("{record}\n").as_bytes())?;
+        dir.sync()
     }
 }

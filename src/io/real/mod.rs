@@ -5,7 +5,6 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -50,16 +49,29 @@ pub fn leads_to(disk: &dyn Disk, name: &str, file: &dyn File) -> bool {
     }
 }
 
-/// Syncs a file as the log syncs its own, including the fallback for network shares.
+/// Creates a directory with the mode of a subdirectory of `model`, which is usually its parent. On
+/// Windows it inherits its parent's ACL.
 ///
 /// # Errors
-/// Any OS error.
+/// [`io::ErrorKind::AlreadyExists`] when it exists; any other OS error.
 #[doc(hidden)]
-pub fn sync_file(file: &fs::File) -> io::Result<()> {
+#[cfg_attr(not(unix), allow(unused_variables))]
+pub fn create_directory(path: &Path, model: &Path) -> io::Result<()> {
     #[cfg(unix)]
-    return unix::sync_file(file);
+    return unix::create_directory(path, model);
     #[cfg(windows)]
-    windows::sync_file(file)
+    std::fs::create_dir(path)
+}
+
+/// Whether new files in `directory` get permissions for their group.
+#[doc(hidden)]
+#[must_use]
+#[cfg_attr(not(unix), allow(unused_variables))]
+pub fn is_shared_with_group(directory: &Path) -> bool {
+    #[cfg(unix)]
+    return RealDisk::open(directory).is_ok_and(|disk| disk.is_shared_with_group());
+    #[cfg(windows)]
+    false
 }
 
 impl RealDisk {
@@ -88,7 +100,7 @@ fn make_durable_dir(path: &Path) -> io::Result<usize> {
         _ => Path::new("."),
     };
     let above = make_durable_dir(parent)?;
-    match fs::create_dir(path) {
+    match create_directory(path, parent) {
         Ok(()) => {}
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return Err(io::ErrorKind::NotADirectory.into()),

@@ -162,10 +162,6 @@ fn is_on_share(path: &Path) -> bool {
     )
 }
 
-pub(super) fn sync_file(file: &fs::File) -> io::Result<()> {
-    file.sync_all()
-}
-
 impl Disk for RealDisk {
     fn path(&self) -> &Path {
         &self.path

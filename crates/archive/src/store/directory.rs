@@ -1,12 +1,12 @@
 //! A store in a directory.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use seawall::io::{Disk as _, RealDisk, sync_file};
+use seawall::io::{Disk as _, RealDisk, write_all_at};
 
 use super::{Store, get_then_put};
 
@@ -36,7 +36,7 @@ impl Directory {
     /// Any error from the OS.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Directory> {
         let path = path.as_ref();
-        fs::create_dir_all(path)?;
+        RealDisk::open_or_create(path)?;
         let location = std::path::absolute(path)?.components().collect::<PathBuf>().display().to_string();
         Ok(Directory { path: path.canonicalize()?, location, cleanup: Arc::new(Once::new()) })
     }
@@ -45,15 +45,13 @@ impl Directory {
     fn write(&self, name: &str, bytes: &[u8], publish: fn(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
         self.cleanup.call_once(|| self.remove_leftovers());
         let staging = self.path.join(STAGING);
-        match fs::create_dir(&staging) {
-            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(e),
-            _ => {}
-        }
-        let staged = staging.join(format!("{:016x}{UNFINISHED}", seawall::random_u64()));
+        self.create_subdirectory(&staging)?;
+        let staged_name = format!("{:016x}{UNFINISHED}", seawall::random_u64());
+        let staged = staging.join(&staged_name);
         let path = self.path.join(name);
         let parent = path.parent().unwrap_or(&self.path);
-        let place = || fs::create_dir_all(parent).and_then(|()| publish(&staged, &path));
-        let written = write_synced(&staged, bytes).and_then(|()| match place() {
+        let place = || self.create_subdirectory(parent).and_then(|()| publish(&staged, &path));
+        let written = write_synced(&staging, &staged_name, bytes).and_then(|()| match place() {
             // A concurrent `remove` deleted the directory while it was empty.
             Err(e) if e.kind() == io::ErrorKind::NotFound => place(),
             placed => placed,
@@ -64,6 +62,20 @@ impl Directory {
         written?;
         let mut directories = parent.ancestors().take_while(|above| above.starts_with(&self.path));
         directories.try_for_each(|directory| RealDisk::open(directory)?.sync())
+    }
+
+    /// Creates a directory below the store's, and its missing parents. Like the staged files, they
+    /// are created through [`RealDisk`], which decides their mode and owner.
+    fn create_subdirectory(&self, path: &Path) -> io::Result<()> {
+        if path == self.path || path.is_dir() {
+            return Ok(());
+        }
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+            return Err(io::ErrorKind::InvalidInput.into());
+        };
+        self.create_subdirectory(parent)?;
+        RealDisk::open(parent)?.subdir_unsynced(&name.to_string_lossy())?;
+        Ok(())
     }
 
     /// Removes abandoned staged files, and the empty directories that earlier releases left
@@ -105,10 +117,10 @@ impl Directory {
     }
 }
 
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create_new(path)?;
-    file.write_all(bytes)?;
-    sync_file(&file)
+fn write_synced(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let file = RealDisk::open(directory)?.create(name)?;
+    write_all_at(&*file, bytes, 0)?;
+    file.sync_all()
 }
 
 impl Store for Directory {

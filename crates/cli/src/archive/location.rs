@@ -84,8 +84,8 @@ impl Location {
         Err(self.refuse(&crate::disabled_commands::hint("access to buckets", "cloud")))
     }
 
-    /// The directory whose owner and permissions a restored log gets. Every archive has it. For a
-    /// bucket it does not exist, and the log stays private to the user who restores it.
+    /// The directory whose owner and group permissions a restored log gets. Every archive has it.
+    /// For a bucket it does not exist.
     pub(super) fn permissions_template(&self) -> PathBuf {
         self.archive.join("moments")
     }

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use seawall::UnfinishedBackup;
 use seawall::format::segment::parse_file_name;
 use seawall::format::superblock;
-use seawall::io::{Disk as _, RealDisk, open_directory};
+use seawall::io::{Disk as _, RealDisk, create_directory, is_shared_with_group, open_directory};
 use seawall::repair::OfflineLog;
 
 use crate::failure::Failure;
@@ -35,7 +35,6 @@ use crate::output;
 pub(crate) struct NewLog {
     place: Destination,
     at: PathBuf,
-    source: PathBuf,
     keep: bool,
 }
 
@@ -81,10 +80,9 @@ impl NewLog {
         let place =
             if missing { Destination::Missing(path) } else { Destination::locked(path, &at, &refuse)? };
         remove_interrupted(&at)?;
-        create_private(&at).map_err(|e| Failure::Undone(format!("cannot create {}: {e}", at.display())))?;
-        // Best effort: without permission, the directory stays owned by root.
-        drop(give_to_owner_of(source, &at));
-        let made = NewLog { place, at, source: source.to_owned(), keep: false };
+        create_staging(&at, source, &place)
+            .map_err(|e| Failure::Undone(format!("cannot create {}: {e}", at.display())))?;
+        let made = NewLog { place, at, keep: false };
         // Create the lock file, by which the next run recognizes a leftover staging directory.
         drop(OfflineLog::lock(&open_directory(&made.at)?)?);
         Ok(made)
@@ -104,7 +102,6 @@ impl NewLog {
     /// Moves the log into place, durably.
     pub(crate) fn place(mut self) -> Result<(), Failure> {
         let refuse = |path: &Path, e: &io::Error| Failure::Undone(format!("{}: {e}", path.display()));
-        drop(copy_permissions(&self.source, &self.at));
         let (into, above) = match &self.place {
             Destination::Missing(into) => {
                 fs::rename(&self.at, into).map_err(|e| refuse(into, &e))?;
@@ -331,64 +328,38 @@ fn move_up(from: &Path, to: &Path) -> io::Result<()> {
     fs::remove_dir_all(from)
 }
 
-/// Creates a directory that only its owner can read. The old log's permissions are applied once the
-/// new one is complete.
-fn create_private(at: &Path) -> io::Result<()> {
-    #[cfg(unix)]
-    return std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(at);
-    #[cfg(not(unix))]
-    fs::create_dir(at)
-}
-
-/// When run as root, gives the new directory to the owner of the old log, who will use it. Files
-/// created in it get the same owner.
-fn give_to_owner_of(source: &Path, made: &Path) -> io::Result<()> {
+/// Creates the staging directory, whose mode and owner the new log's files follow.
+fn create_staging(at: &Path, source: &Path, place: &Destination) -> io::Result<()> {
+    let model = match place {
+        // The group that may read the source may also read the log that replaces it.
+        Destination::Missing(_) if is_shared_with_group(source) => source,
+        _ => at.parent().unwrap_or(at),
+    };
+    create_directory(at, model)?;
     #[cfg(unix)]
     {
-        use std::os::unix::fs::{MetadataExt as _, chown};
-        let from = fs::metadata(source)?;
-        let to = fs::metadata(made)?;
-        if to.uid() == 0 {
-            chown(made, Some(from.uid()), Some(from.gid()))?;
+        use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+
+        // The model's group permissions are meant for its group, and for no other.
+        let is_shared = is_shared_with_group(model);
+        if is_shared && chown(at, None, Some(fs::metadata(model)?.gid())).is_err() {
+            // Best effort: a file system without groups has no modes either.
+            drop(fs::set_permissions(at, fs::Permissions::from_mode(0o700)));
+        }
+        // Root gives the log to the owner of the source, who will use it. A bucket has no owner, so
+        // the destination's takes its place.
+        let owner = match place {
+            Destination::Empty(path, _) if !source.is_dir() => path,
+            _ => source,
+        };
+        if fs::metadata(at)?.uid() == 0
+            && let Ok(owner) = fs::metadata(owner)
+        {
+            let group = if is_shared { None } else { Some(owner.gid()) };
+            // Best effort: without permission, the directory stays owned by root.
+            drop(chown(at, Some(owner.uid()), group));
         }
     }
-    let _ = (source, made);
-    Ok(())
-}
-
-/// Gives the new log the permissions that all files of the old log have in common.
-fn copy_permissions(source: &Path, made: &Path) -> io::Result<()> {
-    #[cfg(unix)]
-    {
-        use std::fs::Permissions;
-        use std::os::unix::fs::PermissionsExt as _;
-
-        fn permit(directory: &Path, files: &Permissions, directories: &Permissions) -> io::Result<()> {
-            for entry in fs::read_dir(directory)? {
-                let entry = entry?;
-                if entry.file_type()?.is_dir() {
-                    permit(&entry.path(), files, directories)?;
-                } else {
-                    fs::set_permissions(entry.path(), files.clone())?;
-                }
-            }
-            // Change the directory's own permissions last, so that other users cannot enter it
-            // earlier.
-            fs::set_permissions(directory, directories.clone())
-        }
-
-        let mut files = 0o666;
-        for entry in fs::read_dir(source)? {
-            let entry = entry?;
-            // The migration record has this process's umask, not the application's.
-            let is_record = entry.file_name().to_string_lossy().starts_with("seawall-migrated");
-            let entry = entry.metadata()?;
-            files &= if entry.is_file() && !is_record { entry.permissions().mode() } else { files };
-        }
-        let directories = fs::metadata(source)?.permissions().mode() & 0o777;
-        permit(made, &Permissions::from_mode(files | 0o600), &Permissions::from_mode(directories | 0o700))?;
-    }
-    let _ = (source, made);
     Ok(())
 }
 

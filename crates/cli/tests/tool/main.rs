@@ -36,6 +36,8 @@ mod openraft_groups;
 #[cfg(feature = "raft-protobuf")]
 mod output;
 #[cfg(all(feature = "raft-protobuf", unix))]
+mod permissions;
+#[cfg(all(feature = "raft-protobuf", unix))]
 mod printed_commands;
 #[cfg(feature = "raft-protobuf")]
 mod purge;

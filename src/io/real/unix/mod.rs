@@ -5,8 +5,9 @@
 //! over the path redirects a call. If a name that the log uses is not a regular file (a symbolic
 //! link, a FIFO, a socket), opening it fails without following it or blocking.
 //!
-//! Files never get a standard descriptor (`avoid_stdio_fds`), files created by root get the owner
-//! of the existing files (`owner`), and removing a lock file does not release the lock (`lock`).
+//! Files are private (`modes`) and never get a standard descriptor (`avoid_stdio_fds`), files
+//! created by root get the owner of the existing files (`owner`), and removing a lock file does not
+//! release the lock (`lock`).
 //!
 //! Calls are retried on `EINTR`. A handle belongs to the process that opened it, and refuses
 //! modifications in a forked child.
@@ -15,6 +16,7 @@ mod ancestors;
 mod avoid_stdio_fds;
 mod ext4;
 mod lock;
+mod modes;
 mod owner;
 mod space;
 
@@ -28,6 +30,7 @@ use std::sync::Arc;
 use avoid_stdio_fds::{entries_of, open_again, open_at};
 use ext4::{Ext4File, JournalProbe};
 use lock::DirectoryLock;
+use modes::{Modes, set_mode};
 use owner::FilesOwner;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
@@ -47,10 +50,6 @@ pub struct RealDisk {
     /// The number of nearest ancestors that were synced when this directory was created.
     synced_ancestors: usize,
 }
-
-/// Mode of new files and directories, before the process's umask.
-const NEW_FILE: Mode = Mode::from_raw_mode(0o666);
-const NEW_DIRECTORY: Mode = Mode::from_raw_mode(0o777);
 
 /// Open flags that prevent following a link, or blocking on a FIFO or a device.
 const CAREFUL: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK);
@@ -75,6 +74,10 @@ impl RealDisk {
         RealDisk { synced_ancestors: count, ..self }
     }
 
+    pub(super) fn is_shared_with_group(&self) -> bool {
+        Modes::within(&self.handle).is_ok_and(|modes| modes.directory.intersects(Mode::RWXG))
+    }
+
     fn wrap(&self, file: fs::File, access: Access) -> Arc<dyn File> {
         let file = RealFile { file, process: self.process };
         match &self.probe {
@@ -83,9 +86,18 @@ impl RealDisk {
         }
     }
 
+    /// Opens a regular file for writing, and gives it its mode. An existing file gets it too: a
+    /// recycled segment may come from a release that let every user read it.
+    fn open_to_write(&self, name: &str, flags: OFlags) -> io::Result<fs::File> {
+        let mode = Modes::within(&self.handle)?.file;
+        let file = self.open_file(name, flags | OFlags::RDWR, mode)?;
+        set_mode(&file, mode);
+        Ok(file)
+    }
+
     /// Opens a file that must be a regular file.
-    fn open_file(&self, name: &str, flags: OFlags) -> io::Result<fs::File> {
-        let file = match open_at(&self.handle, name, flags | CAREFUL, NEW_FILE) {
+    fn open_file(&self, name: &str, flags: OFlags, mode: Mode) -> io::Result<fs::File> {
+        let file = match open_at(&self.handle, name, flags | CAREFUL, mode) {
             Ok(fd) => fs::File::from(fd),
             // A symbolic link, a FIFO without a reader, or a socket, which macOS does not support
             // opening. FreeBSD reports a link as `EMLINK`.
@@ -101,16 +113,18 @@ impl RealDisk {
 
     /// Creates a file that must not exist yet.
     fn create_file(&self, name: &str) -> io::Result<fs::File> {
-        let file = self.open_file(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL)?;
+        let file = self.open_to_write(name, OFlags::CREATE | OFlags::EXCL)?;
         self.owner.give(&file);
         Ok(file)
     }
 
     fn open_or_create_file(&self, name: &str) -> io::Result<fs::File> {
-        match self.open_file(name, OFlags::RDWR) {
+        match self.open_to_write(name, OFlags::empty()) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => match self.create_file(name) {
                 // Another process created it first.
-                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => self.open_file(name, OFlags::RDWR),
+                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
+                    self.open_to_write(name, OFlags::empty())
+                }
                 made => made,
             },
             found => found,
@@ -135,11 +149,10 @@ impl RealDisk {
     /// Opens a subdirectory, and returns whether it had to be created.
     fn open_or_create_child(&self, name: &str) -> io::Result<(RealDisk, bool)> {
         only_in(self.process)?;
-        match retry_on_intr(|| rustix::fs::mkdirat(&self.handle, name, NEW_DIRECTORY)) {
-            Ok(()) => {
-                let made = self.child(name)?;
-                self.owner.give(&made.handle);
-                Ok((made, true))
+        match create_directory_in(&self.handle, Path::new(name), &self.handle) {
+            Ok(made) => {
+                self.owner.give(made);
+                Ok((self.child(name)?, true))
             }
             Err(Errno::EXIST) => Ok((self.child(name)?, false)),
             Err(e) => Err(e.into()),
@@ -157,6 +170,22 @@ impl RealDisk {
             Err(e) => Err(e.into()),
         }
     }
+}
+
+/// Creates the directory `name` in `parent`, with the mode of a subdirectory of `model`.
+fn create_directory_in(parent: impl AsFd, name: &Path, model: &OwnedFd) -> Result<OwnedFd, Errno> {
+    let mode = Modes::within(model)?.directory;
+    retry_on_intr(|| rustix::fs::mkdirat(&parent, name, mode))?;
+    let made = open_at(parent, name, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
+    set_mode(&made, mode);
+    Ok(made)
+}
+
+/// See [`create_directory`](super::create_directory).
+pub(super) fn create_directory(path: &Path, model: &Path) -> io::Result<()> {
+    let model = open_at(CWD, model, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
+    create_directory_in(CWD, path, &model)?;
+    Ok(())
 }
 
 fn not_a_file() -> io::Error {
@@ -188,8 +217,11 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, name: &str, access: Access) -> io::Result<Arc<dyn File>> {
-        let flags = if access == Access::ReadWrite { OFlags::RDWR } else { OFlags::RDONLY };
-        Ok(self.wrap(self.open_file(name, flags)?, access))
+        let file = match access {
+            Access::Read => self.open_file(name, OFlags::RDONLY, Mode::empty())?,
+            Access::ReadWrite => self.open_to_write(name, OFlags::empty())?,
+        };
+        Ok(self.wrap(file, access))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -310,10 +342,6 @@ fn or_plain_fsync(file: &fs::File, synced: io::Result<()>, was_full: bool) -> io
     }
 }
 
-pub(super) fn sync_file(file: &fs::File) -> io::Result<()> {
-    or_plain_fsync(file, file.sync_all(), cfg!(target_vendor = "apple"))
-}
-
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
@@ -335,7 +363,7 @@ impl File for RealFile {
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        sync_file(&self.file)
+        or_plain_fsync(&self.file, self.file.sync_all(), cfg!(target_vendor = "apple"))
     }
 
     fn len(&self) -> io::Result<u64> {

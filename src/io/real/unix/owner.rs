@@ -1,15 +1,15 @@
 //! Ownership of files created by root: they get the owner of the directory's existing files.
 //!
 //! An administrator may repair, convert or open a log as root, while the service runs as another
-//! user and could not open root's files. New files therefore get the owner, group and permissions
-//! of the existing ones. The majority decides, because an unrelated file may be present. Root's
-//! files count only if there are no others, because root may have run there before.
+//! user and could not open root's files. New files therefore get the owner and group of the
+//! existing ones. The majority decides, because an unrelated file may be present. Root's files
+//! count only if there are no others, because root may have run there before.
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{AtFlags, FileType, Gid, Mode, RawMode, Stat, Uid, fchmod, fchown, fstat, statat};
+use rustix::fs::{AtFlags, FileType, Gid, Stat, Uid, fchown, fstat, statat};
 use rustix::io::Errno;
 
 use super::avoid_stdio_fds::entries_of;
@@ -26,14 +26,11 @@ pub(super) struct FilesOwner {
 struct Owner {
     user: u32,
     group: u32,
-    /// The permissions of the existing files. `None` if there are no such files; new files then
-    /// keep their default mode.
-    permissions: Option<RawMode>,
 }
 
 impl Owner {
     fn of(stat: &Stat) -> Self {
-        Owner { user: stat.st_uid, group: stat.st_gid, permissions: Some(stat.st_mode & 0o777) }
+        Owner { user: stat.st_uid, group: stat.st_gid }
     }
 
     fn is_root(self) -> bool {
@@ -54,8 +51,7 @@ impl FilesOwner {
 
     fn try_give(&self, made: impl AsFd) -> Result<(), Errno> {
         let stat = fstat(&made)?;
-        let now = Owner::of(&stat);
-        if !now.is_root() {
+        if !Owner::of(&stat).is_root() {
             return Ok(());
         }
         let owner = match self.owner.get() {
@@ -65,10 +61,6 @@ impl FilesOwner {
                 *self.owner.get_or_init(|| found)
             }
         };
-        let permissions = owner.permissions.filter(|_| is_file(&stat));
-        if let Some(other) = permissions.filter(|_| permissions != now.permissions) {
-            fchmod(&made, Mode::from_raw_mode(other))?;
-        }
         fchown(made, Some(Uid::from_raw(owner.user)), Some(Gid::from_raw(owner.group)))
     }
 }
@@ -87,7 +79,7 @@ fn owner_in(directory: impl AsFd, made: &Stat) -> Result<Owner, Errno> {
     }
     match files.into_iter().max_by_key(|(owner, count)| (!owner.is_root(), *count)) {
         Some((owner, _)) => Ok(owner),
-        None => Ok(Owner { permissions: None, ..Owner::of(&fstat(directory)?) }),
+        None => Ok(Owner::of(&fstat(directory)?)),
     }
 }
 

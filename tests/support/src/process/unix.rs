@@ -183,6 +183,16 @@ pub fn set_mode(path: &Path, mode: u32) {
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
 }
 
+/// Sets the umask of this process and its future children.
+///
+/// # Panics
+/// If the test has not used [`alone`](super::alone) to get a process of its own.
+pub fn set_umask(mask: libc::mode_t) {
+    assert!(super::is_alone(), "a test that sets the umask calls `alone` first");
+    // SAFETY: changes an attribute of this process, but nothing in its memory.
+    unsafe { libc::umask(mask) };
+}
+
 /// Closes standard input, output and error of this process, which must be a forked child.
 pub fn close_standard_descriptors() {
     for descriptor in 0..3 {
