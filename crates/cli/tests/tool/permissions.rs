@@ -8,7 +8,9 @@ use std::sync::Arc;
 use seawall::Options;
 use seawall_archive::{Archiver, Directory, Moment, Store as _};
 use seawall_test_support::golden;
-use seawall_test_support::process::{alone, give_to_nobody, set_mode, set_umask};
+use seawall_test_support::process::{
+    alone, drop_privileges, give_to_nobody, in_forked_child, set_mode, set_umask,
+};
 
 use crate::tool_support::{damage_an_entry, raft_log, seawall, text};
 
@@ -136,6 +138,27 @@ fn new_records_never_go_into_a_readable_file_of_an_older_release() {
             assert_eq!(mode_of(&file), 0o600, "{}", file.display());
         }
     }
+}
+
+/// If this test runs as root, the child may write to the files but does not own them.
+#[test]
+fn a_refused_chmod_does_not_stop_the_log() {
+    if !alone("permissions::a_refused_chmod_does_not_stop_the_log") {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().segment_size(64 << 10).threads(false);
+    options.open(dir.path()).unwrap().append(b"first").unwrap();
+    set_mode(dir.path(), 0o777);
+    for file in tree(dir.path()) {
+        set_mode(&file, 0o666);
+    }
+    in_forked_child((), |()| {
+        drop_privileges();
+        let wal = options.open(dir.path()).unwrap();
+        wal.append(b"second").unwrap();
+        assert_eq!(wal.iter().map(Result::unwrap).count(), 2);
+    });
 }
 
 /// The archiver could not read a private object that belongs to root, such as a promotion.
