@@ -211,10 +211,10 @@ pub enum Error {
     #[error("the log is closed; open it again")]
     Closed,
 
-    /// A record exceeds the log's size limit, above which it could not be read back.
+    /// A record exceeds the log's size limit.
     #[error(
         "a record of {size} bytes exceeds the limit of {max} (`Options::max_record_size`). Nothing was submitted: \
-         raise the limit, or split the record"
+         split the record, or raise a limit that is below 1 GiB"
     )]
     RecordTooLarge {
         /// The payload's size in bytes.
@@ -268,10 +268,10 @@ pub enum Error {
         /// differ.
         batch: Option<NonZeroU16>,
     },
-    /// A batch does not fit into one block.
+    /// A batch exceeds the log's size limit.
     #[error(
-        "a batch of {size} bytes exceeds the limit of {max}, which follows from `Options::segment_size`: \
-         a batch is atomic, so it must fit into one segment. Nothing was submitted: split it, or use larger segments"
+        "a batch of {size} bytes exceeds the limit of {max}, and nothing was submitted. A plain log takes 1 GiB. \
+         Groups, streams and Raft take what fits into one segment: split it, or use larger segments"
     )]
     BatchTooLarge {
         /// The batch's size in the log, in bytes.
@@ -526,9 +526,7 @@ fn codec_name(id: Option<NonZeroU16>) -> String {
 #[non_exhaustive]
 pub enum DecodeError {
     /// The decoded payload would exceed the limit.
-    #[error(
-        "the payload has {len} bytes, but the limit is {max} (`Options::max_record_size`, 16 MiB at least)"
-    )]
+    #[error("the payload has {len} bytes, but the limit is {max}")]
     TooLong {
         /// The decoded payload's length in bytes.
         len: u64,

@@ -11,7 +11,6 @@ use crate::format::superblock::Superblock;
 use crate::inspect::read_retry::{Location, Outcome, overtaken, unsettled, until_certain};
 use crate::io::{Access, Dirs, Disk, names};
 use crate::lsn::{Lsn, SegmentId};
-use crate::util::size_conversions::in_memory;
 use crate::wal::codec::{Codec, Decoder};
 use crate::wal::observe::recovery_report::Cut;
 use crate::wal::options::{Options, ReadMode, TailPolicy};
@@ -352,7 +351,5 @@ fn last_good(catalog: &Catalog) -> Result<Lsn> {
 
 /// A reader of `segment` up to `end`, without a codec.
 fn reader(segment: Arc<Segment>, end: Lsn) -> SegmentReader {
-    // The writer's limit is not stored, and a compressed record may be far longer than its segment.
-    let most = in_memory(u64::from(u32::MAX));
-    SegmentReader::new(segment, end, Decoder::new(most))
+    SegmentReader::new(segment, end, Decoder::new())
 }

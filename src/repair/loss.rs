@@ -66,7 +66,7 @@ struct LossCounter {
 
 impl LossCounter {
     fn add(&mut self, segment: &Arc<Segment>) -> Result<()> {
-        let segment = SegmentReader::new(Arc::clone(segment), last_block_end(segment)?, Decoder::new(0));
+        let segment = SegmentReader::new(Arc::clone(segment), last_block_end(segment)?, Decoder::new());
         self.loss.lsns.end = self.loss.lsns.end.max(segment.end_lsn());
         for head in segment.salvage() {
             match head {

@@ -20,7 +20,7 @@ use crate::io::{Access, Dirs, Disk, Lock, pin, sync_names, write_all_at};
 use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::inner::FoundLog;
-use crate::wal::options::Options;
+use crate::wal::options::{Options, SEGMENT_SIZE};
 use crate::wal::recovery::{restore_blocks, take_lock};
 use crate::wal::segment::{SegmentReader, Summarizer, SuperblockFile};
 
@@ -99,7 +99,7 @@ impl OfflineLog {
         summarizer: Arc<dyn Summarizer>,
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Wal, E> {
-        options_for(options, view).open_locked(self.dirs, self.lock, Some(summarizer), accept)
+        options_for(options, view, u64::MAX).open_locked(self.dirs, self.lock, Some(summarizer), accept)
     }
 
     /// Zeroes a torn tail that an open has truncated. Its bytes otherwise stay in the file, and
@@ -120,7 +120,8 @@ impl OfflineLog {
 
     /// Like [`OfflineLog::open`], for a log without groups.
     pub(crate) fn open_plain(self, options: &Options, view: &LogView) -> Result<Wal> {
-        options_for(options, view).open_locked(self.dirs, self.lock, None, |_| Ok(()))
+        // The largest segment may be an oversized one, which must not size the next.
+        options_for(options, view, SEGMENT_SIZE).open_locked(self.dirs, self.lock, None, |_| Ok(()))
     }
 }
 
@@ -158,11 +159,11 @@ impl Saved {
     }
 }
 
-fn options_for(options: &Options, view: &LogView) -> Options {
+fn options_for(options: &Options, view: &LogView, max_segment: u64) -> Options {
     let capacity = view.segments().iter().map(SegmentReader::capacity).max();
     // Use the size of the largest segment, because a segment that was made from the reserve
     // (the space set aside for a full disk) may be smaller than the configured size.
     let size = capacity.map_or(0, |capacity| capacity.saturating_add(DATA_START));
     let align = view.segments().last().map(SegmentReader::block_align);
-    view.keeping_encryption(options.as_found(size, align))
+    view.keeping_encryption(options.as_found(size.min(max_segment), align))
 }

@@ -294,7 +294,7 @@ impl Capture {
         }
         let end = self.end_in(segment);
         let header = segment.read_block_header(lsn, end)?;
-        let reader = SegmentReader::new(Arc::clone(segment), end, Decoder::new(0));
+        let reader = SegmentReader::new(Arc::clone(segment), end, Decoder::new());
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&[header.time, header.body_len].map(u32::to_le_bytes).concat());
         for head in reader.heads_within(&(lsn..header.end(segment.generation.block_align))) {
@@ -374,7 +374,7 @@ impl Capture {
     /// number.
     fn verify(&self, segment: &Arc<Segment>) -> Result<u64> {
         // Verifying does not need decoding; records are copied as stored.
-        let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new(0));
+        let reader = SegmentReader::new(Arc::clone(segment), self.end_in(segment), Decoder::new());
         let reader = reader.for_one_pass()?;
         let mut records = 0;
         for head in reader.heads() {
@@ -453,7 +453,7 @@ impl CapturedSegment<'_> {
     pub fn read(&self, from: u64, most: u64) -> Result<Vec<u8>> {
         let first = self.segment.first_lsn();
         let end = self.capture.end_in(self.segment);
-        let reader = SegmentReader::new(Arc::clone(self.segment), end, Decoder::new(0));
+        let reader = SegmentReader::new(Arc::clone(self.segment), end, Decoder::new());
         let begin = self.capture.block_start(self.segment, first.plus(from.saturating_sub(DATA_START)))?;
         let mut until = begin;
         while until < end && until.since(begin) < most {

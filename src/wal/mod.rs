@@ -268,7 +268,8 @@ impl Wal {
     /// Like [`Wal::submit`], for batches that let the caller free space. They do not queue behind
     /// ordinary writes, and on a full disk they may use the reserve, a file that the log sets aside
     /// for this purpose. Do not use it for other writes, or the reserve will be gone when it is
-    /// needed. The log recreates the reserve as soon as there is disk space.
+    /// needed. The log recreates the reserve as soon as there is disk space. A batch that is larger
+    /// than a segment never uses the reserve.
     ///
     /// # Errors
     /// As [`Wal::commit`].
@@ -375,14 +376,15 @@ impl Wal {
 
     /// The maximum payload size of a record in bytes:
     /// [`Options::max_record_size`](crate::Options::max_record_size), or less if that does not fit
-    /// into a segment.
+    /// into a batch.
     #[must_use]
     pub fn max_record_size(&self) -> u64 {
         self.log.pipeline.max_record_size()
     }
 
-    /// Maximum [`Batch::size_in_log`] of a batch; follows from
-    /// [`Options::segment_size`](crate::Options::segment_size).
+    /// Maximum [`Batch::size_in_log`] of a batch: what fits into a segment of
+    /// [`Options::segment_size`](crate::Options::segment_size). A plain log takes at least 1 GiB,
+    /// and 1 MiB more for the records' headers.
     #[must_use]
     pub fn max_batch_size(&self) -> u64 {
         self.log.pipeline.max_batch_size()

@@ -10,7 +10,7 @@ use super::Wal;
 use crate::error::{Error, Result};
 use crate::io::{Dirs, Disk, Lock, make_directory, open_directory};
 use crate::wal::inner::{FoundLog, Log};
-use crate::wal::options::Options;
+use crate::wal::options::{LogKind, Options};
 use crate::wal::recovery::{take_lock, with_standby};
 use crate::wal::segment::Summarizer;
 
@@ -84,7 +84,8 @@ impl Options {
         summarizer: Option<Arc<dyn Summarizer>>,
         accept: impl FnOnce(&FoundLog) -> Result<(), E>,
     ) -> Result<Wal, E> {
-        Ok(Wal { log: Log::open(dirs, lock, &self.check()?, summarizer, accept)? })
+        let kind = if summarizer.is_some() { LogKind::Layered } else { LogKind::Plain };
+        Ok(Wal { log: Log::open(dirs, lock, &self.check_for(kind)?, summarizer, accept)? })
     }
 
     /// Opens the directory `dir` as the disk that [`Options::open_on`] takes.
@@ -92,7 +93,12 @@ impl Options {
     /// # Errors
     /// [`Error::Io`] when it cannot be opened or created.
     pub fn disk(&self, dir: &Path) -> Result<Arc<dyn Disk>> {
-        let first = if self.check()?.create { make_directory(dir) } else { open_directory(dir) };
+        self.disk_for(LogKind::Plain, dir)
+    }
+
+    /// Creates nothing if the options are invalid for this kind of log.
+    pub(crate) fn disk_for(&self, kind: LogKind, dir: &Path) -> Result<Arc<dyn Disk>> {
+        let first = if self.check_for(kind)?.create { make_directory(dir) } else { open_directory(dir) };
         with_standby(first?, self.wanted_standby(), self.failover())
     }
 }

@@ -38,7 +38,7 @@ pub enum Compression {
     /// measures this periodically.
     #[default]
     WhenFaster,
-    /// Whenever it reduces the bytes written.
+    /// Whenever it reduces the bytes written, in blocks of up to 64 MiB.
     Always,
     /// Never.
     Never,
@@ -125,17 +125,20 @@ pub(crate) enum WantedStandby<'a> {
 /// The sizes that a segment can have, in bytes.
 const SEGMENT_SIZES: RangeInclusive<u64> = (16 << 10)..=(4 << 30);
 
+/// The default of [`Options::segment_size`].
+pub(crate) const SEGMENT_SIZE: u64 = 64 << 20;
+
 /// The default block alignment.
 pub(crate) const BLOCK_ALIGN: u32 = 4096;
 
 impl Options {
-    /// The defaults: segments of up to 64 MiB, blocks at multiples of 4096, records up to 16 MiB.
+    /// The defaults: segments of up to 64 MiB, blocks at multiples of 4096, records up to 1 GiB.
     // Not inlined; `Batch::new` gives the reason.
     #[inline(never)]
     #[must_use]
     pub const fn new() -> Self {
         Options {
-            segment_size: 64 << 20,
+            segment_size: SEGMENT_SIZE,
             first_size: 1 << 20,
             block_align: BLOCK_ALIGN,
             max_record_size: None,
@@ -166,9 +169,11 @@ impl Options {
 
     /// The maximum size of a segment file in bytes, excluding the footer: 16 KiB to 4 GiB, and a
     /// multiple of [`Options::block_align`]. A log starts with 1 MiB segments, and later ones grow
-    /// with the amount written. Existing segments keep their size. If you lower this size, an
-    /// existing record that no longer fits into a segment cannot be relocated
-    /// ([`Error::BatchTooLarge`]) until you raise it again.
+    /// with the amount written. Existing segments keep their size.
+    ///
+    /// A plain log gives a larger batch a segment of its own. Groups, streams and Raft refuse it
+    /// with [`Error::BatchTooLarge`]. If you lower this size, they cannot relocate an existing
+    /// record that no longer fits into a segment until you raise it again.
     #[must_use]
     pub const fn segment_size(mut self, bytes: u64) -> Self {
         self.segment_size = bytes;
@@ -193,8 +198,8 @@ impl Options {
         self
     }
 
-    /// Maximum payload size in bytes; by default 16 MiB, or what fits into a segment. Records
-    /// already in the log may be larger.
+    /// Maximum payload size in bytes of new records. The default is 1 GiB for a plain log. For
+    /// groups, streams and Raft it is 16 MiB, or what fits into a segment. Reading has no limit.
     #[must_use]
     pub const fn max_record_size(mut self, bytes: u32) -> Self {
         self.max_record_size = Some(bytes);
@@ -431,10 +436,8 @@ impl Options {
     /// longer fit into a segment, or exceeds a lowered size limit.
     ///
     /// [`Options::max_record_size`] limits the payload before encoding. If the codec makes it
-    /// longer, the encoded record must still fit into a segment; otherwise it is
-    /// [`Error::BatchTooLarge`].
-    ///
-    /// An encoded record longer than both [`Options::max_record_size`] and 16 MiB is not decoded.
+    /// longer, the encoded record must still be within
+    /// [`Wal::max_batch_size`](crate::Wal::max_batch_size).
     #[must_use]
     pub fn codec(mut self, codec: Arc<dyn Codec>) -> Self {
         self.codec = Some(codec);
@@ -572,19 +575,34 @@ impl Options {
         if self.mmap { ReadMode::Mmap } else { ReadMode::Pread }
     }
 
+    /// Validates the options of a plain log.
     pub(crate) fn check(&self) -> Result<Checked> {
+        self.check_for(LogKind::Plain)
+    }
+
+    pub(crate) fn check_for(&self, kind: LogKind) -> Result<Checked> {
         self.check_numbers()?;
         let refuse = |what: String| Err(Error::InvalidOptions { what });
         let align = u64::from(self.block_align);
         let capacity = (self.segment_size - DATA_START) & !(align - 1);
         // A block's length is a u32; one record fills at most a block.
         let max_body = (capacity - BLOCK_HEADER as u64).min(u64::from(u32::MAX) & !7);
-        let fits = in_header(in_memory((max_body - LABELLED_HEADER as u64) & !7));
+        let max_batch = match kind {
+            LogKind::Plain => max_body.max(MAX_PLAIN_BATCH),
+            LogKind::Layered => max_body,
+        };
+        let fits = in_header(in_memory((max_batch - LABELLED_HEADER as u64) & !7));
         let overhead = if self.is_encrypted() { in_header(encrypted::OVERHEAD) } else { 0 };
-        let max_record = match self.max_record_size {
-            None => (fits - overhead).min(16 << 20),
-            Some(max) if max <= fits => max,
-            Some(max) => {
+        let max_record = match (self.max_record_size, kind) {
+            (None, LogKind::Plain) => MAX_PLAIN_RECORD,
+            (None, LogKind::Layered) => (fits - overhead).min(MAX_LAYERED_RECORD),
+            (Some(max), _) if max <= fits => max,
+            (Some(max), LogKind::Plain) => {
+                return refuse(format!(
+                    "max_record_size is {max}, which is more than a log takes; leave it out for the default of 1 GiB"
+                ));
+            }
+            (Some(max), LogKind::Layered) => {
                 return refuse(format!(
                     "max_record_size is {max}, but a segment of {} bytes holds at most {fits}: lower it, or raise segment_size",
                     self.segment_size
@@ -597,17 +615,21 @@ impl Options {
             Compression::WhenFaster if self.is_encrypted() => Compression::Never,
             chosen => chosen,
         };
+        let most_rewritten = align_up(self.max_staged.max(MIN_RESERVE_BYTES) + PAGE as u64, align);
         Ok(Checked {
+            kind,
             block_compression,
-            decoder: options.decoder(max_record)?,
+            decoder: options.decoder()?,
             options,
             capacity,
             max_record,
             max_promised_record: max_record.min(fits - overhead),
+            max_batch,
             max_body,
+            max_shared_body: max_body.min(max_staged),
             spares: self.spares(),
             encoder: Encoder::new(self.codec.clone(), &self.keys),
-            most_rewritten: align_up(self.max_staged.max(MIN_RESERVE_BYTES) + PAGE as u64, align),
+            most_rewritten,
         })
     }
 
@@ -621,8 +643,8 @@ impl Options {
         }
     }
 
-    fn decoder(&self, max_record: u32) -> Result<Decoder> {
-        let mut decoder = Decoder::new((max_record as usize).max(MAX_DECODED));
+    fn decoder(&self) -> Result<Decoder> {
+        let mut decoder = Decoder::new();
         decoder.set_keys(self.keys.clone());
         for codec in self.codec.iter().chain(&self.decoders) {
             if !decoder.add(Arc::clone(codec)) || (self.is_encrypted() && codec.id() == encrypted::CODEC) {
@@ -662,9 +684,23 @@ const MIN_SPARES: usize = 2;
 const MAX_SPARES: usize = 16;
 const MAX_SPARE_BYTES: u64 = 1 << 30;
 
-/// The limit on a decoded payload, unless `max_record_size` is higher. This floor keeps older
-/// records readable after `max_record_size` is lowered.
-pub(crate) const MAX_DECODED: usize = 16 << 20;
+/// The default limits on a payload.
+const MAX_PLAIN_RECORD: u32 = 1 << 30;
+const MAX_LAYERED_RECORD: u32 = 16 << 20;
+
+/// The limit on a plain log's batch: 1 GiB of payloads, and 1 MiB for their headers and envelopes.
+const MAX_PLAIN_BATCH: u64 = MAX_PLAIN_RECORD as u64 + (1 << 20);
+
+/// Who owns a log, which decides its size limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogKind {
+    /// The application. An *oversized* batch, which exceeds [`Checked::max_body`], gets a segment
+    /// of its own.
+    Plain,
+    /// Groups, streams or Raft. Their batches must fit into an ordinary segment, because the size
+    /// of their reserve relies on that.
+    Layered,
+}
 
 /// The minimum size of the reserve, the disk space set aside for commits that free space on a full
 /// disk. Each such commit takes a block, so this is enough for a few hundred of them.
@@ -682,15 +718,22 @@ pub(crate) enum ReadMode {
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     options: Options,
-    /// Bytes for blocks in a new segment.
+    pub(crate) kind: LogKind,
+    /// Bytes for blocks in an ordinary segment of the largest size.
     pub(crate) capacity: u64,
     /// Maximum payload size.
     pub(crate) max_record: u32,
-    /// The payload size up to which every record also fits into a segment, with its label and its
+    /// The payload size up to which every record also fits into a batch, with its label and its
     /// encryption envelope.
     pub(crate) max_promised_record: u32,
-    /// Maximum body size of a block.
+    /// Maximum size of a batch in the log.
+    pub(crate) max_batch: u64,
+    /// Maximum body size of a block in an ordinary segment.
     pub(crate) max_body: u64,
+    /// The size up to which batches may join a block. On a full disk, recovery copies the last
+    /// block into the reserve file, which is sized for `max_staged`; batches that are exempt from
+    /// backpressure must not grow a block beyond that.
+    pub(crate) max_shared_body: u64,
     pub(crate) spares: SpareLimits,
     /// `compression`, without trials on ciphertext.
     pub(crate) block_compression: Compression,
@@ -699,6 +742,13 @@ pub(crate) struct Checked {
     /// The space needed for the largest staged block. This is also the size of the reserve (the
     /// disk space set aside for a full disk), capped at one segment.
     pub(crate) most_rewritten: u64,
+}
+
+impl Checked {
+    /// Whether a segment with this capacity is larger than those in which a plain log continues.
+    pub(crate) fn is_oversized(&self, capacity: u64) -> bool {
+        self.kind == LogKind::Plain && capacity > self.capacity
+    }
 }
 
 /// Gives access to the fields of the underlying [`Options`].

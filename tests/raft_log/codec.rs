@@ -327,11 +327,11 @@ fn entry_above_lowered_limit_is_relocated() {
     assert!(matches!(e, Err(Error::Log(seawall::Error::RecordTooLarge { size: 5001, max: 5000 }))), "{e:?}");
 }
 
-/// The entry is small when stored, but exceeds the current size limit when decoded. It must not pin
-/// its segment.
+/// The entry is small when stored, but exceeds the current size limit when decoded. It stays
+/// readable, and must not pin its segment.
 #[cfg(feature = "lz4")]
 #[test]
-fn undecodable_oversized_entry_is_relocated_raw() {
+fn entry_above_the_default_limit_is_relocated_and_read() {
     let dir = tempfile::tempdir().unwrap();
     let codec = Arc::new(seawall::Lz4);
     let open =
@@ -350,10 +350,7 @@ fn undecodable_oversized_entry_is_relocated_raw() {
     let log = open(sized(128 << 10));
     churn(&log, 1, 60, 4);
     assert!(log.wal().segments()[0].id > first, "nothing was freed");
-    let e = entries(&log.group(8).unwrap(), 1, 2, None).unwrap_err();
-    assert!(e.to_string().contains("max_record_size"), "{e}");
-    drop(log);
-    assert!(entries(&open(raised()).group(8).unwrap(), 1, 2, None).unwrap() == [large]);
+    assert!(entries(&log.group(8).unwrap(), 1, 2, None).unwrap() == [large]);
 }
 
 /// An entry that fits in no segment of the current size stays in place, and the purge reports an

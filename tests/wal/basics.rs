@@ -235,11 +235,6 @@ fn limits_are_checked_before_writing() {
     let dir = tempfile::tempdir().unwrap();
     let wal = small().max_record_size(5000).open(dir.path()).unwrap();
     assert!(matches!(wal.append(vec![0; 5001]), Err(Error::RecordTooLarge { size: 5001, max: 5000 })));
-    let mut batch = Batch::new();
-    for _ in 0..10 {
-        batch.push(vec![0; 5000]);
-    }
-    assert!(matches!(wal.commit(&batch), Err(Error::BatchTooLarge { .. })));
     assert_eq!(wal.iter().count(), 0);
     let lsn = wal.append(vec![0; 5000]).unwrap();
     assert_eq!(wal.read(lsn).unwrap().payload().len(), 5000);

@@ -193,15 +193,16 @@ fn oversized_decoded_payload_is_refused() {
             true
         }
         fn decode(&self, stored: &[u8], _: usize, out: &mut Vec<u8>) -> Result<(), DecodeError> {
-            out.resize(u32::from_le_bytes(stored.try_into().unwrap()) as usize, 0);
+            // Nothing touches these pages, so they take no memory.
+            *out = vec![0; usize::from_le_bytes(stored.try_into().unwrap())];
             Ok(())
         }
     }
     let dir = tempfile::tempdir().unwrap();
     let wal = options().codec(Arc::new(Bomb)).open(dir.path()).unwrap();
-    let most = wal.append((16u32 << 20).to_le_bytes()).unwrap();
-    let over = wal.append(((16u32 << 20) + 1).to_le_bytes()).unwrap();
-    assert_eq!(wal.read(most).unwrap().payload().len(), 16 << 20);
+    let most = wal.append(((1usize << 32) - 1).to_le_bytes()).unwrap();
+    let over = wal.append((1usize << 32).to_le_bytes()).unwrap();
+    assert_eq!(wal.read(most).unwrap().payload().len(), (1 << 32) - 1);
     let e = wal.read(over).unwrap_err();
     assert!(matches!(&e, Error::Undecodable { source: DecodeError::TooLong { .. }, .. }), "{e}");
 }

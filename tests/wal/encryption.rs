@@ -121,7 +121,8 @@ fn a_codec_is_required_until_its_records_are_released() {
 #[test]
 fn the_largest_record_fits_and_a_plain_batch_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let wal = encrypted(&[1]).open(dir.path()).unwrap();
+    let log = open_groups(encrypted(&[1]), dir.path());
+    let wal = log.wal();
     let mut batch = wal.batch();
     batch.push_labelled(seawall::Label::default(), &[&vec![7; wal.max_record_size() as usize]]);
     wal.commit(batch).unwrap();

@@ -289,7 +289,8 @@ fn an_erasure_leaves_no_dropped_record_that_it_does_not_name() {
 #[test]
 fn an_entry_or_a_field_at_the_size_limit_is_stored_relocated_and_reencrypted() {
     let small = || Options::new().segment_size(32 << 10).threads(false);
-    let fits = u32::try_from(small().open_on(Arc::new(SimDisk::new())).unwrap().max_record_size()).unwrap();
+    let unencrypted = GroupOptions::new().wal(small()).open_on(Arc::new(SimDisk::new())).unwrap();
+    let fits = u32::try_from(unencrypted.wal().max_record_size()).unwrap();
     for limit in [None, Some(fits), Some(fits - 39), Some(fits - 40), Some(fits - 48), Some(1000)] {
         for below in [0, 1, 4, 8, 40, 44] {
             let disk = SimDisk::new();

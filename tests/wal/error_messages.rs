@@ -266,13 +266,19 @@ fn invalid_options() {
             "invalid options: max_staged_size is 0, so nothing could be written; leave it out for the default",
         ),
         (
-            options().max_record_size(1 << 20),
-            "invalid options: max_record_size is 1048576, but a segment of 65536 bytes holds \
-             at most 57264: lower it, or raise segment_size",
+            options().max_record_size(2 << 30),
+            "invalid options: max_record_size is 2147483648, which is more than a log takes; leave it out for the \
+             default of 1 GiB",
         ),
     ] {
         assert_eq!(refused(dir.path(), &options), message);
     }
+    let groups = seawall::groups::GroupOptions::new().wal(options().max_record_size(1 << 20));
+    assert_eq!(
+        groups.open(dir.path()).unwrap_err().to_string(),
+        "invalid options: max_record_size is 1048576, but a segment of 65536 bytes holds at most 57264: lower it, \
+         or raise segment_size"
+    );
     assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "a refused open created files");
 }
 
@@ -481,20 +487,21 @@ fn refusals_of_open_log() {
     let wal = options().threads(false).open_on(Arc::new(disk.clone())).unwrap();
     let lsn = wal.append([1; 100]).unwrap();
     let message = |e: &Error| message(Path::new("sim"), e);
+    let groups =
+        seawall::groups::GroupOptions::new().wal(options()).open_on(Arc::new(SimDisk::new())).unwrap();
     assert_eq!(
-        message(&wal.append([0; 60_000]).unwrap_err()),
+        message(&groups.wal().append([0; 60_000]).unwrap_err()),
         "a record of 60000 bytes exceeds the limit of 57264 (`Options::max_record_size`). Nothing was submitted: \
-         raise the limit, or split the record"
+         split the record, or raise a limit that is below 1 GiB"
     );
     let mut batch = Batch::new();
     for _ in 0..3 {
         batch.push([0; 30_000]);
     }
     assert_eq!(
-        message(&wal.commit(&batch).unwrap_err()),
-        "a batch of 90048 bytes exceeds the limit of 57304, which follows from `Options::segment_size`: \
-         a batch is atomic, so it must fit into one segment. Nothing was submitted: split it, or use \
-         larger segments"
+        message(&groups.wal().commit(&batch).unwrap_err()),
+        "a batch of 90048 bytes exceeds the limit of 57304, and nothing was submitted. A plain log takes 1 GiB. \
+         Groups, streams and Raft take what fits into one segment: split it, or use larger segments"
     );
     assert_eq!(
         message(&wal.read(lsn.plus(8)).unwrap_err()),

@@ -27,6 +27,7 @@ mod groups_model;
 mod groups_repair;
 mod groups_shrinking;
 mod growing_segments;
+mod large_batches;
 mod new_log;
 mod newest_segment;
 mod observers;

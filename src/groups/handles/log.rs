@@ -30,6 +30,7 @@ use crate::groups::types::state::State;
 use crate::io::Disk;
 use crate::wal::codec::cipher::KeyUsage;
 use crate::wal::inner::FoundLog;
+use crate::wal::options::LogKind;
 use crate::{BackupReport, Flush, Lsn, Options, Summarizer, Ticket, TrySubmitError, Wait, Wal};
 
 /// Many logs in one: a single sync makes the entries of any number of groups durable.
@@ -491,7 +492,7 @@ impl GroupOptions {
     /// [`Error::Incomplete`] when a group is incomplete; [`Error::Content`] for a record from a
     /// newer release; [`Error::NotGroups`] for another application's log; [`Error::CorruptKey`].
     pub fn open(self, dir: impl AsRef<Path>) -> Result<GroupLog> {
-        let disk = self.below().disk(dir.as_ref())?;
+        let disk = self.below().disk_for(LogKind::Layered, dir.as_ref())?;
         self.open_on(disk)
     }
 

@@ -300,10 +300,6 @@ pub(crate) fn incomplete(group: u64, index: u64, what: &dyn fmt::Display, remedy
 pub(crate) fn not_reencrypted(group: u64, index: u64, source: &crate::Error) -> String {
     let remedy = match source {
         crate::Error::BatchTooLarge { .. } => "Reopen the log with a larger `segment_size`",
-        crate::Error::RecordTooLarge { .. }
-        | crate::Error::Undecodable { source: crate::error::DecodeError::TooLong { .. }, .. } => {
-            "Reopen the log with a larger `max_record_size`"
-        }
         _ => "Make the entry readable",
     };
     format!(

@@ -8,6 +8,7 @@ use super::state::SnapshotPolicy;
 use crate::Options;
 use crate::groups::GroupOptions;
 use crate::raft::error::{Error, Result};
+use crate::wal::options::LogKind;
 
 /// Default size of a checksummed chunk of snapshot data.
 pub(in crate::raft) const SNAPSHOT_CHUNK: u32 = 1 << 20;
@@ -85,7 +86,7 @@ impl RaftOptions {
     /// [`Error::InvalidNodeId`]; [`Error::Log`].
     #[doc(hidden)]
     pub fn disk(&self, dir: &std::path::Path) -> Result<Arc<dyn crate::io::Disk>> {
-        Ok(self.below()?.disk(dir)?)
+        Ok(self.below()?.disk_for(LogKind::Layered, dir)?)
     }
 
     /// Makes [`SnapshotPolicy::OnDemand`] the policy for new groups, for state machines with their

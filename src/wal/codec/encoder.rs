@@ -136,7 +136,9 @@ impl Stages {
         let Encrypting { encryptor, encoded, failure } = &mut **batch.0.get_or_insert_with(begin);
         let codec = self.apply_codec(payload, encoded);
         let content = if codec.is_some() { &[encoded.as_slice()] } else { payload };
-        match encryptor.encrypt(content, codec, &record_context(label, codec), out) {
+        let encrypted = encryptor.encrypt(content, codec, &record_context(label, codec), out);
+        free_if_large(encoded);
+        match encrypted {
             Ok(()) => Ok(Some(encrypted::CODEC)),
             Err(e) => {
                 *failure = Some(Arc::new(e));
@@ -149,6 +151,15 @@ impl Stages {
         let codec = self.codec.as_ref()?;
         out.clear();
         codec.encode(payload, out).then(|| codec.id())
+    }
+}
+
+/// Frees the scratch space of a large record, which would otherwise last as long as its batch.
+#[inline]
+pub(crate) fn free_if_large(scratch: &mut Vec<u8>) {
+    const MAX_KEPT: usize = 32 << 20;
+    if scratch.capacity() > MAX_KEPT {
+        *scratch = Vec::new();
     }
 }
 

@@ -24,6 +24,9 @@ const LEAST: usize = 64;
 /// The maximum number of payload bytes that one byte of an LZ4 block can produce.
 const MOST_PER_BYTE: u64 = 255;
 
+/// A longer announced length is compared with the block before any memory is allocated for it.
+const MAX_TRUSTED: usize = 16 << 20;
+
 /// Compresses payloads with LZ4. A payload that would shrink by less than a sixteenth is stored
 /// uncompressed.
 ///
@@ -73,7 +76,12 @@ impl Codec for Lz4 {
         if len > max_len {
             return Err(DecodeError::TooLong { len: announced.into(), max: max_len as u64 });
         }
-        if u64::from(announced) > MOST_PER_BYTE.saturating_mul(block.len() as u64) {
+        let is_possible = if len > MAX_TRUSTED {
+            decoded_len(block) == Some(announced.into())
+        } else {
+            u64::from(announced) <= MOST_PER_BYTE.saturating_mul(block.len() as u64)
+        };
+        if !is_possible {
             return invalid(format!("{} bytes of LZ4 cannot expand to {len} bytes", block.len()));
         }
         out.resize(len, 0);
@@ -83,6 +91,37 @@ impl Codec for Lz4 {
             Err(e) => invalid(format!("LZ4: {e}")),
         }
     }
+}
+
+/// The sum of the literal and match lengths of an LZ4 block, or `None` if the block is malformed.
+fn decoded_len(mut block: &[u8]) -> Option<u64> {
+    const MATCH_OFFSET: usize = 2;
+    const MIN_MATCH: u64 = 4;
+    let mut total = 0;
+    loop {
+        let token = *block.split_off_first()?;
+        let literals = take_length(token >> 4, &mut block)?;
+        total += literals;
+        block = block.get(usize::try_from(literals).ok()?..)?;
+        // The last sequence has no match.
+        if block.is_empty() {
+            return Some(total);
+        }
+        block = block.get(MATCH_OFFSET..)?;
+        total += MIN_MATCH + take_length(token & 15, &mut block)?;
+    }
+}
+
+/// A length that begins in half of a token. 15 there, or 255 in a further byte, continues it.
+fn take_length(in_token: u8, block: &mut &[u8]) -> Option<u64> {
+    let mut len = u64::from(in_token);
+    let mut continues = in_token == 15;
+    while continues {
+        let byte = *block.split_off_first()?;
+        len += u64::from(byte);
+        continues = byte == u8::MAX;
+    }
+    Some(len)
 }
 
 #[cfg(test)]
@@ -104,6 +143,19 @@ mod tests {
         assert!(matches!(decoded(&stored[..3], 10), Err(DecodeError::Invalid(_))));
     }
 
+    #[test]
+    fn a_wrong_length_that_the_block_could_reach_allocates_nothing() {
+        let payload: Vec<u8> = (0..400_000u32).flat_map(|n| (n / 2).to_le_bytes()).collect();
+        let mut stored = Vec::new();
+        assert!(Lz4.encode(&[&payload], &mut stored));
+        let wrong = u32::try_from(100 * stored.len()).unwrap();
+        assert!(wrong as usize > MAX_TRUSTED);
+        LE::write_u32(&mut stored[..4], wrong);
+        let mut out = Vec::new();
+        assert!(matches!(Lz4.decode(&stored, usize::MAX, &mut out), Err(DecodeError::Invalid(_))));
+        assert_eq!(out.capacity(), 0);
+    }
+
     proptest! {
         #[test]
         fn encoding_round_trips(
@@ -114,6 +166,7 @@ mod tests {
             let payload = parts.concat();
             if Lz4.encode(&slices, &mut out) {
                 prop_assert!(out.len() < payload.len());
+                prop_assert_eq!(decoded_len(&out[LENGTH..]), Some(payload.len() as u64));
                 prop_assert_eq!(decoded(&out, payload.len()).unwrap(), payload);
             } else {
                 prop_assert!(payload.len() < 1000, "two bits a byte were not compressed: {}", payload.len());

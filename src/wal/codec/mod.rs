@@ -31,7 +31,7 @@ use crate::error::DecodeError;
 use crate::format::encrypted::{self, Envelope, record_context};
 use crate::lsn::Label;
 use cipher::{Keys, NotDecrypted};
-pub(crate) use encoder::{BatchEncryptor, Encoder};
+pub(crate) use encoder::{BatchEncryptor, Encoder, free_if_large};
 
 /// Encodes and decodes payloads; see [`Options::codec`](crate::Options::codec).
 ///
@@ -114,13 +114,14 @@ pub trait Codec: Send + Sync {
     fn decode(&self, stored: &[u8], max_len: usize, out: &mut Vec<u8>) -> Result<(), DecodeError>;
 }
 
+/// The limit on a decoded payload. The writer's limit is not stored, so this is the format's.
+const MAX_DECODED: usize = u32::MAX as usize;
+
 /// Decodes stored payloads.
 #[derive(Clone)]
 pub(crate) struct Decoder {
     codecs: Vec<Arc<dyn Codec>>,
     keys: Keys,
-    /// The maximum payload size.
-    max_len: usize,
 }
 
 /// Why a payload was not decoded.
@@ -141,8 +142,8 @@ impl fmt::Debug for Decoder {
 
 impl Decoder {
     /// A decoder that knows no codec yet.
-    pub(crate) const fn new(max_len: usize) -> Self {
-        Decoder { codecs: Vec::new(), keys: Keys::none(), max_len }
+    pub(crate) const fn new() -> Self {
+        Decoder { codecs: Vec::new(), keys: Keys::none() }
     }
 
     /// Adds a codec. Returns `false` if a different codec already has its id.
@@ -218,9 +219,9 @@ impl Decoder {
     fn decode_with(&self, id: NonZeroU16, stored: &[u8]) -> Result<Vec<u8>, Refused> {
         let codec = self.codecs.iter().find(|codec| codec.id() == id).ok_or(Refused::Unknown(id))?;
         let mut payload = Vec::new();
-        codec.decode(stored, self.max_len, &mut payload).map_err(|e| Refused::Failed(id, e))?;
-        if payload.len() > self.max_len {
-            let too_long = DecodeError::TooLong { len: payload.len() as u64, max: self.max_len as u64 };
+        codec.decode(stored, MAX_DECODED, &mut payload).map_err(|e| Refused::Failed(id, e))?;
+        if payload.len() > MAX_DECODED {
+            let too_long = DecodeError::TooLong { len: payload.len() as u64, max: MAX_DECODED as u64 };
             return Err(Refused::Failed(id, too_long));
         }
         Ok(payload)

@@ -11,8 +11,7 @@ use crate::lsn::{Label, Lsn, SegmentId};
 use crate::util::prefetch::prefetch_spare;
 use crate::util::size_conversions::in_memory;
 use crate::wal::codec::cipher::ENCRYPT;
-use crate::wal::codec::{BatchEncryptor, Encoder};
-use crate::wal::options::MAX_DECODED;
+use crate::wal::codec::{BatchEncryptor, Encoder, free_if_large};
 use crate::wal::segment::{Segment, StoredRecord};
 
 /// The most memory that a thread keeps between two appends.
@@ -247,10 +246,10 @@ impl Batch {
     }
 
     /// Encodes an older record again. An encrypted log exempts it from
-    /// [`Options::max_record_size`](crate::Options::max_record_size), provided that it stays
-    /// decodable: a copy of its stored form would keep its plain text or its old key.
+    /// [`Options::max_record_size`](crate::Options::max_record_size): a copy of its stored form
+    /// would keep its plain text or its old key.
     pub(crate) fn push_relocated(&mut self, label: Label, payload: &[u8], date: Option<u32>) -> RecordOffset {
-        let is_exempt = self.encoder.encrypts() && payload.len() <= MAX_DECODED;
+        let is_exempt = self.encoder.encrypts();
         let largest = self.largest;
         let offset = match date {
             Some(date) => self.push_dated(label, payload, date),
@@ -312,6 +311,7 @@ impl Batch {
             Some(Ok(None)) => self.frame(label, None, parts),
             None | Some(Err(_)) => self.omitted += record_len(total(parts), label.is_some()),
         }
+        free_if_large(&mut encoded);
         self.encoded = encoded;
     }
 

@@ -34,6 +34,14 @@ impl std::fmt::Debug for Buffer {
 }
 
 impl Buffer {
+    /// A buffer that holds a padded block of `len` bytes without growing. `None` if there is not
+    /// enough memory.
+    pub(super) fn try_with_capacity(len: usize) -> Option<Self> {
+        let mut buffer = Buffer::default();
+        buffer.bytes.try_reserve_exact(len).ok()?;
+        Some(buffer)
+    }
+
     /// Empties the buffer except for the space for a header.
     pub(super) fn begin(&mut self) {
         if self.end <= MAX_ZEROED {

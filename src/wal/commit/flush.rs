@@ -10,13 +10,15 @@ use super::unsynced::{WriteGuard, WrittenPrefix, write_block, write_header_page}
 use super::waiter::{UserCalls, Waiters, WakeOnDrop};
 use crate::error::{Error, Result};
 use crate::format::block::{BLOCK_HEADER, BlockHeader, BlockKind};
-use crate::io::{File, Urgent, Watched, extend_timeouts};
+use crate::io::{File, Urgent, Watched, extend_timeouts, write_all_at};
 use crate::lsn::Lsn;
+use crate::util::size_conversions::in_memory;
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
 use crate::wal::observe::observer::{Event, Flushed};
 use crate::wal::reentrancy::ThreadRole;
 use crate::wal::segment::{Segment, Tip, move_block};
+use crate::wal::stall_detector::CallGuard;
 
 /// The leader's view of the block in flight, which it uses without the commit lock.
 pub(super) struct InFlightBlock {
@@ -127,16 +129,60 @@ impl InFlightBlock {
     /// the first in its segment.
     #[inline(always)]
     fn write_to_file(&self, file: &dyn File, bytes: &[u8]) -> Result<()> {
-        let header =
-            || if self.starts_segment() { write_header_page(&self.segment, self.before) } else { Ok(()) };
-        if !self.is_moved {
-            header()?;
+        if !self.starts_segment() {
+            return write_block(&self.segment, file, self.lsn, bytes, self.prefix.as_deref());
         }
+        self.write_first_block(file, bytes)
+    }
+
+    #[cold]
+    fn write_first_block(&self, file: &dyn File, bytes: &[u8]) -> Result<()> {
+        self.write_header_page_if(!self.is_moved)?;
         write_block(&self.segment, file, self.lsn, bytes, self.prefix.as_deref())?;
         // After a failover the header page goes last. It seals the old segment before this block,
         // so if the process were killed between the two writes, the only copy of the block would
         // lie beyond the sealed end and be ignored.
-        if self.is_moved { header() } else { Ok(()) }
+        self.write_header_page_if(self.is_moved)
+    }
+
+    /// Like [`InFlightBlock::write_to_file`], for a large block. Each piece but the last is synced
+    /// before the next is written, so that no call on this disk takes much longer than it does for
+    /// an ordinary block, and is mistaken for a stall. A crash between two pieces leaves a torn
+    /// block, as a crash during one write does.
+    ///
+    /// The outer error is that of a sync, which must not be retried.
+    #[cold]
+    fn write_in_pieces(
+        &self,
+        file: &dyn File,
+        bytes: &[u8],
+        piece_len: usize,
+        call: &mut CallGuard<'_>,
+    ) -> Result<Result<()>> {
+        debug_assert!(self.prefix.is_none(), "a large block was written without sync");
+        let path = &self.segment.path;
+        let start = self.segment.offset(self.lsn);
+        if let Err(e) = self.write_header_page_if(!self.is_moved) {
+            return Ok(Err(e));
+        }
+        let mut at = start;
+        for piece in bytes.chunks(piece_len) {
+            if at > start {
+                call.then("fdatasync", Instant::now());
+                file.sync_data().map_err(Error::at("fdatasync", path))?;
+                call.then("write", Instant::now());
+            }
+            if let Err(e) = write_all_at(file, piece, at) {
+                return Ok(Err(Error::io("write", path, e)));
+            }
+            at += piece.len() as u64;
+        }
+        Ok(self.write_header_page_if(self.is_moved))
+    }
+
+    /// Writes the segment's header page if `is_due`, and the block is the first in its segment.
+    fn write_header_page_if(&self, is_due: bool) -> Result<()> {
+        if is_due && self.starts_segment() { write_header_page(&self.segment, self.before) } else { Ok(()) }
     }
 
     fn flushed(&self, timing: &Timing) -> Flushed {
@@ -417,7 +463,11 @@ impl Pipeline {
             // block before it is in the page cache: see `unsynced::is_in_flight_written`.
             *write_guard = None;
         }
-        let result = block.write_to_file(file, encoded);
+        let result = if bytes <= self.options.most_rewritten {
+            block.write_to_file(file, encoded)
+        } else {
+            block.write_in_pieces(file, encoded, in_memory(self.options.most_rewritten), &mut call)?
+        };
         drop(watched);
         if let Err(e) = result {
             self.retry_on_full_disk(block, file, encoded, e)?;

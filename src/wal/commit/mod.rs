@@ -17,7 +17,8 @@
 //! 4. `Pipeline::wait_staged` (`pipeline.rs`) waits for the block or becomes the flush leader.
 //!    `lead` (`flush.rs`) takes the oldest block out of staging with `flush_next`.
 //! 5. `Pipeline::write` (`flush.rs`) writes the block and syncs it. The first block of a segment is
-//!    written together with the segment's header page.
+//!    written together with the segment's header page. A block that exceeds the staging area is
+//!    written and synced in pieces.
 //! 6. `Pipeline::complete_flush` (`flush.rs`) publishes the durable LSN. `hand_over` wakes the
 //!    block's waiters and passes leadership on.
 //!

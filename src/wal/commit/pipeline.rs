@@ -1,31 +1,39 @@
 //! The commit path of one log: its shared state, staging a batch, and waiting for durability.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
 use super::batch::{Batch, Limits, Placement};
+use super::buffer::Buffer;
 use super::compression::BlockCompressor;
 use super::linger::WaitCounter;
 use super::state::{Attempts, BlockSeq, CommitterState, Position, State, Subscriber};
 use super::unsynced::WriteLock;
 use super::waiter::Outcome;
 use crate::error::{Error, Result};
+use crate::format::PAGE;
+use crate::format::block::BLOCK_HEADER;
 use crate::io::{Opener, Watchdog};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::clock::Clock;
+use crate::util::size_conversions::in_memory;
 use crate::util::sync::atomic::AtomicBool;
 use crate::util::sync::thread::JoinHandle;
 use crate::util::sync::{Condvar, Mutex, MutexGuard};
 use crate::wal::codec::Decoder;
 use crate::wal::observe::stats::Counters;
-use crate::wal::options::Checked;
+use crate::wal::options::{Checked, LogKind};
 use crate::wal::reentrancy::ThreadRole;
 use crate::wal::segment::{Progress, Record, Segment, SegmentSource, SpacePool, Tip};
 use crate::wal::stall_detector::{Monitor, WorkGuard};
 
 /// The internal error for a waiter whose block cannot be found.
 pub(super) const BATCH_LOST: &str = "a batch is neither durable nor in a block";
+
+/// The internal error for a batch that could not be copied into its block.
+const MISCOUNTED: &str = "a batch's record count does not match its contents";
 
 /// The commit path of one log.
 #[derive(Debug)]
@@ -137,7 +145,7 @@ impl Pipeline {
 
     /// The maximum size of a batch in the log.
     pub(crate) fn max_batch_size(&self) -> u64 {
-        self.options.max_body
+        self.options.max_batch
     }
 
     /// A lower bound for the LSN of the next record.
@@ -176,7 +184,7 @@ impl Pipeline {
 
     #[inline]
     fn limits(&self) -> Limits {
-        Limits { record: u64::from(self.options.max_record), batch: self.options.max_body }
+        Limits { record: u64::from(self.options.max_record), batch: self.options.max_batch }
     }
 
     pub(crate) fn decoder(&self) -> &Decoder {
@@ -331,12 +339,14 @@ impl Pipeline {
             if !self.has_space(state, len, pool) {
                 return Ok(Staged::Blocked(Blocked::Space));
             }
-            if state.staging().can_append(len, pool, self.max_block_body(pool)) {
+            if state.staging().can_append(len, pool, self.options.max_shared_body) {
                 admit()?;
             } else if let Some(segment) = state.segment_for_new_block(len, pool) {
                 admit()?;
                 state.open_block(segment);
                 self.monitor.note_oldest_write(state.oldest_write());
+            } else if len > self.options.max_body {
+                return self.try_stage_oversized(state, batch, attempts, admit);
             } else if self.rotate(state, len, pool, attempts)? {
                 continue;
             } else {
@@ -347,28 +357,54 @@ impl Pipeline {
                     state.rotation_mut().request_second(at.end(), &*self.segments);
                     Ok(Staged::Assigned(Assigned { seq, at }))
                 }
-                None => Err(self
-                    .poison_internal(state, "a batch's record count does not match its contents")
-                    .into()),
+                None => Err(self.poison_internal(state, MISCOUNTED).into()),
             };
         }
+    }
+
+    /// Copies a batch that no ordinary segment can hold into a segment of its own.
+    #[cold]
+    fn try_stage_oversized<E: From<Error>>(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        batch: &Batch,
+        attempts: &mut Attempts,
+        admit: &mut impl FnMut() -> Result<(), E>,
+    ) -> Result<Staged, E> {
+        let len = batch.size_in_log();
+        let Some(buffer) = Buffer::try_with_capacity(in_memory(len) + BLOCK_HEADER + PAGE) else {
+            let source = ErrorKind::OutOfMemory.into();
+            return Err(Error::io("allocate memory for a batch of", self.opener.dir(), source).into());
+        };
+        let Some(segment) = state.rotate_for_oversized(len, attempts, &*self.segments)? else {
+            self.note_wait_for_segment(state);
+            return Ok(Staged::Blocked(Blocked::Segment));
+        };
+        admit()?;
+        let Some((seq, at)) = state.stage_oversized(segment, buffer, batch) else {
+            return Err(self.poison_internal(state, MISCOUNTED).into());
+        };
+        self.monitor.note_oldest_write(state.oldest_write());
+        Ok(Staged::Assigned(Assigned { seq, at }))
     }
 
     /// Whether a batch of `len` bytes may be staged. A batch that frees disk space
     /// (`SpacePool::Reserve`) is small and is exempt from backpressure: its records would be out of
     /// date after waiting behind other writers.
     fn has_space(&self, state: &State, len: u64, pool: SpacePool) -> bool {
-        pool == SpacePool::Reserve || state.staging().has_space(len, self.options.max_staged)
+        pool == SpacePool::Reserve
+            || state.staging().has_space(len, self.options.max_staged)
+            || self.admits_large(state, len)
     }
 
-    /// The size up to which batches may join a block. On a full disk, recovery copies the last
-    /// block into the reserve file, which is sized for `max_staged`; batches that are exempt from
-    /// backpressure must not grow a block beyond that.
-    fn max_block_body(&self, pool: SpacePool) -> u64 {
-        match pool {
-            SpacePool::Ordinary => self.options.max_body,
-            SpacePool::Reserve => self.options.max_body.min(self.options.max_staged),
-        }
+    /// Whether this is a plain log's large batch, and no other is staged. It does not wait for the
+    /// staging area to be empty, which a steady stream of small batches would prevent for ever.
+    #[cold]
+    fn admits_large(&self, state: &State, len: u64) -> bool {
+        let options = &self.options;
+        options.kind == LogKind::Plain
+            && len > options.max_body.min(options.most_rewritten)
+            && state.staging().bytes() <= options.max_staged
     }
 
     /// The reason why a batch of `len` bytes would have to wait now, if there is one.
@@ -382,7 +418,7 @@ impl Pipeline {
         }
         let staging = state.staging();
         let rotation = state.rotation();
-        let fits = staging.can_append(len, pool, self.max_block_body(pool))
+        let fits = staging.can_append(len, pool, self.options.max_shared_body)
             || rotation.current_with_space(staging.next_block_start(), len, pool).is_some()
             || rotation.next_has_space(len);
         if fits || rotation.has_next_failed() {
@@ -399,11 +435,15 @@ impl Pipeline {
         if state.rotate(len, pool, attempts, &*self.segments)? {
             return Ok(true);
         }
+        self.note_wait_for_segment(state);
+        Ok(false)
+    }
+
+    fn note_wait_for_segment(&self, state: &State) {
         self.monitor.note_oldest_write(state.oldest_write());
         if self.options.threads {
             self.progress.set_urgent(true);
         }
-        Ok(false)
     }
 
     /// Wakes the committer to flush the staged blocks, unless there is a flush leader already.

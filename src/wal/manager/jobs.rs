@@ -32,13 +32,22 @@ pub(super) enum Job {
     Notify { _done: Sender<()> },
 }
 
+/// The segment that the commit path has requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// A segment of the size that the manager chooses, with space from this pool.
+    From(SpacePool),
+    /// A segment for one batch of this many bytes, which no ordinary segment can hold.
+    Oversized { batch: u64 },
+}
+
 /// The next piece of work.
 #[derive(Debug)]
 pub(super) enum Work {
     CheckFiles,
     /// Check that the log's files are still in place, then prepare the segment with this id and
     /// first LSN.
-    Prepare(SegmentId, Lsn, SpacePool),
+    Prepare(SegmentId, Lsn, Wanted),
     Job(Job),
 }
 
@@ -52,7 +61,7 @@ pub(super) struct Jobs {
 
 #[derive(Default)]
 struct Queue {
-    segment_request: Option<(Lsn, SpacePool)>,
+    segment_request: Option<(Lsn, Wanted)>,
     /// Prepared segments to discard before the next one is prepared, newest first.
     discards: Vec<Arc<Segment>>,
     is_file_check_due: bool,
@@ -93,8 +102,8 @@ impl Jobs {
     }
 
     /// Requests the next segment. This replaces a request that has not been taken yet.
-    pub(super) fn request_segment(&self, first_lsn: Lsn, pool: SpacePool) {
-        self.queue.lock().segment_request = Some((first_lsn, pool));
+    pub(super) fn request_segment(&self, first_lsn: Lsn, wanted: Wanted) {
+        self.queue.lock().segment_request = Some((first_lsn, wanted));
         self.changed.notify_all();
     }
 
@@ -159,14 +168,14 @@ impl Jobs {
         let mut queue = self.queue.lock();
         // Writing a footer truncates its file, and a request for a segment from the reserve (the
         // space set aside for a full disk) needs the space that this frees.
-        let is_for_reserve = matches!(queue.segment_request, Some((_, SpacePool::Reserve)));
+        let is_for_reserve = matches!(queue.segment_request, Some((_, Wanted::From(SpacePool::Reserve))));
         if queue.jobs.len() > if is_for_reserve { 0 } else { MAX_BACKLOG } {
             return queue.jobs.pop_front().map(Work::Job);
         }
         // Preparing a segment includes the check that the log's files still exist.
         let is_file_check_due = std::mem::take(&mut queue.is_file_check_due);
         match queue.segment_request.take() {
-            Some((first_lsn, pool)) => Some(Work::Prepare(queue.next_id(), first_lsn, pool)),
+            Some((first_lsn, wanted)) => Some(Work::Prepare(queue.next_id(), first_lsn, wanted)),
             None if is_file_check_due => Some(Work::CheckFiles),
             None => queue.jobs.pop_front().map(Work::Job),
         }
@@ -248,7 +257,7 @@ mod tests {
     fn the_next_segment_has_priority_unless_the_backlog_is_too_long() {
         let jobs = Jobs::new(SegmentId::new(1), false);
         jobs.push((0..MAX_BACKLOG as u64 + 2).map(footer));
-        jobs.request_segment(Lsn::ZERO, SpacePool::Ordinary);
+        jobs.request_segment(Lsn::ZERO, Wanted::From(SpacePool::Ordinary));
         let before =
             std::iter::from_fn(|| jobs.take()).take_while(|work| matches!(work, Work::Job(_))).count();
         assert_eq!(before, 2);

@@ -179,14 +179,15 @@ impl SegmentManager {
             // zero-filled.
             spares.frees_large_files = false;
         }
-        let recycler = Recycler::new(&dirs, &counters, spares, parts.recyclable, parts.obsolete);
+        let recycler = Recycler::new(&dirs, &counters, &options, spares, parts.recyclable, parts.obsolete);
         if options.is_encrypted() {
             // Nothing records which of the existing files once held plain text.
             recycler.drain_pool();
             recycler.reuse_only_from(parts.next_id);
         }
         let table = SegmentTable::new(parts.segments, options.read_mode());
-        let mut sizer = SegmentSizer::new(table.newest().as_deref());
+        let newest = table.newest().filter(|segment| !options.is_oversized(segment.generation.capacity));
+        let mut sizer = SegmentSizer::new(newest.as_deref());
         if spares.frees_large_files && recycler.pooled_files() == 0 {
             sizer.start_small();
         }

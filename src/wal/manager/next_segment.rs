@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::SegmentManager;
+use super::jobs::Wanted;
 use super::preallocator::{Discard, Unrecorded};
-use super::segment_size::Demand;
+use super::segment_size::{Demand, oversized_capacity};
 use super::standby::Retry;
 use crate::error::{Error, Result};
 use crate::format::block::BLOCK_HEADER;
@@ -31,16 +32,24 @@ impl SegmentManager {
         &self,
         id: SegmentId,
         first_lsn: Lsn,
-        pool: SpacePool,
+        wanted: Wanted,
     ) -> Result<Arc<Segment>> {
         // Try to fail back to the primary at each new segment, unless the log probes its
         // directories: it then fails back after a successful probe.
-        if pool == SpacePool::Ordinary && !self.probes_directories() {
+        if wanted != Wanted::From(SpacePool::Reserve) && !self.probes_directories() {
             self.try_fail_back();
         }
-        let mut prepared =
-            self.with_failover(id, Retry::WhileBothStall, |id| self.prepare_and_record(id, first_lsn, pool));
+        let mut prepared = self
+            .with_failover(id, Retry::WhileBothStall, |id| self.prepare_and_record(id, first_lsn, wanted));
         reset_timeouts();
+        let pool = match wanted {
+            Wanted::From(pool) => pool,
+            // A disk without space for this segment need not be full for other batches.
+            Wanted::Oversized { batch } => {
+                let needed = self.reserve.missing() + DATA_START + oversized_capacity(batch, &self.options);
+                return prepared.map_err(|e| e.needing_space(needed));
+            }
+        };
         if prepared.as_ref().is_err_and(Error::is_full) {
             self.preallocator.note_disk_full();
             // The next attempt refills the reserve, and asks for the smallest segment that fits.
@@ -59,17 +68,20 @@ impl SegmentManager {
 
     /// Returns a prepared segment that the superblock records. A segment whose superblock update
     /// failed earlier is used if it fits; otherwise a new one is created.
-    fn prepare_and_record(&self, mut id: SegmentId, first_lsn: Lsn, pool: SpacePool) -> Result<Arc<Segment>> {
+    fn prepare_and_record(&self, mut id: SegmentId, first_lsn: Lsn, wanted: Wanted) -> Result<Arc<Segment>> {
+        let wants_oversized = matches!(wanted, Wanted::Oversized { .. });
         let segment = loop {
             match self.preallocator.unrecorded(first_lsn) {
-                Some(Unrecorded::Usable(segment)) => break segment,
-                Some(Unrecorded::Unusable(unusable)) => {
+                Some(Unrecorded::Usable(segment)) if self.is_oversized(&segment) == wants_oversized => {
+                    break segment;
+                }
+                Some(Unrecorded::Usable(unusable) | Unrecorded::Unusable(unusable)) => {
                     self.discard_segment(&unusable)?;
                     self.preallocator.clear_unrecorded();
                 }
                 None => {}
             }
-            let segment = Arc::new(self.create_from_pool(id, first_lsn, pool)?);
+            let segment = Arc::new(self.create_wanted(id, first_lsn, wanted)?);
             if self.append_to_chain(&segment) {
                 self.preallocator.set_unrecorded(&segment);
                 break segment;
@@ -137,16 +149,45 @@ impl SegmentManager {
         Ok(())
     }
 
-    fn create_from_pool(&self, id: SegmentId, first_lsn: Lsn, pool: SpacePool) -> Result<Segment> {
-        match pool {
-            SpacePool::Ordinary => match self.create_ordinary(id, first_lsn) {
+    fn is_oversized(&self, segment: &Segment) -> bool {
+        segment.pool == SpacePool::Ordinary && self.options.is_oversized(segment.generation.capacity)
+    }
+
+    fn create_wanted(&self, id: SegmentId, first_lsn: Lsn, wanted: Wanted) -> Result<Segment> {
+        match wanted {
+            Wanted::From(SpacePool::Ordinary) => match self.create_ordinary(id, first_lsn) {
                 Err(e) if e.is_full() && self.recycler.shrink_pool() => {
                     self.create_ordinary(self.jobs.next_id(), first_lsn)
                 }
                 created => created,
             },
-            SpacePool::Reserve => self.create_from_reserve(id, first_lsn),
+            Wanted::From(SpacePool::Reserve) => self.create_from_reserve(id, first_lsn),
+            Wanted::Oversized { batch } => self.create_oversized(id, first_lsn, batch),
         }
+    }
+
+    /// Creates the segment of an oversized batch in a new file. It is not zero-filled, which would
+    /// double the bytes written to save time in a few syncs.
+    fn create_oversized(&self, id: SegmentId, first_lsn: Lsn, batch: u64) -> Result<Segment> {
+        let _span = span!(DEBUG, "prepare", segment = id.get());
+        self.errors.record(&self.recycler.delete_obsolete(&self.monitor.background));
+        let capacity = oversized_capacity(batch, &self.options);
+        // A hopeless attempt would cost the spare files, and fill the disk for a moment.
+        let disk = self.dirs.active_disk();
+        let free = disk.free_space().unwrap_or(u64::MAX).saturating_add(disk.privileged_space());
+        if free.saturating_add(self.recycler.bytes()) < DATA_START + capacity {
+            return Err(Error::io("allocate a segment in", disk.path(), ErrorKind::StorageFull.into()));
+        }
+        self.replenish_reserve(first_lsn, self.next_capacity(first_lsn), ReserveSync::Now)?;
+        let plan = Plan { id, first_lsn, fill: false, ..self.plan(capacity, SpacePool::Ordinary) };
+        let segment = match self.create_new_file(&plan) {
+            Err(e) if e.is_full() && self.recycler.delete_all() => {
+                self.create_new_file(&Plan { id: self.jobs.next_id(), ..plan })?
+            }
+            created => created?,
+        };
+        self.preallocator.note_oversized();
+        Ok(segment)
     }
 
     fn create_ordinary(&self, id: SegmentId, first_lsn: Lsn) -> Result<Segment> {
@@ -271,8 +312,9 @@ impl SegmentManager {
 
     /// The capacity for the segment that starts at `first_lsn`.
     pub(super) fn next_capacity(&self, first_lsn: Lsn) -> u64 {
-        let demand =
-            Demand::new(self.log_len(first_lsn), self.progress.largest_batch(), self.progress.block_len());
+        // Larger ordinary segments would not lower the number of oversized ones.
+        let log_len = self.log_len(first_lsn).saturating_sub(self.oversized_len());
+        let demand = Demand::new(log_len, self.progress.largest_batch(), self.progress.block_len());
         let mut capacity = self.preallocator.next_capacity(&demand, &self.options);
         loop {
             let size = DATA_START + capacity;
@@ -283,6 +325,12 @@ impl SegmentManager {
             }
             capacity = smaller;
         }
+    }
+
+    /// The total capacity of the oversized segments, including those without a durable block.
+    fn oversized_len(&self) -> u64 {
+        let segments = self.table.all().into_iter().chain(self.preallocator.segments());
+        segments.filter(|segment| self.is_oversized(segment)).map(|segment| segment.generation.capacity).sum()
     }
 
     /// Larger segments can need a larger reserve, which must not take much of a small volume.

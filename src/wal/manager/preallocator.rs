@@ -243,6 +243,11 @@ impl Preallocator {
         self.sizer.lock().note_created(capacity);
     }
 
+    /// Notes that an oversized segment was created.
+    pub(super) fn note_oversized(&self) {
+        self.sizer.lock().note_oversized();
+    }
+
     /// Notes that the disk was too full for the requested segment.
     pub(super) fn note_disk_full(&self) {
         self.sizer.lock().note_disk_full();

@@ -14,12 +14,13 @@ use std::time::{Duration, Instant};
 
 use super::recycle_pool::{RecyclePool, ReleasedSegment, RetiredFile};
 use crate::error::Result;
+use crate::format::{DATA_START, PAGE};
 use crate::io::mapping::Watch;
 use crate::io::{Dirs, Side};
 use crate::lsn::SegmentId;
 use crate::util::sync::Mutex;
 use crate::wal::observe::stats::Counters;
-use crate::wal::options::SpareLimits;
+use crate::wal::options::{Checked, SpareLimits};
 use crate::wal::segment::{Segment, size_of};
 use crate::wal::stall_detector::CallTracker;
 
@@ -31,6 +32,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Recycler {
     dirs: Dirs,
     counters: Arc<Counters>,
+    options: Checked,
     pool: Mutex<RecyclePool>,
     /// Files to delete, including those whose deletion has failed.
     obsolete: Mutex<Vec<RetiredFile>>,
@@ -47,28 +49,37 @@ impl Recycler {
     pub(super) fn new(
         dirs: &Dirs,
         counters: &Arc<Counters>,
+        options: &Checked,
         limits: SpareLimits,
         recyclable: Vec<String>,
         obsolete: Vec<String>,
     ) -> Self {
         // A file can be reused only in its own directory, and the log starts on the primary.
-        let is_on_primary = |name: &String| {
+        let is_on_primary = |name: &str| {
             dirs.pair().is_none_or(|pair| pair.side_of(&dirs.disk().path_of(name)) == Side::Primary)
         };
-        let (mut pooled, on_standby): (Vec<_>, Vec<_>) = recyclable.into_iter().partition(is_on_primary);
-        let excess = pooled.split_off(pooled.len().min(limits.max));
         let file = |name: String| {
             let bytes = size_of(dirs.disk(), &name);
             RetiredFile::unread(name, bytes)
         };
+        let is_reusable = |file: &RetiredFile| {
+            // The file of a full segment is longer by its footer.
+            let capacity = file.bytes().saturating_sub(DATA_START + PAGE as u64);
+            is_on_primary(file.name()) && !options.is_oversized(capacity)
+        };
+        let (mut pooled, unusable): (Vec<_>, Vec<_>) =
+            recyclable.into_iter().map(file).partition(is_reusable);
+        let excess = pooled.split_off(pooled.len().min(limits.max));
+        let obsolete = excess.into_iter().chain(unusable).chain(obsolete.into_iter().map(file));
         Recycler {
-            pool: Mutex::new(RecyclePool::new(pooled.into_iter().map(file).collect(), limits)),
-            obsolete: Mutex::new(excess.into_iter().chain(on_standby).chain(obsolete).map(file).collect()),
+            pool: Mutex::new(RecyclePool::new(pooled, limits)),
+            obsolete: Mutex::new(obsolete.collect()),
             retry_at: parking_lot::Mutex::default(),
             unfreed: Mutex::default(),
             reusable_from: Mutex::default(),
             dirs: dirs.clone(),
             counters: Arc::clone(counters),
+            options: options.clone(),
         }
     }
 
@@ -101,7 +112,8 @@ impl Recycler {
     fn is_reusable(&self, segment: &Segment) -> bool {
         // A shrunk file is too short to save any zero-filling.
         let is_shrunk = segment.generation.shrunk.is_some();
-        if is_shrunk || self.reusable_from.lock().is_some_and(|first| segment.id() < first) {
+        let is_oversized = self.options.is_oversized(segment.generation.capacity);
+        if is_shrunk || is_oversized || self.reusable_from.lock().is_some_and(|first| segment.id() < first) {
             return false;
         }
         self.dirs.pair().is_none_or(|pair| {

@@ -6,7 +6,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use super::SegmentManager;
-use super::jobs::{Job, Work};
+use super::jobs::{Job, Wanted, Work};
 use super::recycle_pool::SMALL_SPARES;
 use crate::error::Result;
 use crate::format::PAGE;
@@ -21,7 +21,11 @@ use crate::wal::segment::{
 
 impl SegmentSource for SegmentManager {
     fn request(&self, first_lsn: Lsn, pool: SpacePool) {
-        self.jobs.request_segment(first_lsn, pool);
+        self.jobs.request_segment(first_lsn, Wanted::From(pool));
+    }
+
+    fn request_oversized(&self, first_lsn: Lsn, batch: u64) {
+        self.jobs.request_segment(first_lsn, Wanted::Oversized { batch });
     }
 
     fn started(&self, segment: &Arc<Segment>, predecessor: Tip) {
@@ -124,11 +128,11 @@ impl SegmentSource for SegmentManager {
                 self.record_durable_lsn();
                 self.probe_inactive_dir();
             }
-            Work::Prepare(id, first_lsn, pool) => {
+            Work::Prepare(id, first_lsn, wanted) => {
                 self.check_files_before_preparing().inspect_err(|_| self.abandon_files())?;
                 let exclusive = self.preallocator.exclusive();
                 self.jobs.take_discards().into_iter().for_each(|segment| self.discard(segment));
-                let prepared = self.prepare_requested(id, first_lsn, pool);
+                let prepared = self.prepare_requested(id, first_lsn, wanted);
                 self.errors.record(&prepared);
                 // Of the footers that could not be written earlier, retry only one for each
                 // prepared segment, because the footer's disk may still be unhealthy. This precedes

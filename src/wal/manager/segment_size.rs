@@ -4,11 +4,14 @@
 //! has a small directory. Segments grow while they fill up quickly with few blocks, because each
 //! rotation costs several syncs. They also grow with the log, to limit the number of files. They
 //! shrink again when the write rate drops.
+//!
+//! A plain log's batch that exceeds the largest size gets an *oversized* segment of its own. That
+//! segment has no effect on the size of later ones, and its file is not recycled.
 
 use std::time::{Duration, Instant};
 
-use crate::format::DATA_START;
 use crate::format::block::BLOCK_HEADER;
+use crate::format::{DATA_START, align_up};
 use crate::wal::options::Checked;
 use crate::wal::segment::Segment;
 
@@ -67,8 +70,16 @@ impl Demand {
     }
 }
 
+/// The capacity of the segment for an oversized batch of `batch` bytes: its block and a marker
+/// block. The margin is for a caller that adds to a refused batch before it tries again, and would
+/// otherwise never find a segment that fits. The footer cuts off what stays unused.
+pub(super) fn oversized_capacity(batch: u64, options: &Checked) -> u64 {
+    let block = |body| align_up(BLOCK_HEADER as u64 + body, u64::from(options.block_align));
+    block(batch + batch / 64) + block(0)
+}
+
 impl SegmentSizer {
-    /// `newest` is the newest segment of the log at open.
+    /// `newest` is the newest segment of the log at open, unless that is oversized.
     pub(super) fn new(newest: Option<&Segment>) -> Self {
         SegmentSizer {
             newest: newest.map_or(0, |segment| segment.generation.file_len()),
@@ -115,6 +126,12 @@ impl SegmentSizer {
         self.since = self.is_in_use.then(Instant::now);
         self.is_in_use = true;
         self.was_disk_full = false;
+    }
+
+    /// Notes that an oversized segment was created. It ends the one in use early, which says
+    /// nothing about the write rate.
+    pub(super) fn note_oversized(&mut self) {
+        self.since = None;
     }
 
     /// Whether the disk was too full for the last requested segment.

@@ -108,7 +108,7 @@ pub(crate) fn rebuild(
 }
 
 fn is_encrypted(one: &UnchainedSegment) -> bool {
-    SegmentReader::new(Arc::clone(&one.segment), one.end, Decoder::new(0)).encrypted_heads().next().is_some()
+    SegmentReader::new(Arc::clone(&one.segment), one.end, Decoder::new()).encrypted_heads().next().is_some()
 }
 
 /// Follows the chain as an open would with this superblock. `is_chosen` says whether the operator

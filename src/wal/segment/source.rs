@@ -2,7 +2,7 @@
 //!
 //! | purpose | methods |
 //! |---|---|
-//! | rotation | `request`, `started`, `note_idle`, `discard`, `discard_later` |
+//! | rotation | `request`, `request_oversized`, `started`, `note_idle`, `discard`, `discard_later` |
 //! | running the manager | `has_work`, `work`, `wait_for_work`, `stop` |
 //! | health checks | `watch_for_stalls`, `request_file_check`, `is_degraded` |
 //! | durability evidence | `request_durable_mark` |
@@ -27,6 +27,10 @@ pub(crate) trait SegmentSource: fmt::Debug + Send + Sync {
     /// Requests a segment that starts at `first_lsn` and takes its space from `pool`.
     /// [`SegmentSource::work`] delivers it.
     fn request(&self, first_lsn: Lsn, pool: SpacePool);
+
+    /// Like [`SegmentSource::request`], for a segment that holds only one batch of `batch` bytes,
+    /// which no ordinary segment can hold.
+    fn request_oversized(&self, first_lsn: Lsn, batch: u64);
 
     /// Notes that the first block of `segment` is durable, which seals its predecessor. Called
     /// before the new durable LSN is published.

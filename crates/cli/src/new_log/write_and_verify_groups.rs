@@ -52,7 +52,7 @@ pub(crate) const PIECE: usize = 1 << 20;
 /// A generous allowance for headers and padding.
 const OVERHEAD: usize = 1 << 20;
 
-/// The default maximum record size of a log.
+/// The default maximum record size of a log with groups.
 pub(crate) const LARGEST: usize = 16 << 20;
 
 /// The values for `Options::max_record_size` and `Options::segment_size`.

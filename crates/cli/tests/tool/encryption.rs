@@ -549,7 +549,7 @@ fn dump_decodes_a_compressed_record_that_is_longer_than_its_segment() {
     let site = Site::with_nodes(&[]);
     site.run(0, "key new keys");
     let keys = Encryption::from_key_file(site.path("keys")).unwrap();
-    let wal = Options::new().encryption(keys).codec(Arc::new(seawall::Lz4)).max_record_size(32 << 20);
+    let wal = Options::new().encryption(keys).codec(Arc::new(seawall::Lz4));
     let wal = wal.open(site.path("log")).unwrap();
     wal.append(vec![b'x'; 20 << 20]).unwrap();
     wal.close().unwrap();

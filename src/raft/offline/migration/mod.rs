@@ -65,7 +65,7 @@ impl RaftOptions {
             Err(e) if groups.is_empty() => return Err(with_advice_for_new_node(e).into()),
             opened => opened?,
         };
-        self.migrate_with(dir, |options| options.below()?.disk(dir).map_err(Error::from), &*old, groups)
+        self.migrate_with(dir, |options| options.disk(dir), &*old, groups)
     }
 
     /// Like [`RaftOptions::migrate`], with directories on any file system.

@@ -36,6 +36,10 @@ use worker::{Job, Worker};
 /// smaller block in about the same time as a single page.
 const LARGE: usize = 32 << 10;
 
+/// A larger block is not compressed. Compressing it, and reading one of its large records, would
+/// take several times its size in memory.
+const MAX_BLOCK: usize = 64 << 20;
+
 /// The length of a trial of the other mode (compressed or uncompressed), in nanoseconds spent
 /// flushing.
 const TRIAL: u64 = 300_000_000;
@@ -136,6 +140,7 @@ impl BlockCompressor {
             Compression::Never => return None,
             _ if !is_possible => return None,
             Compression::WhenFaster if len < LARGE => return None,
+            _ if len > MAX_BLOCK => return None,
             Compression::WhenFaster => Some(len as u64),
             Compression::Always => None,
         };

@@ -55,6 +55,8 @@ struct StubManager {
 #[derive(Debug, Default)]
 struct Requests {
     first: Option<Lsn>,
+    /// The capacity of the requested segment, if it is oversized.
+    oversized: Option<u64>,
     made: u64,
     stop: bool,
 }
@@ -62,6 +64,14 @@ struct Requests {
 impl SegmentSource for StubManager {
     fn request(&self, first_lsn: Lsn, _: SpacePool) {
         self.requests.lock().first = Some(first_lsn);
+        self.changed.notify_all();
+    }
+
+    fn request_oversized(&self, first_lsn: Lsn, batch: u64) {
+        let mut requests = self.requests.lock();
+        requests.first = Some(first_lsn);
+        requests.oversized = Some(batch.next_multiple_of(512) + 1024);
+        drop(requests);
         self.changed.notify_all();
     }
 
@@ -109,8 +119,9 @@ impl SegmentSource for StubManager {
         let first = requests.first.take().unwrap();
         requests.made += 1;
         let id = SegmentId::new(requests.made);
+        let capacity = requests.oversized.take().unwrap_or(self.capacity);
         drop(requests);
-        offer(self.make(id, first, self.capacity));
+        offer(self.make(id, first, capacity));
         Ok(())
     }
 
@@ -398,6 +409,25 @@ fn blocking_writers_are_all_acknowledged_after_their_sync() {
             })
         };
         run_concurrently(&options(), None, vec![writer(), writer(), writer()]).unwrap();
+    });
+}
+
+#[test]
+fn oversized_and_ordinary_batches_compete_for_the_next_segment() {
+    const OVERSIZED: usize = SEGMENT as usize;
+    explore(|| {
+        let ordinary = part(|log| {
+            log.append(5000).unwrap();
+            log.append(5000).unwrap();
+        });
+        let blocks = part(|log| {
+            log.append(OVERSIZED).unwrap();
+        });
+        let awaits = part(|log| {
+            log.poll_until_done(block_on(log.submitting(2 * OVERSIZED)).unwrap()).unwrap();
+        });
+        let gives_up = part(|log| drop(log.try_submit(OVERSIZED).unwrap()));
+        run_concurrently(&options(), None, vec![ordinary, blocks, awaits, gives_up]).unwrap();
     });
 }
 

@@ -148,7 +148,7 @@ impl StagedBlock {
 
     /// The block's current size and record count.
     pub(crate) fn content(&self) -> Trailer {
-        // `has_space` has kept the length within `Checked::max_body`.
+        // The length is within `Checked::max_batch`.
         Trailer { body_len: in_header(self.body_len()), records: self.records }
     }
 

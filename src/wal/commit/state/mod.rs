@@ -27,6 +27,7 @@ mod subscribers;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::batch::{Batch, Placement};
 use super::buffer::Buffer;
 use super::waiter::{PoisonedWaiters, TaskSlot, Waiters};
 use crate::error::{Error, Result};
@@ -206,12 +207,45 @@ impl State {
         attempts: &mut Attempts,
         segments: &dyn SegmentSource,
     ) -> Result<bool> {
-        self.discard_undersized(len, pool, segments);
+        self.discard_empty_current(segments);
+        // A current segment that has blocks stays in use for smaller batches.
+        self.rotation.replace_undersized_next(len, pool, segments);
         let Some(first) = self.rotation.advance(self.staging.tail(), pool, attempts, segments)? else {
             return Ok(false);
         };
         self.staging.skip_to(first);
         Ok(true)
+    }
+
+    /// Like [`State::rotate`], for an oversized batch. Returns its segment, which takes no other
+    /// batch.
+    pub(crate) fn rotate_for_oversized(
+        &mut self,
+        len: u64,
+        attempts: &mut Attempts,
+        segments: &dyn SegmentSource,
+    ) -> Result<Option<Arc<Segment>>> {
+        self.discard_empty_current(segments);
+        let segment = self.rotation.advance_for_oversized(self.staging.tail(), len, attempts, segments)?;
+        if let Some(segment) = &segment {
+            self.staging.skip_to(segment.first_lsn());
+        }
+        Ok(segment)
+    }
+
+    /// Stages an oversized batch as the only data block of `segment`. Returns `None` like
+    /// [`Staging::append`].
+    pub(crate) fn stage_oversized(
+        &mut self,
+        segment: Arc<Segment>,
+        buffer: Buffer,
+        batch: &Batch,
+    ) -> Option<(BlockSeq, Placement)> {
+        self.staging.provide_buffer(buffer);
+        self.open_block(segment);
+        let staged = self.staging.append(batch);
+        self.staging.close_open();
+        staged
     }
 
     /// Makes the next batch go to a later segment than `id`.
@@ -221,17 +255,14 @@ impl State {
         }
     }
 
-    /// Discards empty segments that are too small for the batch, and requests a larger one.
-    /// Skipping them instead would leave an LSN gap between two non-empty segments, which recovery
-    /// would report as a missing segment.
-    fn discard_undersized(&mut self, len: u64, pool: SpacePool, segments: &dyn SegmentSource) {
+    /// Discards the current segment if it is empty, and requests another. Skipping it instead would
+    /// leave an LSN gap between two non-empty segments, which recovery would report as a missing
+    /// segment.
+    fn discard_empty_current(&mut self, segments: &dyn SegmentSource) {
         let is_empty = |s: &Arc<Segment>| !self.staging.has_open() && s.first_lsn() == self.staging.tail();
         if self.rotation.current().is_some_and(is_empty) {
             segments.discard_later(self.abandon_segments());
             self.request_deferred_segment(segments);
-        } else {
-            // The current segment stays in use for smaller batches.
-            self.rotation.replace_undersized_next(len, pool, segments);
         }
     }
 

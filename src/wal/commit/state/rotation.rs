@@ -1,6 +1,10 @@
 //! Segment rotation: the segment that new blocks go to, and the request for the one after it.
 //!
 //! In this file `tail` is the LSN at which the next block would begin.
+//!
+//! **Invariant.** An *oversized* batch, which no ordinary segment can hold, is the only data block
+//! of a segment that was requested for such a batch. So that segment's size is paid for once, and
+//! neither its failure nor its space reaches an ordinary batch.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -31,6 +35,11 @@ enum Next {
     /// Preparing the segment failed. No data is affected: the commit that needs the segment gets
     /// the error, and the request is repeated.
     Failed(Error),
+    /// The outcome of a request for an oversized batch of `batch` bytes.
+    Oversized {
+        batch: u64,
+        prepared: Result<Arc<Segment>>,
+    },
 }
 
 /// The retry state of one batch that needs the next segment: whether the request has been repeated
@@ -72,6 +81,8 @@ pub(crate) struct Rotation {
     /// A segment that takes no further data blocks, although it has space.
     retired: Option<SegmentId>,
     next: Next,
+    /// The size of the oversized batch for which the next segment is being prepared.
+    requested_for: Option<u64>,
     /// When a submit first had to wait for the next segment.
     blocked_since: Option<Instant>,
     /// The retry state shared by all `try_submit` callers, which cannot keep their own.
@@ -95,6 +106,7 @@ impl Rotation {
             current,
             retired: None,
             next: Next::Requested,
+            requested_for: None,
             blocked_since: None,
             shared_attempts: Attempts::None,
             refusal: None,
@@ -162,9 +174,10 @@ impl Rotation {
         if segment.is_ok() {
             self.refusal = None;
         }
-        self.next = match segment {
-            Ok(segment) => Next::Ready(segment),
-            Err(e) => Next::Failed(e),
+        self.next = match (self.requested_for.take(), segment) {
+            (Some(batch), prepared) => Next::Oversized { batch, prepared },
+            (None, Ok(segment)) => Next::Ready(segment),
+            (None, Err(e)) => Next::Failed(e),
         };
         self.blocked_since = None;
     }
@@ -175,6 +188,7 @@ impl Rotation {
     pub(crate) fn reject_stale(&mut self, tail: Lsn) -> Option<Lsn> {
         matches!(self.next, Next::Stale).then(|| {
             self.next = Next::Requested;
+            self.requested_for = None;
             self.next_start(tail)
         })
     }
@@ -220,10 +234,53 @@ impl Rotation {
                     return Err(e);
                 }
             }
+            // The oversized batch may never return. If it does, it repeats its request.
+            Next::Oversized { prepared, .. } => {
+                segments.discard_later(prepared.into_iter().collect());
+                segments.request(self.next_start(tail), SpacePool::Ordinary);
+            }
             next @ (Next::Deferred | Next::Stale) => self.next = next,
             Next::NotBefore(_) => segments.request(self.next_start(tail), SpacePool::Ordinary),
             Next::Requested => {}
         }
+        self.blocked_since.get_or_insert_with(Instant::now);
+        Ok(None)
+    }
+
+    /// Like [`Rotation::advance`], for an oversized batch of `len` bytes, which never uses the
+    /// reserve. Returns the new current segment, which is retired already.
+    pub(super) fn advance_for_oversized(
+        &mut self,
+        tail: Lsn,
+        len: u64,
+        attempts: &mut Attempts,
+        segments: &dyn SegmentSource,
+    ) -> Result<Option<Arc<Segment>>> {
+        let unfit = match std::mem::replace(&mut self.next, Next::Requested) {
+            Next::Oversized { prepared: Ok(segment), .. } if can_hold(&segment, len) => {
+                segments.request(segment.limit(), SpacePool::Ordinary);
+                self.retired = Some(segment.id());
+                self.current = Some(Arc::clone(&segment));
+                return Ok(Some(segment));
+            }
+            Next::Oversized { prepared: Err(e), batch } if batch <= len => {
+                segments.request(self.next_start(tail), SpacePool::Ordinary);
+                return Err(e);
+            }
+            Next::Oversized { prepared, .. } => prepared.ok(),
+            Next::Ready(segment) if segment.pool == SpacePool::Ordinary => Some(segment),
+            Next::NotBefore(_) => None,
+            // While an ordinary batch would have to wait or fail, so does this one.
+            next @ (Next::Ready(_) | Next::Failed(_) | Next::Requested | Next::Stale | Next::Deferred) => {
+                self.next = next;
+                let first = self.advance(tail, SpacePool::Ordinary, attempts, segments)?;
+                debug_assert!(first.is_none(), "an oversized batch got an ordinary segment");
+                return Ok(None);
+            }
+        };
+        segments.discard_later(unfit.into_iter().collect());
+        segments.request_oversized(self.next_start(tail), len);
+        self.requested_for = Some(len);
         self.blocked_since.get_or_insert_with(Instant::now);
         Ok(None)
     }
@@ -253,6 +310,7 @@ impl Rotation {
         let mut empty = Vec::new();
         match std::mem::replace(&mut self.next, Next::Deferred) {
             Next::Ready(segment) => empty.push(segment),
+            Next::Oversized { prepared, .. } => empty.extend(prepared),
             Next::Requested | Next::Stale => self.next = Next::Stale,
             Next::Deferred | Next::NotBefore(_) | Next::Failed(_) => {}
         }
@@ -283,18 +341,23 @@ impl Rotation {
     pub(crate) fn replace_current(&mut self, old: SegmentId, new: &Arc<Segment>) {
         if let Some(current) = self.current.as_mut().filter(|current| current.id() == old) {
             *current = Arc::clone(new);
+            if self.retired == Some(old) {
+                self.retired = Some(new.id());
+            }
         }
     }
 
     /// Replaces a next segment that was requested before a failover.
     pub(crate) fn renew_next(&mut self, tail: Lsn, segments: &dyn SegmentSource) {
         match std::mem::replace(&mut self.next, Next::Requested) {
-            Next::Ready(next) => {
+            Next::Ready(next) | Next::Oversized { prepared: Ok(next), .. } => {
                 segments.discard_later(vec![next]);
                 segments.request(self.next_start(tail), SpacePool::Ordinary);
             }
             Next::Requested | Next::Stale => self.next = Next::Stale,
-            next @ (Next::Deferred | Next::NotBefore(_) | Next::Failed(_)) => self.next = next,
+            next @ (Next::Deferred | Next::NotBefore(_) | Next::Failed(_) | Next::Oversized { .. }) => {
+                self.next = next
+            }
         }
     }
 

@@ -170,6 +170,11 @@ impl Staging {
         self.open = Some(StagedBlock::new(self.newest, kind, segment, self.tail, buffer));
     }
 
+    /// Makes the next block that is opened use `buffer`.
+    pub(super) fn provide_buffer(&mut self, buffer: Buffer) {
+        self.buffers.push(Arc::new(buffer));
+    }
+
     /// Appends a batch to the open block, which assigns its LSNs. Returns `None` if an invariant is
     /// violated: see [`StagedBlock::append`].
     #[inline(always)]

@@ -14,6 +14,11 @@ use crate::{Lsn, Options, Stats, Wal};
 /// A record of this size takes one aligned block, and a segment holds three such blocks.
 const RECORD: usize = 2400;
 
+/// The record that is filled with `byte`. One in six needs an oversized segment.
+fn record(byte: u8) -> Vec<u8> {
+    vec![byte; if byte % 6 == 1 { 6 * RECORD } else { RECORD }]
+}
+
 /// The number of randomly chosen crash points that are checked after each execution.
 const CRASH_POINTS: usize = 3;
 
@@ -69,7 +74,7 @@ impl Run {
 
     /// Appends a record filled with `byte`. Returns its LSN if it was acknowledged.
     pub(super) fn append(&self, byte: u8) -> Option<Lsn> {
-        let lsn = self.check_result("append", self.wal.append([byte; RECORD]))?;
+        let lsn = self.check_result("append", self.wal.append(record(byte)))?;
         self.promises.lock().unwrap().acknowledged.push((self.machine.calls(), lsn, byte));
         Some(lsn)
     }
@@ -127,9 +132,9 @@ impl Run {
         for (_, lsn, byte) in
             acknowledged.into_iter().filter(|(at, lsn, _)| *at <= call && Some(*lsn) >= first)
         {
-            let record =
+            let read =
                 wal.read(lsn).unwrap_or_else(|e| panic!("lost {lsn} {context}: {e}\n{}", self.trace()));
-            assert!(record.payload() == [byte; RECORD], "wrong record at {lsn} {context}");
+            assert!(read.payload() == record(byte), "wrong record at {lsn} {context}");
         }
     }
 
