@@ -122,6 +122,8 @@ sweeps() {
     "$release/crash_sweep" --states 200000 --seed 61000 --standby --early
     "$release/crash_sweep" --states 100000 --seed 1 --checkpoints --early
     "$release/crash_sweep" --states 50000 --seed 1 --checkpoints --standby
+    "$release/crash_sweep" --states 50000 --seed 1 --oversized --checkpoints --early
+    "$release/crash_sweep" --states 30000 --seed 1 --oversized --standby
     "$release/raft_faults" --steps 300000 --seed 1
 }
 

@@ -72,6 +72,18 @@ fn w1_to_w6_compression() {
 }
 
 #[test]
+fn w1_to_w6_oversized_batches() {
+    search(&WithCheckpoints(Core::oversized()), &form(), [1]);
+    let options = options().compression(Compression::Always).block_align(512);
+    search(&Core { options, ..Core::oversized() }, &form_without_wipes(), [2]);
+}
+
+#[test]
+fn w19_oversized_batches_on_two_disks() {
+    search(&OnTwoDisks(Core::oversized()), &Form { calls: sized(73, 1), ..form() }, [1]);
+}
+
+#[test]
 fn w19_crash_during_disk_stall_or_failure() {
     let form = Form { calls: sized(73, 1), ..form() };
     search(&OnTwoDisks(Core::new()), &form, [1]);

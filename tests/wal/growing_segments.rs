@@ -132,7 +132,7 @@ fn mixed_batch_sizes() {
             let found: Vec<_> = wal.iter().map(|record| record.unwrap().payload().len() as u64).collect();
             assert_eq!(found, written, "seed {seed}");
             for _ in 0..8 {
-                let most = [100, 5_000, 55_000][rng.below(3) as usize];
+                let most = [100, 5_000, 55_000, 150_000][rng.below(4) as usize];
                 let len = rng.below(most);
                 let mut batch = wal.batch();
                 batch.push(vec![7; len as usize]);
@@ -198,7 +198,7 @@ fn intermittently_full_disk_leaves_no_gap() {
                     };
                     disk.set_space(Some(used + rng.below(80 << 10)));
                 }
-                let most = [100, 5_000, 55_000][rng.below(3) as usize];
+                let most = [100, 5_000, 55_000, 90_000][rng.below(4) as usize];
                 let len = rng.below(most);
                 let mut batch = wal.batch();
                 batch.push(vec![7; len as usize]);

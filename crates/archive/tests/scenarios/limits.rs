@@ -31,6 +31,21 @@ fn a_time_past_the_end_is_restored_only_if_the_log_is_known_to_have_been_quiet()
 }
 
 #[test]
+fn a_record_that_is_larger_than_a_segment_and_a_part_is_restored() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, 1..2);
+    world.set_clock(2);
+    wal.append(2i64.to_le_bytes().repeat(9 << 17)).unwrap();
+    archiver.save().unwrap();
+    world.run(&wal, &mut archiver, 3..4);
+    for second in 1..4 {
+        assert_eq!(world.as_of(second).unwrap(), all(1..=second));
+    }
+}
+
+#[test]
 fn status_and_verify_leave_out_a_gap() {
     let world = World::new();
     let wal = world.open("log");

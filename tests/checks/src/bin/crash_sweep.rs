@@ -5,7 +5,7 @@
 //! S` runs seeds starting at `S` until `N` crash states have been opened and checked. By default it
 //! tests the core log. `--raft` tests Raft groups and `--early` tests batches written without sync;
 //! `--standby`, `--compress` and `--encrypt` add those options. Encrypted Raft groups also rotate
-//! their keys.
+//! their keys. With `--oversized`, some batches of the core log are larger than a segment.
 //!
 //! The exit status is 0 only if no violation was found. A finding is printed with its seed, its
 //! operations, and the smallest failing case found.
@@ -21,14 +21,14 @@ use seawall_test_support::crash::run::run;
 use seawall_test_support::crash::sweep::{Form, Tally};
 use seawall_test_support::crash::{Kind, Subject};
 
-const USAGE: &str =
-    "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress] [--encrypt] [--checkpoints]";
+const USAGE: &str = "crash_sweep --states N --seed S [--raft | --early] [--standby] [--compress] [--encrypt] [--checkpoints] [--oversized]";
 
 struct Args {
     states: u64,
     seed: u64,
     raft: bool,
     early: bool,
+    oversized: bool,
     standby: bool,
     compress: bool,
     encrypt: bool,
@@ -41,6 +41,7 @@ fn args() -> Result<Args, String> {
         seed: 1,
         raft: false,
         early: false,
+        oversized: false,
         standby: false,
         compress: false,
         encrypt: false,
@@ -56,6 +57,7 @@ fn args() -> Result<Args, String> {
             "--seed" => args.seed = number(&mut words)?,
             "--raft" => args.raft = true,
             "--early" => args.early = true,
+            "--oversized" => args.oversized = true,
             "--standby" => args.standby = true,
             "--compress" => args.compress = true,
             "--encrypt" => args.encrypt = true,
@@ -122,7 +124,8 @@ fn main() -> ExitCode {
         }
     };
     if !args.raft {
-        let mut core = crash::core::Core { early: args.early, ..crash::core::Core::new() };
+        let mut core = if args.oversized { crash::core::Core::oversized() } else { crash::core::Core::new() };
+        core.early = args.early;
         if args.compress {
             core.options = core.options.compression(Compression::Always);
         }

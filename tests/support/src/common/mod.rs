@@ -31,6 +31,8 @@ pub struct Oracle {
     pub lsns: Vec<Option<Lsn>>,
     /// The batches before this index were released, so they may be gone.
     pub released: usize,
+    /// One batch in four gets a further record of at least this many bytes.
+    pub long_record: Option<u64>,
 }
 
 /// A batch that was submitted.
@@ -109,7 +111,7 @@ impl Oracle {
     fn random_batch(&self, rng: &mut Rng) -> Submitted {
         let id = rng.draw();
         let count = 1 + rng.below(4);
-        let records = (0..count)
+        let mut records: Vec<Vec<u8>> = (0..count)
             .map(|_| {
                 let len = match rng.below(4) {
                     0 => 0,
@@ -124,6 +126,15 @@ impl Oracle {
                 (0..len).map(|_| if fill == 0 { 0 } else { inner.draw().to_le_bytes()[0] }).collect()
             })
             .collect();
+        if let Some(least) = self.long_record
+            && rng.below(4) == 0
+        {
+            // Half of it can be compressed.
+            let len = least + rng.below(least / 2);
+            records.push(
+                (0..len).map(|at| if at < len / 2 { 7 } else { rng.draw().to_le_bytes()[0] }).collect(),
+            );
+        }
         Submitted { id, records }
     }
 

@@ -14,6 +14,8 @@ pub struct Core {
     pub options: Options,
     /// Whether some batches are written without waiting for a sync.
     pub early: bool,
+    /// See [`Oracle::long_record`].
+    pub long_record: Option<u64>,
 }
 
 impl Core {
@@ -23,7 +25,12 @@ impl Core {
     }
 
     pub fn of(options: Options) -> Self {
-        Core { options, early: false }
+        Core { options, early: false, long_record: None }
+    }
+
+    /// A workload in which some batches are larger than a segment.
+    pub fn oversized() -> Self {
+        Core { early: true, long_record: Some(16 << 10), ..Core::of(common::options()) }
     }
 }
 
@@ -105,6 +112,7 @@ impl Subject for Core {
             }
             _ => {
                 let early = self.early && rng.below(2) == 0;
+                known.oracle.long_record = self.long_record;
                 known.append(wal, &mut rng, early)
             }
         }
