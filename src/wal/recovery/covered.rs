@@ -57,7 +57,7 @@ fn first_needed_block(segment: &Arc<Segment>, covered: Lsn) -> Result<Option<Blo
         }
         // The checkpoint is in the middle of a group commit.
         Some(block) => {
-            let reader = SegmentReader::new(Arc::clone(segment), block.end(align), Decoder::new(0));
+            let reader = SegmentReader::new(Arc::clone(segment), block.end(align), Decoder::new());
             Ok(unless_corrupt(reader.verify_from(covered))?.map(|_| after(block)))
         }
         // The log ends here, or the evidence will show that a needed block is corrupt. Only the
