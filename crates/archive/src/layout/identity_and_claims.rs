@@ -77,6 +77,11 @@ impl Claim {
         name.strip_prefix(CLAIMS)?.parse().ok().filter(|epoch| *epoch < MAX_NUMBER)
     }
 
+    /// The epochs of the stored claims, in any order.
+    pub(crate) fn list(client: Client<'_>) -> Result<Vec<u64>> {
+        Ok(client.list(CLAIMS)?.iter().filter_map(|name| Claim::epoch_of(name)).collect())
+    }
+
     /// Stores this claim under `epoch`. Returns `false` if another archiver already has that epoch.
     pub(crate) fn create(self, client: Client<'_>, epoch: u64) -> Result<bool> {
         let nonce =

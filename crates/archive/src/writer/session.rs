@@ -1,7 +1,7 @@
 //! An archiver's claim on a timeline, and the manifests that it commits under that claim.
 //!
 //! Nothing here is trusted for longer than one run. Each run reads back the identity and the latest
-//! manifest, and looks for newer claims. If anything has changed, the archiver attaches again.
+//! manifest, and lists the claims. If anything has changed, the archiver attaches again.
 
 use seawall::Lsn;
 
@@ -22,10 +22,8 @@ pub(super) struct Session {
     /// The id that was last used for a manifest.
     id: PointId,
     attached_at: Seconds,
-    /// The highest epoch whose [`Claim`] has been examined.
+    /// The highest epoch whose [`Claim`] the last run has examined.
     last_claim: u64,
-    /// The claim of that epoch, if it is another archiver's.
-    foreign_claim: Option<Claim>,
     lineage: Lineage,
     unrecorded: Vec<Sighting>,
     previous: Option<Previous>,
@@ -65,7 +63,6 @@ impl Session {
             id,
             attached_at: now,
             last_claim: id.epoch,
-            foreign_claim: None,
             lineage,
             unrecorded: Vec::new(),
             previous,
@@ -157,18 +154,22 @@ impl Session {
                 return Ok(false);
             }
         }
-        if self.may_miss_claims(client)? {
+        // The store may have lost a claim, and another archiver may have used its epoch again. So
+        // each run reads all later claims, of which a session meets only an hour's worth.
+        let listed = Claim::list(client)?;
+        self.last_claim = self.id.epoch;
+        if !self.holds_claim(client, now)? {
             return Ok(false);
         }
-        self.holds_claim(client, now)
-    }
-
-    /// Whether the last examined claim of another timeline has been lost. A copy of this log can
-    /// then claim this timeline with an epoch that [`Session::holds_claim`] has already passed.
-    fn may_miss_claims(&self, client: Client<'_>) -> Result<bool> {
-        let Some(examined) = self.foreign_claim else { return Ok(false) };
-        let stored = tolerate_damage(Claim::read(client, self.last_claim))?;
-        Ok(stored.ok() != Some(examined))
+        // A missing claim may have been one on this timeline. Only the whole catalog can tell.
+        if listed.iter().any(|epoch| *epoch > self.last_claim) {
+            return Ok(false);
+        }
+        if listed.contains(&self.id.epoch) {
+            return Ok(true);
+        }
+        // Without this session's claim, other archivers cannot notice it. The listing may be wrong.
+        Ok(!tolerate_damage(Claim::read(client, self.id.epoch))?.is_err_and(|e| e.is_missing()))
     }
 
     /// Reads the claims on timelines that other archivers have made since the last call. Returns
@@ -181,7 +182,6 @@ impl Session {
                         self.own_head().is_none_or(|head| now <= head.point.until() + head.point.lease);
                     self.observe(claim.newest, is_alive);
                     self.last_claim += 1;
-                    self.foreign_claim = Some(claim);
                 }
                 claim => return Ok(claim.is_err_and(|e| e.is_missing())),
             }

@@ -55,3 +55,20 @@ fn a_clone_that_reuses_an_epoch_does_not_hide_the_runs_of_the_original() {
         site.save_a_record(&mut production);
     }
 }
+
+#[test]
+fn a_clone_whose_claim_is_deleted_does_not_hide_the_runs_of_the_original() {
+    for clone_runs_again in [false, true] {
+        let site = Site { store: Arc::default(), clock: Arc::new(AtomicU64::new(1_700_000_000)) };
+        let mut production = site.start(SimDisk::new());
+        let mut clone = site.start(production.disk.kill());
+        if !clone_runs_again {
+            drop(site.start_trial());
+        }
+        site.store.volume().objects.remove("catalog/claims/0000000002").unwrap();
+        if clone_runs_again {
+            site.save_a_record(&mut clone);
+        }
+        site.save_a_record(&mut production);
+    }
+}

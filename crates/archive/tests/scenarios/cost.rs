@@ -113,7 +113,8 @@ fn a_quiet_log_is_rarely_listed() {
         archiver.save().unwrap();
     }
     println!("{} LIST requests in a quiet day", lists().0);
-    assert!(lists().0 <= 1000, "{}", lists().0);
+    // Each run lists the claims.
+    assert!(lists().0 <= 1440 + 1000, "{}", lists().0);
 }
 
 #[test]
