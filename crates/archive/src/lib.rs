@@ -39,6 +39,7 @@
 //! | A file's key and an offset determine a byte for ever, so writers cannot corrupt each other's parts. | `layout/archived_file_names.rs` |
 //! | A restore point is committed after all its parts, and expires before them. | `writer/` |
 //! | A log writes only to the archive that it knows; an empty store is not a first start. | `writer/attach.rs` |
+//! | The log frees nothing that is not archived, within a limit, even while no archiver exists. | `seawall`: `wal/manager/backlog.rs` |
 //! | A timeline has one writer, and every other copy of the log gets its own. | `writer/attach.rs`, `writer/session.rs` |
 //! | The current timeline changes only after its writer has stopped, or by promotion. | `current_timeline.rs` |
 //! | An incomplete listing is never acted on. | `catalog.rs` |
@@ -69,8 +70,9 @@
 //! * **Age.** A restore point expires only if both its date and the sum of its own timeline's clock
 //!   steps say so. The time since another timeline ended is measured by restore points with later
 //!   claims, never by comparing two machines' clocks.
-//! * **Defects stay local.** The client tells a damaged object from a failing store by reading a
-//!   sentinel. The uploader replaces damaged parts under new names, so it needs no right to delete.
+//! * **Defects stay local.** The client tells a damaged object from a failing store by the kind
+//!   of error, and by reading a sentinel. The uploader replaces damaged parts under new names, so
+//!   it needs no right to delete.
 //!   A corrupt sealed segment is archived with its footer under a key of its own. The log's records
 //!   of its archives are cached in memory, so a run needs no primary disk.
 //! * **Restores check their result** before the superblock is written: snapshots from the labels of
@@ -107,6 +109,8 @@ pub use restore_target::Moment;
 pub use status_and_verify::{Progress, Report, Role, Status, Timeline, status, verify};
 #[cfg(feature = "object-store")]
 pub use store::Bucket;
+#[doc(hidden)]
+pub use store::without_credentials;
 pub use store::{Directory, Store};
 pub use writer::{Archiver, Running, Saved};
 

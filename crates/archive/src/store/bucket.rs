@@ -1,14 +1,16 @@
 //! A store in a bucket, through the crate `object_store`.
 
-use std::io;
+use std::error::Error as StdError;
 use std::sync::{Arc, mpsc};
+use std::{fmt, io};
 
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, PutMode};
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Store, get_then_put};
+use super::retrying_client::is_refusal;
+use super::{Store, get_then_put, without_credentials};
 
 /// A store in S3, Google Cloud Storage, Azure, or anything else that the crate `object_store`
 /// supports.
@@ -34,8 +36,7 @@ use super::{Store, get_then_put};
 ///     // An http:// endpoint also needs AWS_ALLOW_HTTP=true.
 ///     let s3 = AmazonS3Builder::from_env().with_bucket_name("backups").build()?;
 ///     let store = Arc::new(Bucket::open(Arc::new(s3), "node-1"));
-///     let archiver = Archiver::new(&log, store).keep_until_saved(10 << 30)?;
-///     let running = archiver.every(Duration::from_secs(60));
+///     let running = Archiver::new(&log, store).every(Duration::from_secs(60));
 ///
 ///     if let Some(Err(e)) = running.last() {
 ///         eprintln!("archiving failed: {e}");
@@ -44,7 +45,6 @@ use super::{Store, get_then_put};
 ///     Ok(())
 /// }
 /// ```
-#[derive(Debug)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     prefix: String,
@@ -76,11 +76,19 @@ impl Bucket {
         let (sender, response) = mpsc::sync_channel(1);
         let request = request(Arc::clone(&self.store));
         runtime.spawn(async move { sender.send(request.await).is_ok() });
-        response.recv().map_err(|_| io::Error::other("the request panicked"))?.map_err(to_io_error)
+        response.recv().map_err(|_| io::Error::other("the request panicked"))?.map_err(|e| to_io_error(&e))
     }
 
     fn path(&self, name: &str) -> Path {
         Path::from(format!("{}/{name}", self.prefix))
+    }
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The `Debug` of an `ObjectStore` prints its credentials.
+        let store = without_credentials(&self.store.to_string());
+        f.debug_struct("Bucket").field("store", &store).field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
 
@@ -93,22 +101,42 @@ impl Drop for Bucket {
     }
 }
 
-fn to_io_error(e: object_store::Error) -> io::Error {
-    use object_store::Error;
-    let kind = match e {
-        Error::NotFound { .. } => io::ErrorKind::NotFound,
-        Error::AlreadyExists { .. } | Error::Precondition { .. } => io::ErrorKind::AlreadyExists,
-        Error::NotImplemented { .. } | Error::NotSupported { .. } => io::ErrorKind::Unsupported,
-        // A large object on a slow link must not look like one that the store cannot read.
-        _ if has_timed_out(&e) => io::ErrorKind::TimedOut,
-        _ => io::ErrorKind::Other,
-    };
-    io::Error::new(kind, e)
+/// Keeps only a message, because the error's `Debug` and its sources have the request's URL.
+fn to_io_error(e: &object_store::Error) -> io::Error {
+    let mut message = without_credentials(&e.to_string());
+    // After its message, a server's answer may repeat the request, with its session token.
+    let end = ["</Message>", "</Code>"].iter().find_map(|tag| Some(message.find(tag)? + tag.len()));
+    message.truncate(end.unwrap_or(message.len()));
+    io::Error::new(kind_of(e), message)
 }
 
-/// The error types of the HTTP client exist only with its features, so this goes by the messages.
-fn has_timed_out(e: &(dyn std::error::Error + 'static)) -> bool {
-    std::iter::successors(Some(e), |e| e.source()).any(|e| e.to_string().contains("timed out"))
+/// Classifies an error for [`is_refusal`]. The error types of the HTTP client are private, or exist
+/// only with its features, so this goes by their messages.
+fn kind_of(e: &object_store::Error) -> io::ErrorKind {
+    use object_store::Error;
+    let causes = || std::iter::successors(Some(e as &(dyn StdError + 'static)), |e| (*e).source());
+    let says = |text: &str| causes().any(|cause| cause.to_string().contains(text));
+    let status = causes()
+        .find_map(|cause| cause.to_string().split_once("status code: ")?.1.get(..3)?.parse::<u16>().ok());
+    match (e, status) {
+        (Error::NotFound { .. }, _) => io::ErrorKind::NotFound,
+        (Error::Precondition { .. }, _) | (Error::AlreadyExists { .. }, _) => io::ErrorKind::AlreadyExists,
+        (Error::NotImplemented { .. } | Error::NotSupported { .. }, _) | (_, Some(501)) => {
+            io::ErrorKind::Unsupported
+        }
+        (Error::PermissionDenied { .. }, _) | (_, Some(403)) => io::ErrorKind::PermissionDenied,
+        // The uploader answers these with smaller objects.
+        _ if matches!(status, Some(408 | 504)) || says("timed out") || says("RequestTimeout") => {
+            io::ErrorKind::TimedOut
+        }
+        // The request was understood, as when the object's encryption key is disabled.
+        (_, Some(400 | 410)) => io::ErrorKind::InvalidData,
+        // A store on a local disk.
+        _ if !says("HTTP error") && causes().filter_map(|cause| cause.downcast_ref()).any(is_refusal) => {
+            io::ErrorKind::InvalidData
+        }
+        _ => io::ErrorKind::Other,
+    }
 }
 
 impl Store for Bucket {
@@ -122,17 +150,28 @@ impl Store for Bucket {
         let path = self.path(name);
         let payload = bytes.to_vec().into();
         match self.run(|store| async move { store.put_opts(&path, payload, PutMode::Create.into()).await }) {
-            // Servers without conditional puts answer 501, which `object_store` does not classify.
-            Err(e) if e.kind() == io::ErrorKind::Unsupported || e.to_string().contains("Not Implemented") => {
-                get_then_put(self, name, bytes)
-            }
+            // The server has no conditional puts.
+            Err(e) if e.kind() == io::ErrorKind::Unsupported => get_then_put(self, name, bytes),
             created => created.map(drop),
         }
     }
 
     fn get(&self, name: &str) -> io::Result<Vec<u8>> {
         let path = self.path(name);
-        self.run(|store| async move { store.get(&path).await?.bytes().await }).map(Vec::from)
+        let answer = self.run(|store| async move {
+            let object = store.get(&path).await?;
+            Ok((object.meta.size, object.bytes().await?))
+        });
+        match answer {
+            // A transport may end a body early without an error. That is not a corrupt object.
+            Ok((size, bytes)) if (bytes.len() as u64) < size => Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok((_, bytes)) => Ok(bytes.into()),
+            // Azure answers 409 for a blob in its archive tier.
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
+                Err(io::Error::new(io::ErrorKind::InvalidData, e))
+            }
+            Err(e) => Err(e),
+        }
     }
 
     fn list(&self, prefix: &str) -> io::Result<Vec<String>> {

@@ -4,6 +4,7 @@
 mod bucket;
 mod cancellable;
 mod directory;
+mod redact;
 mod retrying_client;
 
 use std::io;
@@ -12,6 +13,7 @@ use std::io;
 pub use bucket::Bucket;
 pub(crate) use cancellable::{Cancellable, Deadline};
 pub use directory::Directory;
+pub use redact::without_credentials;
 pub(crate) use retrying_client::Client;
 
 /// A store of named objects, such as a bucket. Names look like relative paths.
@@ -31,8 +33,9 @@ pub trait Store: Send + Sync {
     /// Reads an object.
     ///
     /// # Errors
-    /// [`io::ErrorKind::NotFound`]; any other error. If it persists while other objects can be
-    /// read, and is not a timeout or a connection error, the object counts as damaged.
+    /// [`io::ErrorKind::NotFound`]. [`io::ErrorKind::InvalidData`], `PermissionDenied` or the OS's
+    /// `EIO` if the store cannot serve this object: if that persists while other objects can be
+    /// read, the object counts as damaged. Any other error is transient, and fails the operation.
     fn get(&self, name: &str) -> io::Result<Vec<u8>>;
 
     /// Lists the names that begin with `prefix`, in any order. The archive's prefixes end in `/`.
@@ -64,6 +67,7 @@ pub trait Store: Send + Sync {
     /// A log remembers the locations of its archives, and refuses to start a new archive where it
     /// had one: an empty mount point is not a first start. With the default, `None`, an empty store
     /// found after a restart cannot be told from a second archive, and gets a full copy of the log.
+    /// Nor can the log tell two such stores apart when it retains their backlog after a restart.
     fn location(&self) -> Option<String> {
         None
     }

@@ -28,19 +28,20 @@ fn guarded<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         .unwrap_or_else(|panic| Err(io::Error::other(format!("it panicked: {}", panic_message(&*panic)))))
 }
 
-/// Whether an error is about the connection, and so says nothing about the object.
-fn is_transient(e: &io::Error) -> bool {
+/// Whether an error says that the store will not serve this object, as opposed to not now. That
+/// needs evidence: an error of an unknown kind may be a throttled request or a broken connection.
+pub(super) fn is_refusal(e: &io::Error) -> bool {
     use io::ErrorKind::*;
-    matches!(
-        e.kind(),
-        TimedOut
-            | Interrupted
-            | WouldBlock
-            | ConnectionReset
-            | ConnectionAborted
-            | ConnectionRefused
-            | BrokenPipe
-    )
+    // `ENFILE` and `EMFILE`, which have no kind.
+    const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
+    match e.kind() {
+        PermissionDenied | InvalidData => true,
+        TimedOut | Interrupted | WouldBlock | ResourceBusy | OutOfMemory | StaleNetworkFileHandle => false,
+        ConnectionReset | ConnectionAborted | ConnectionRefused | NotConnected | BrokenPipe => false,
+        NetworkDown | NetworkUnreachable | HostUnreachable | AddrNotAvailable => false,
+        // The OS's errors for a bad sector or a corrupt file system have no kind either.
+        _ => e.raw_os_error().is_some_and(|code| !OUT_OF_DESCRIPTORS.contains(&code)),
+    }
 }
 
 impl<'a> Client<'a> {
@@ -65,7 +66,7 @@ impl<'a> Client<'a> {
     /// twice, as it does with credentials that do not cover their prefix.
     pub(crate) fn unless_refused<T>(self, call: impl Fn(Self) -> Result<T>) -> Result<Option<T>> {
         match call(self).or_else(|_| call(self)) {
-            Err(Error::Store { source, .. }) if !is_transient(&source) => Ok(None),
+            Err(Error::Store { source, .. }) if is_refusal(&source) => Ok(None),
             done => done.map(Some),
         }
     }
@@ -112,10 +113,12 @@ impl<'a> Client<'a> {
             }
         }
         match result {
-            Err(Error::Store { source, .. }) if !is_transient(&source) && self.reads_other_than(name) => {
+            Err(Error::Store { source, .. }) if is_refusal(&source) && self.reads_other_than(name) => {
                 // The store may have been down for the earlier attempts.
                 attempt().map_err(|e| match e {
-                    Error::Store { .. } if self.reads_other_than(name) => Error::damaged(name, UNREADABLE),
+                    Error::Store { source, .. } if is_refusal(&source) && self.reads_other_than(name) => {
+                        Error::damaged(name, UNREADABLE)
+                    }
                     e => e,
                 })
             }

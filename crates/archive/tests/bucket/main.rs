@@ -3,6 +3,7 @@
 #![cfg(feature = "object-store")]
 
 mod client;
+mod errors;
 #[cfg(unix)]
 mod seaweedfs;
 mod server;
@@ -90,7 +91,7 @@ fn an_unreliable_bucket_restores_the_log_exactly() {
 
     let log = open(&dir.path().join("log"));
     (0..GROUPS).for_each(|id| drop(log.create_group(id, None).unwrap()));
-    let archiver = || Archiver::new(log.wal(), store.clone()).keep_until_saved(1 << 30).unwrap();
+    let archiver = || Archiver::new(log.wal(), store.clone());
     let begun = Instant::now();
     let mut failed = 0u32;
     server.fault_one_in(10);

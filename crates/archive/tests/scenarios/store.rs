@@ -222,7 +222,7 @@ fn credentials_for_only_the_required_prefixes_can_archive_expire_and_restore() {
     world.store.set(|_, name, _| {
         let is_allowed = ["catalog/", "segments/", "files/", "moments/"].iter().any(|p| name.starts_with(p));
         // A `Bucket` reports a refusal as `Other`.
-        if is_allowed { Ok(None) } else { Err(io::Error::other("access denied")) }
+        if is_allowed { Ok(None) } else { Err(io::Error::from(io::ErrorKind::PermissionDenied)) }
     });
     let mut archiver = world.archiver(&wal).keep_for(Duration::from_secs(100));
     for second in [1, 2, 200, 400] {

@@ -110,7 +110,7 @@ pub(super) fn open(scheme: &str, path: &str, endpoint: Option<&str>) -> Result<B
 /// Checks the server's URL, from `--endpoint` or the environment. The client panics on an invalid
 /// one.
 fn parse_endpoint(text: &str) -> Result<Url, CloudError> {
-    let refuse = |problem| CloudError::Endpoint { text: text.to_owned(), problem };
+    let refuse = |problem| CloudError::Endpoint { text: seawall_archive::without_credentials(text), problem };
     if !text.starts_with("http://") && !text.starts_with("https://") {
         return Err(refuse(EndpointProblem::Scheme));
     }

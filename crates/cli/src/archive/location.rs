@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use seawall_archive::{Directory, Error, Store, moments};
+use seawall_archive::{Directory, Error, Store, moments, without_credentials};
 
 use super::print::point;
 use crate::failure::Failure;
@@ -71,7 +71,7 @@ impl Location {
     }
 
     fn refuse(&self, why: &dyn std::fmt::Display) -> Failure {
-        Failure::Undone(format!("{}: {why}", self.archive.display()))
+        Failure::Undone(without_credentials(&format!("{}: {why}", self.archive.display())))
     }
 
     #[cfg(feature = "cloud")]
