@@ -8,6 +8,8 @@ use crate::layout::restore_point::Point;
 
 /// Two consecutive restore points between which nothing can be restored, because the log released
 /// records before they were archived, or they were corrupt by then.
+///
+/// A gap cannot be repaired. It ends when the restore point before it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gap {

@@ -50,8 +50,7 @@ pub struct Status {
     pub until: SystemTime,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
-    /// The gaps on the timelines that are or were in production, oldest first. They do not affect
-    /// `is_ok`, because nothing can repair them.
+    /// The gaps on the timelines that are or were in production, oldest first.
     pub gaps: Vec<Gap>,
     /// All timelines, oldest first.
     pub timelines: Vec<Timeline>,
@@ -114,8 +113,8 @@ pub struct Report {
     pub last: Option<(Lsn, SystemTime)>,
     /// The seconds that [`Moment::At`](crate::Moment::At) can restore, in ascending order.
     pub ranges: Vec<RangeInclusive<SystemTime>>,
-    /// The gaps on the timelines that are or were in production, oldest first. They do not affect
-    /// `is_ok`, because nothing can repair them.
+    /// The gaps on the timelines that are or were in production, oldest first. They are no damage,
+    /// so they affect only [`Status::is_ok`].
     pub gaps: Vec<Gap>,
     /// All timelines, oldest first.
     pub timelines: Vec<Timeline>,
@@ -136,10 +135,11 @@ impl Status {
         self.timelines.iter().find(|timeline| timeline.role == Role::Current)
     }
 
-    /// Whether no object is missing and it is clear which timeline is in production.
+    /// Whether no object is missing, there is no [`Gap`], and it is clear which timeline is in
+    /// production.
     #[must_use]
     pub fn is_ok(&self) -> bool {
-        self.damaged == 0 && self.current().is_some()
+        self.damaged == 0 && self.gaps.is_empty() && self.current().is_some()
     }
 }
 

@@ -26,9 +26,9 @@ pub(crate) enum Command {
     ///
     /// Checks that the objects exist; only `verify` reads them.
     ///
-    /// Exit status: 0 the archive is in order; 1 an object is missing, the current timeline is
-    /// contested, or the last run is older than --max-age; 2 the archive is empty or could not be
-    /// read.
+    /// Exit status: 0 the archive is in order; 1 an object is missing, there is a gap, the current
+    /// timeline is contested, or the last run is older than --max-age; 2 the archive is empty or
+    /// could not be read.
     Status {
         #[command(flatten)]
         location: Location,

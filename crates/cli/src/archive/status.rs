@@ -59,6 +59,13 @@ fn print_text(status: &Status, age: &str) {
     say!("size      {stored} in {} parts; the last restore point expands to {restored}", status.objects);
     print::coverage(&status.ranges, &status.timelines);
     print::gaps(&status.gaps);
+    if !status.gaps.is_empty() {
+        say!(
+            "A gap cannot be repaired. This command fails until the restore points before it have expired \
+             (`Archiver::keep_for` or `forget_older_than`). To prevent the next one, keep the store reachable, \
+             and give the log more disk space or a higher `keep_until_saved`."
+        );
+    }
     if status.owner.is_some() || status.snapshots > 0 {
         say!("Times and LSNs do not show which Raft member is furthest; `seawall archive compare` does.");
     }
