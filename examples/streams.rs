@@ -87,8 +87,7 @@ fn main() -> Result<()> {
 
     // In production this would be a bucket in another region.
     let archive = Arc::new(Directory::open(dir.with_extension("archive"))?);
-    let archiver = Archiver::new(broker.streams.log().wal(), archive.clone());
-    let archiver = archiver.keep_until_saved(1 << 30)?.every(Duration::from_secs(1));
+    let archiver = Archiver::new(broker.streams.log().wal(), archive.clone()).every(Duration::from_secs(1));
 
     let began = SystemTime::now();
     for acks in [Acks::None, Acks::One, Acks::All] {

@@ -106,6 +106,8 @@ pub use wal::{SegmentInfo, Wal};
 #[doc(hidden)]
 pub use util::random::random_u64;
 #[doc(hidden)]
+pub use wal::backlog::BacklogHold;
+#[doc(hidden)]
 pub use wal::backup::{Capture, CapturedBlock, CapturedSegment, FilesBeside, Source, UnfinishedBackup};
 #[doc(hidden)]
 pub use wal::commit::{Placement, RecentBatches, SubmitOptions, Submitter, Wait};

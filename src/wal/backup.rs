@@ -125,9 +125,8 @@ pub trait FilesBeside: fmt::Debug + Send + Sync {
     /// As [`FilesBeside::open`].
     fn verify(&self, name: &str) -> Result<()>;
 
-    /// Removes the files that the log [no longer needs](FilesBeside::earlier), unless another user,
-    /// such as a backup, also prevents their removal.
-    fn let_go_of_earlier(&self);
+    /// No file that was replaced above this LSN has been removed.
+    fn complete_since(&self) -> Lsn;
 
     /// The total size of the side files that the log no longer needs, and that exist only because
     /// they are retained.

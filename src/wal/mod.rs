@@ -1,5 +1,6 @@
 //! [`Wal`], the public handle of a log: append, read, release and close.
 
+pub(crate) mod backlog;
 pub(crate) mod backup;
 mod by_time;
 mod checkpoint;
@@ -408,7 +409,8 @@ impl Wal {
 
     /// Declares that the records below `lsn` are no longer needed. Only whole segments are freed,
     /// oldest first, so [`Wal::first_lsn`] advances to at most `lsn`. The newest segment and held
-    /// records ([`Wal::hold`]) are never freed.
+    /// records ([`Wal::hold`]) are never freed. A log with an archive also retains the records that
+    /// are not archived yet, up to a limit (`docs/operate/archiving.md`).
     ///
     /// # Errors
     /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`].
@@ -435,11 +437,19 @@ impl Wal {
         })
     }
 
-    /// The lowest LSN of any hold ([`Wal::hold`]).
+    /// The lowest LSN of any hold ([`Wal::hold`]), or that the log retains until it is archived.
     #[must_use]
     pub fn lowest_hold(&self) -> Option<Lsn> {
-        let lowest = self.opener().is_here().then(|| self.log.holds.lowest().lsn);
-        lowest.filter(|lsn| *lsn < Lsn::new(u64::MAX))
+        if !self.opener().is_here() {
+            return None;
+        }
+        let mut lowest = self.log.holds.lowest().lsn;
+        if let Some(unarchived) = self.backlog().lowest()
+            && !self.is_disk_full()
+        {
+            lowest = lowest.min(unarchived.max(self.first_lsn()));
+        }
+        if lowest < Lsn::new(u64::MAX) { Some(lowest) } else { None }
     }
 
     /// The segments, oldest first.

@@ -30,6 +30,7 @@ const LAYERS: &[&[&str]] = &[
 const PARTS_OF_WAL: &[&str] = &[
     "mod",
     "open",
+    "backlog",
     "backup",
     "by_time",
     "checkpoint",

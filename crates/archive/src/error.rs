@@ -63,7 +63,7 @@ pub enum Error {
     /// some of them were corrupt by then.
     #[error(
         "the log released records before they were archived, so nothing between the restore points at LSN \
-         {before} and {after} can be restored. `Archiver::keep_until_saved` prevents such gaps, up to its limit"
+         {before} and {after} can be restored. Choose a time or LSN outside that range"
     )]
     Gap {
         /// The end of the restore point before the gap.
@@ -139,7 +139,7 @@ pub enum Error {
          may have a gap. The next run resumes from the current state"
     )]
     TooSlow {
-        /// The limit given to [`Archiver::keep_until_saved`](crate::Archiver::keep_until_saved).
+        /// The [limit](crate::Archiver#retention) at that time; 0 if the log's disk was full.
         most: u64,
     },
 

@@ -3,6 +3,7 @@
 //! ```text
 //! archiver/<archive id>    one record per archive: where it is, and which timeline this log writes
 //! archiver/origin          written by a restore: the restore point that this log came from
+//! archiver/saved-*         written by the log: how far each store has it
 //! ```
 //!
 //! Losing them loses no data. A log without a record starts a new timeline.

@@ -123,7 +123,7 @@ fn every_second_is_restored_despite_failures_and_restarts() {
             _ => {}
         }
         if archiver.is_none() {
-            archiver = Some(Archiver::new(log.wal(), store.clone()).keep_until_saved(1 << 30).unwrap());
+            archiver = Some(Archiver::new(log.wal(), store.clone()));
         }
         let saved = archiver.as_mut().map(Archiver::save);
         failures += u32::from(!matches!(saved, Some(Ok(_))));
@@ -158,7 +158,7 @@ fn every_second_is_restored_although_segments_are_shrunk() {
     log.allow_shrinking();
     let [keeps, purges] = [1, 2].map(|id| log.create_group(id, None).unwrap());
     let store = Arc::new(Memory::default());
-    let mut archiver = Some(Archiver::new(log.wal(), store.clone()).keep_until_saved(1 << 30).unwrap());
+    let mut archiver = Some(Archiver::new(log.wal(), store.clone()));
     let mut history = BTreeMap::new();
     let mut write = |second: u64| {
         clock.store(START + second, Ordering::Relaxed);
@@ -180,7 +180,8 @@ fn every_second_is_restored_although_segments_are_shrunk() {
     }
     archiver.take().unwrap().save().unwrap();
     assert!(log.wal().segment_names().iter().filter(|name| name.ends_with(".1.seg")).count() > 5);
-    // Without an archiver, segments are shrunk that the archive does not have.
+    // Without retention, segments are shrunk that the archive does not have.
+    drop(Archiver::new(log.wal(), store.clone()).keep_until_saved(0).unwrap());
     (51..=72).for_each(&mut write);
     Archiver::new(log.wal(), store.clone()).save().unwrap();
 

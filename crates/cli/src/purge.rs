@@ -24,10 +24,6 @@ const PINS_SHOWN: usize = 8;
 pub(crate) struct Args {
     /// The log's directory
     dir: PathBuf,
-    /// Purge a log that has an archiver. Records that it has not saved yet are then missing from
-    /// the archive
-    #[arg(long)]
-    allow_archive_gap: bool,
 }
 
 struct Purged {
@@ -101,13 +97,6 @@ fn purge(args: &Args) -> Result<Purged, Failure> {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
-    if args.dir.join("archiver").exists() && !args.allow_archive_gap {
-        return Err(Failure::Undone(format!(
-            "{} has an archiver, and a purge may free records that it has not saved yet. Let the application \
-             purge, or pass --allow-archive-gap",
-            args.dir.display()
-        )));
-    }
     let files = || open_log_view::open_damaged(&args.dir).map(|log| DiskUsage::of(&args.dir, &log));
     let before = files()?.allocated_bytes();
     let Purged { segments, bytes, last } = purge(args)?;
@@ -130,6 +119,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
         );
         if !pins.is_empty() {
             say!("the oldest segment is needed most by groups {:?}", pins.get(..PINS_SHOWN).unwrap_or(&pins));
+        }
+        if let Some(lsn) = last.held_from {
+            say!("the records from LSN {lsn} on are retained until they are archived");
         }
         say!("");
         files.print();

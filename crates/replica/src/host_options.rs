@@ -309,9 +309,6 @@ impl HostOptions {
     /// hosts, its files are moved to `dir/corrupt-<n>`. The host then starts on a new log with the
     /// same groups, which [`Host::open`] fills from their leaders.
     ///
-    /// To archive (`docs/operate/archiving.md`) the log without gaps, attach the archiver to
-    /// [`Host::log`] before you start the first group.
-    ///
     /// # Errors
     /// [`Error::Storage`] if the log does not open; [`Error::Invalid`] with the reason if it is
     /// corrupt and cannot be rebuilt; otherwise as [`HostOptions::start`].

@@ -288,7 +288,7 @@ impl GroupLog {
     /// again.
     ///
     /// Returns the keys that are still needed. An older key stays among them while a
-    /// [hold](Wal::hold), such as an archiver's, keeps an old segment, or if a batch from before
+    /// [hold](Wal::hold) or an archive's backlog keeps an old segment, or if a batch from before
     /// the rotation was submitted late.
     ///
     /// # Errors

@@ -116,7 +116,8 @@ pub struct PurgeReport {
     /// Up to 100 groups that pin the oldest remaining segment, ordered by their live bytes in it.
     /// Empty if that segment is the active one.
     pub pinned_by: Vec<Pin>,
-    /// The lowest LSN held by another user of the log ([`Wal::hold`](crate::Wal::hold)), if any.
+    /// The lowest LSN held by another user of the log ([`Wal::hold`](crate::Wal::hold)), or
+    /// retained until it is archived.
     pub held_from: Option<Lsn>,
     /// The groups whose estimated size exceeds
     /// [`GroupOptions::group_limit`](super::GroupOptions::group_limit), largest first.

@@ -17,10 +17,8 @@ use crate::groups::types::error::Result;
 use crate::groups::types::state::State;
 use crate::groups::types::stream_tag;
 use crate::repair::{Diagnosis, DroppedGroup, Only, Replacements};
+use crate::wal::manager::Mark;
 use crate::{LogView, Lsn, SegmentId, SegmentReader};
-
-/// The file in which an archiver keeps its state.
-const ARCHIVER: &str = "archiver";
 
 /// The plan for the groups of a corrupt log.
 #[derive(Debug)]
@@ -103,7 +101,7 @@ impl GroupSteps {
             is_patched: false,
             opens: gaps.is_empty() && !remains.has_unreadable_metadata && problems.iter().all(is_accepted),
             other_records: view.segments().iter().map(|segment| other_records(segment).count()).sum(),
-            has_archiver: crate::io::names(&*diagnosis.disk())?.iter().any(|name| name == ARCHIVER),
+            has_archiver: Mark::read_all(&*diagnosis.disk())?.is_some(),
             has_source_changed: sources.iter().any(|source| source.view.has_changed().unwrap_or(false)),
             sources,
             gaps,

@@ -171,7 +171,7 @@ pub(super) fn edit(log: &GroupLog, draft: &Draft, view: &LogView, may_lose: bool
     log.submit(batch).map(drop)
 }
 
-/// Purges until the segments below `end` are freed.
+/// Purges until the segments below `end` are freed, except those that an archive lacks.
 pub(super) fn purge_below(log: &GroupLog, end: Lsn) -> Result<()> {
     log.all_groups().corrupt.free_segments_below(end);
     while log.has_corrupt_segment() {

@@ -360,7 +360,11 @@ impl<'a> Admission<'a> {
         data_len: usize,
         mut write: impl FnMut() -> Result<T, LogError>,
     ) -> Result<T, LogError> {
-        let mut full = match write() {
+        let mut written = write();
+        if written.as_ref().is_err_and(LogError::is_full) && self.wal.abandon_backlog()? {
+            written = write();
+        }
+        let mut full = match written {
             Err(e) if e.is_full() => e,
             written => return written,
         };

@@ -132,7 +132,8 @@ impl RaftShared {
         let log = GroupLog::open_for(&groups, accept, open)?;
         let accepted = || Error::Log(crate::Error::internal("a log was opened that was not accepted"));
         let snapshots = found.ok_or_else(accepted)?;
-        snapshots.remove_orphans(&referred)?;
+        snapshots.join_backlog(log.wal());
+        snapshots.remove_orphans(&referred, log.wal().durable_lsn())?;
         let has_threads = groups.below().has_threads();
         let fetcher = has_threads.then(|| Arc::new(Fetcher::new(log.wal().opener().clone())));
         let references = References::default();
@@ -252,8 +253,9 @@ impl RaftShared {
     }
 
     /// Removes obsolete snapshot files; returns the number that must wait, because their
-    /// replacement is not durable yet or because they cannot be removed.
+    /// replacement is not durable or not archived yet, or because they cannot be removed.
     pub(crate) fn sweep_snapshots(&self) -> usize {
+        self.wal().measure_volume();
         self.files.snapshots.sweep(self.wal().durable_lsn())
     }
 

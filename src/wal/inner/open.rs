@@ -13,7 +13,7 @@ use crate::util::random::random_u64;
 use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
 use crate::wal::commit::{Pipeline, PipelineParts};
-use crate::wal::manager::{Holds, SegmentManager, SegmentManagerParts};
+use crate::wal::manager::{Backlog, Holds, Mark, SegmentManager, SegmentManagerParts};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
@@ -49,7 +49,13 @@ impl Log {
             event!(error, dir = disk.path().display().to_string(), error = e.to_string(), "open refused")
         })?;
         trace_recovery(&**disk, &opened.report);
-        let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened)?;
+        let marks = match Mark::read_all(&**disk) {
+            // The marks are on the primary, and a log with a standby must open although that fails.
+            Err(_) if dirs.pair().is_some() => None,
+            marks => marks?,
+        };
+        let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened, marks)?;
+        log.segments.measure_volume();
         closed_logs::release_files(log.segments.uuid(), &log.dirs);
         if let Some(pair) = log.dirs.pair() {
             let progress = Arc::clone(log.segments.progress());
@@ -77,6 +83,7 @@ impl Log {
         options: &Checked,
         summarizer: Option<Arc<dyn Summarizer>>,
         opened: Opened,
+        marks: Option<Vec<Mark>>,
     ) -> Result<(Log, InitialWork)> {
         let initial = InitialWork {
             next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
@@ -87,6 +94,7 @@ impl Log {
         let caller = Arc::clone(&opened.superblock.caller);
         let monitor = Arc::new(Monitor::new(opener.clone(), options, Arc::clone(&counters), caller));
         let progress = Arc::new(Progress::new(opened.tip.end, options.threads));
+        let holds = Arc::new(Holds::new(opener.clone()));
         let segments = Arc::new(SegmentManager::new(SegmentManagerParts {
             dirs: dirs.clone(),
             options: options.clone(),
@@ -98,6 +106,8 @@ impl Log {
             obsolete: opened.leftovers.replaced,
             newest: opened.tip.segment,
             next_id: opened.next_id,
+            backlog: Backlog::new(marks, Arc::clone(&progress)),
+            holds: Arc::clone(&holds),
             progress: Arc::clone(&progress),
             summarizer,
             counters: Arc::clone(&counters),
@@ -126,7 +136,7 @@ impl Log {
             lock: Mutex::new(Some(lock)),
         });
         let log = Log {
-            holds: Arc::new(Holds::new(opener.clone())),
+            holds,
             is_closed: AtomicBool::new(false),
             history: opened.history.number(),
             has_history_file: AtomicBool::new(opened.history.is_tracked()),

@@ -25,15 +25,25 @@ pub(crate) struct Lowest<'a> {
     pub(crate) lsn: Lsn,
 }
 
+impl<'a> Lowest<'a> {
+    fn of(locked: MutexGuard<'a, Vec<Arc<AtomicU64>>>) -> Self {
+        let lowest = locked.iter().map(|lsn| lsn.load(Ordering::Acquire)).min();
+        Lowest { _locked: locked, lsn: Lsn::new(lowest.unwrap_or(u64::MAX)) }
+    }
+}
+
 impl Holds {
     pub(crate) fn new(opener: Opener) -> Self {
         Holds { opener, all: Mutex::default() }
     }
 
     pub(crate) fn lowest(&self) -> Lowest<'_> {
-        let locked = self.all.lock();
-        let lowest = locked.iter().map(|lsn| lsn.load(Ordering::Acquire)).min();
-        Lowest { _locked: locked, lsn: Lsn::new(lowest.unwrap_or(u64::MAX)) }
+        Lowest::of(self.all.lock())
+    }
+
+    /// Like [`Holds::lowest`], but returns `None` instead of waiting for another guard.
+    pub(crate) fn try_lowest(&self) -> Option<Lowest<'_>> {
+        self.all.try_lock().map(Lowest::of)
     }
 
     /// Holds all records at and above `lsn`, if `check_retained` confirms that they were not

@@ -14,6 +14,7 @@
 //! | [`Preallocator`] | prepared segments without a durable block, and the size of the next one |
 //! | [`Recycler`] | released files, until they are reused or deleted |
 //! | [`Quarantine`] | released files that are kept, because they had read errors |
+//! | [`Backlog`] | how far each archive has the log, and the limits on retaining the rest |
 //! | [`Reserve`] | the file whose space is used when the disk is full |
 //! | [`Standby`] | the results of probing the inactive directory |
 //! | [`Jobs`] | the queue of the background thread, and the next segment id |
@@ -46,6 +47,7 @@
 //! stalled disk. [`Preallocator::try_append`] resolves the resulting race.
 
 mod background_errors;
+mod backlog;
 mod disk_full;
 mod durable_mark;
 mod file_check;
@@ -84,6 +86,9 @@ use crate::wal::segment::{Progress, Segment, Summarizer, SuperblockFile};
 use crate::wal::stall_detector::Monitor;
 
 use background_errors::BackgroundErrors;
+#[cfg(feature = "raft")]
+pub(crate) use backlog::RetainedFiles;
+pub(crate) use backlog::{ARCHIVER, ArchiverId, Backlog, Mark};
 use durable_mark::DurableMark;
 use file_check::FileCheck;
 pub use hold::Hold;
@@ -109,6 +114,8 @@ pub(crate) struct SegmentManager {
     recycler: Recycler,
     quarantine: Quarantine,
     reserve: Reserve,
+    backlog: Arc<Backlog>,
+    holds: Arc<Holds>,
     standby: Standby,
     jobs: Jobs,
     file_check: FileCheck,
@@ -155,6 +162,8 @@ pub(crate) struct SegmentManagerParts {
     /// The newest segment of the log.
     pub(crate) newest: Option<SegmentId>,
     pub(crate) next_id: SegmentId,
+    pub(crate) backlog: Backlog,
+    pub(crate) holds: Arc<Holds>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) summarizer: Option<Arc<dyn Summarizer>>,
     pub(crate) counters: Arc<Counters>,
@@ -195,6 +204,8 @@ impl SegmentManager {
             preallocator: Preallocator::new(parts.newest, sizer),
             quarantine: Quarantine::new(parts.quarantined),
             reserve: Reserve::new(&dirs),
+            backlog: Arc::new(parts.backlog),
+            holds: parts.holds,
             standby: Standby::default(),
             jobs: Jobs::new(parts.next_id, recycler.has_obsolete()),
             file_check: FileCheck::new(&table),

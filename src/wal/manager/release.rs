@@ -59,7 +59,7 @@ impl SegmentManager {
 
     fn release_with(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());
-        let released = self.release_segments(lsn, checkpoint);
+        let released = self.release_segments(self.below_backlog(lsn, checkpoint), checkpoint);
         self.monitor.report_resumed();
         let (ids, deleted) = released?;
         ids.iter().for_each(|id| self.options.observed.notify(|o| o.released(*id)));

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seawall::{Lsn, RecentBatches, Source};
+use seawall::{BacklogHold, Lsn, RecentBatches, Source};
 
 use super::attach::{Expectation, attach};
 use super::continuity::{Linked, Previous, link, segments_of, time_of};
@@ -24,6 +24,7 @@ use crate::layout::batch_boundaries::BatchBoundaries;
 use crate::layout::manifest::Contents;
 use crate::layout::parts::Parts;
 use crate::layout::restore_point::Link;
+use crate::local_archiver_state::hash_location;
 use crate::store::{Cancellable, Client, Deadline, Store};
 use crate::time::{Millis, Seconds};
 
@@ -41,6 +42,18 @@ const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 ///
 /// Dropping an archiver whose last run succeeded writes one more object, which records that the
 /// archiver has stopped. A restored log's timeline can then become the current one at once.
+///
+/// # Retention
+///
+/// The log retains records and replaced Raft snapshots until they are archived, even if the
+/// application releases them. Once a run has succeeded, it also does so while no archiver exists,
+/// as between an open and [`Archiver::new`].
+///
+/// It stops when this backlog exceeds a quarter of the volume or the volume's free space, or when
+/// the disk is full. What it then frees is missing from the archive: see [`Gap`].
+/// [`Archiver::keep_until_saved`] sets another limit.
+///
+/// To stop archiving for good, delete the subdirectory `archiver` while the log is closed.
 ///
 /// # Checks
 ///
@@ -61,15 +74,17 @@ const MANUAL_LEASE: RangeInclusive<Seconds> = Seconds::new(600)..=Seconds::DAY;
 ///
 /// To archive to two stores, start an archiver for each; the archives are independent. At a new,
 /// empty location, an archiver begins a new archive with a full copy of the log. Delete the old
-/// archive yourself once you no longer need its restore points.
+/// archive yourself once you no longer need its restore points. The log retains a backlog for the
+/// old store too, up to the limit, unless you delete `archiver/saved-*` while it is closed.
 ///
 /// # Cost
 ///
 /// A run makes about a dozen requests, and more if much has changed. Their number does not grow
-/// with the archive's age, except that an archiver lists the restore points once an hour. With
-/// [`Archiver::keep_for`], it also lists all objects once a day, and reads the manifests after a
-/// restart. A manifest names all live segments and snapshots, at about a hundred bytes each, so
-/// with ten thousand Raft groups, run the archiver every few minutes rather than every second.
+/// with the archive's age, except for two listings: of the restore points once an hour, and of the
+/// archivers' hourly claims in every run. With [`Archiver::keep_for`], it also lists all objects
+/// once a day, and reads the manifests after a restart. A manifest names all live segments and
+/// snapshots, at about a hundred bytes each, so with ten thousand Raft groups, run the archiver
+/// every few minutes rather than every second.
 ///
 /// The archiver has no limit on its bandwidth. If you need one, implement [`Store`] around your
 /// store, and delay `put`.
@@ -83,6 +98,9 @@ pub struct Archiver {
     store_id: u64,
     records: Arc<LogRecords>,
     holds: Holds,
+    backlog: BacklogHold,
+    /// The argument of [`Archiver::keep_until_saved`].
+    backlog_limit: Option<u64>,
     /// The archiver's claim on a timeline, and its last manifest there. `None` until the first run,
     /// and after the store has changed unexpectedly.
     session: Option<Session>,
@@ -149,7 +167,9 @@ impl Archiver {
     pub fn new<L: Source + Clone + 'static>(log: &L, store: Arc<dyn Store>) -> Archiver {
         let log: Arc<dyn Source> = Arc::new(log.clone());
         Archiver {
-            holds: Holds::during_runs(Arc::clone(&log)),
+            holds: Holds::default(),
+            backlog: log.wal().hold_backlog(hash_location(store.location().as_deref())),
+            backlog_limit: None,
             records: LogRecords::of(log.wal()),
             store_id: store_id(&store),
             has_snapshot_directory: None,
@@ -166,21 +186,15 @@ impl Archiver {
         }
     }
 
-    /// Retains records and replaced Raft snapshots until they are archived, even if the application
-    /// releases them, so that the archive has no gaps.
-    ///
-    /// If the store fails or hangs and more than `most_bytes` accumulate, they are released anyway:
-    /// the archive must not fill the log's disk. The limit holds across restarts.
-    /// [`Saved::last_gap`] reports the resulting gap.
-    ///
-    /// The log retains the backlog only while this archiver exists. Call this right after opening
-    /// the log, before anything writes to it or frees space: a `release`, `purge` or `trim` before
-    /// this call, or after the archiver has stopped, frees records that are not yet archived.
+    /// Sets how many unarchived bytes the log [retains](Archiver#retention), in place of the limit
+    /// that follows from its volume. The log remembers the limit, for the time between its next
+    /// open and the next archiver. A full disk ends the retention whatever the limit.
     ///
     /// # Errors
-    /// [`Error::Log`].
+    /// None at present.
     pub fn keep_until_saved(mut self, most_bytes: u64) -> Result<Archiver> {
-        self.holds = Holds::until_archived(Arc::clone(&self.log), most_bytes)?;
+        self.backlog_limit = Some(most_bytes);
+        self.backlog.set_limit(most_bytes);
         Ok(self)
     }
 
@@ -281,7 +295,7 @@ impl Archiver {
 
     pub(super) fn run_and_expire(&mut self, depth: Depth) -> Result<Saved> {
         self.last_run_succeeded = false;
-        let result = self.run(depth).inspect_err(|_| self.holds.failed());
+        let result = self.run(depth);
         self.last_run_succeeded = result.is_ok();
         let expired = match (self.retention, &result) {
             (Some(age), Ok(_)) if self.expiry.is_due(self.log.wal().now().into(), age.into()) => {
@@ -300,6 +314,7 @@ impl Archiver {
     }
 
     fn run(&mut self, depth: Depth) -> Result<Saved> {
+        let _watchdog = self.holds.watch(self.log.wal(), self.backlog_limit)?;
         let store = Arc::clone(&self.store);
         let client = Client::new(&*store);
         let now = self.log.wal().now().into();
@@ -330,6 +345,7 @@ impl Archiver {
     }
 
     fn capture(&mut self) -> Result<Captured> {
+        self.backlog.begin_run();
         let before = Millis::from(self.log.wal().precise_time());
         let (capture, side_files) = self.log.moment()?;
         let after = Millis::from(self.log.wal().precise_time());
@@ -338,7 +354,7 @@ impl Archiver {
         if !has_side_files {
             self.look_for_snapshots()?;
         }
-        Ok(Captured {
+        let captured = Captured {
             contents: Contents {
                 superblock: capture.superblock(),
                 segments: segments_of(&capture),
@@ -350,8 +366,10 @@ impl Archiver {
             now_ms,
             recent_batches: self.log.wal().recent_batches()?,
             has_side_files,
-            snapshots_since: self.holds.begin(capture, side_files),
-        })
+            snapshots_since: side_files.as_ref().map(|files| files.complete_since()),
+        };
+        self.holds.pin(capture, side_files);
+        Ok(captured)
     }
 
     /// Refuses the `Wal` of a `RaftLog` that has snapshots. They are on the primary disk, so this
@@ -405,7 +423,7 @@ impl Archiver {
         if !session.has_identity(client)? {
             return Err(Error::ArchiveMissing { record: self.records.path_of(session.archive()) });
         }
-        self.holds.succeeded(end)?;
+        self.backlog.advance(end);
         Ok(Saved { end, bytes, timeline: session.id().timeline, last_gap: self.last_gap })
     }
 

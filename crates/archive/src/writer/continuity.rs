@@ -129,8 +129,8 @@ pub(super) fn link(
     let before = previous.map(|previous| &previous.manifest);
     let has_same_snapshots = contents.replaced.is_empty()
         && contents.side_files == before.map_or(&[][..], |before| &before.contents.side_files);
-    let has_all_snapshots =
-        has_same_snapshots || before.is_some_and(|b| Some(b.point.end) == snapshots_since);
+    let has_all_snapshots = has_same_snapshots
+        || previous.zip(snapshots_since).is_some_and(|(previous, since)| since <= previous.base);
     let is_linked = contents.link_to(before.map(|before| &before.contents), |_| first_pages(capture))?;
     let mut link = match (is_linked, has_all_snapshots) {
         (false, _) => Link::Gap,

@@ -49,7 +49,7 @@ fn child() {
     let mut history = History::up_to(history::batches(&log));
     clock.store(history.batches + 1, Ordering::Relaxed);
     let store = Arc::new(Directory::open(dir.join("archive")).unwrap());
-    let mut archiver = Archiver::new(log.wal(), store).keep_until_saved(1 << 30).unwrap();
+    let mut archiver = Archiver::new(log.wal(), store);
     let done = &AtomicU64::new(history.batches);
     thread::scope(|scope| {
         scope.spawn(move || {

@@ -70,6 +70,7 @@ pub struct World<'a> {
     nodes: Vec<Node>,
     retired: Vec<Truth>,
     next_record: u64,
+    /// Whether the archivers have the default limit on their backlog, rather than 0.
     has_holds: bool,
     has_retention: bool,
     /// The true time at which each restore point was first written.
@@ -270,8 +271,8 @@ impl<'a> World<'a> {
 
     fn restart_archiver(&mut self, node: usize, is_killed: bool) {
         let mut archiver = Archiver::new(&self.nodes[node].wal, self.store.clone());
-        if self.has_holds {
-            archiver = archiver.keep_until_saved(1 << 30).unwrap();
+        if !self.has_holds {
+            archiver = archiver.keep_until_saved(0).unwrap();
         }
         if self.has_retention {
             archiver = archiver.keep_for(Duration::from_secs(RETENTION));
@@ -291,6 +292,11 @@ impl<'a> World<'a> {
         }
         let new = Node::open(old.disk.kill(), old.truth.clone(), &self.clock);
         self.nodes[node] = Node { timeline: old.timeline, ..new };
+        // Not drawn, so that the seeds which once failed keep their actions.
+        if self.nodes[node].timeline.is_some() && self.next_record.is_multiple_of(2) {
+            self.observe(node, None);
+            self.release(node);
+        }
         self.restart_archiver(node, false);
         self.observe(node, None);
     }
@@ -523,6 +529,12 @@ impl<'a> World<'a> {
                 mainline.len() <= 1 || !self.has_holds,
                 "a history without losses has gaps: {mainline:?}"
             );
+        }
+        if self.has_holds
+            && self.has_only(&["store fault", "unmounted", "downtime", "many small runs", "restart"])
+        {
+            let gaps = status(&*self.store).map(|status| status.gaps).unwrap_or_default();
+            ensure!(gaps.is_empty(), "the log has freed records before they were archived: {gaps:?}");
         }
         let one = timelines.get(self.pick(2 * timelines.len().max(1))).filter(|_| timelines.len() > 1);
         let (timeline, ranges) = one.map_or((None, &mainline), |one| (Some(one.number), &one.ranges));

@@ -34,7 +34,7 @@ fn a_time_past_the_end_is_restored_only_if_the_log_is_known_to_have_been_quiet()
 fn status_and_verify_leave_out_a_gap() {
     let world = World::new();
     let wal = world.open("log");
-    let mut archiver = world.archiver(&wal);
+    let mut archiver = world.archiver(&wal).keep_until_saved(0).unwrap();
     for second in 1..100 {
         let newest = world.write(&wal, second);
         if second % 40 == 1 {
@@ -120,7 +120,7 @@ fn an_empty_log_is_restored_as_an_empty_log() {
 fn a_gap_is_named_although_a_later_run_shares_its_last_second() {
     let world = World::new();
     let wal = world.open("log");
-    let mut archiver = world.archiver(&wal);
+    let mut archiver = world.archiver(&wal).keep_until_saved(0).unwrap();
     world.run(&wal, &mut archiver, [1]);
     (2..60).for_each(|second| wal.release(world.write(&wal, second)).unwrap());
     world.run(&wal, &mut archiver, [60, 60]);
@@ -142,10 +142,6 @@ fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
         if restarts {
             archiver = start();
         }
-        // The watchdog enforces the limit once a second.
-        while wal.lowest_hold() == Some(before.end) {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
         wal.release(world.write(&wal, 80)).unwrap();
         let after = archiver.save().unwrap();
         let gap = after.last_gap.unwrap();
@@ -153,7 +149,7 @@ fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
         assert_eq!(archiver.check().unwrap().last_gap, Some(gap));
         drop(archiver);
         let status = status(&*world.store).unwrap();
-        assert!(status.is_ok());
+        assert!(!status.is_ok());
         assert_eq!(status.gaps, [gap]);
         assert_eq!(verify(&*world.store, |_| {}).unwrap().gaps, [gap]);
     }

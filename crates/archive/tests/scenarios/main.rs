@@ -9,6 +9,7 @@ mod golden;
 mod limits;
 mod manifests;
 mod outages;
+mod retention;
 mod store;
 mod timelines;
 mod with_snapshots;

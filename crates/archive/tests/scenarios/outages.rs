@@ -31,7 +31,7 @@ fn the_backlog_limit_holds_across_restarts() {
 }
 
 #[test]
-fn a_backlog_survives_a_restart_if_the_archiver_is_created_before_the_first_release() {
+fn a_backlog_survives_a_restart_whenever_the_archiver_is_created() {
     for archiver_first in [true, false] {
         let world = World::new();
         let wal = world.open("log");
@@ -52,14 +52,8 @@ fn a_backlog_survives_a_restart_if_the_archiver_is_created_before_the_first_rele
         let mut archiver = world.archiver(&wal).keep_until_saved(1 << 20).unwrap();
         wal.release(wal.durable_lsn()).unwrap();
         world.store.reset();
-        let gap = archiver.save().unwrap().last_gap;
-        if archiver_first {
-            assert_eq!(gap, None);
-            assert_eq!(world.as_of(20).unwrap(), all(1..=20));
-        } else {
-            assert!(gap.is_some());
-            assert!(matches!(world.as_of(20), Err(Error::Gap { .. })));
-        }
+        assert_eq!(archiver.save().unwrap().last_gap, None);
+        assert_eq!(world.as_of(20).unwrap(), all(1..=20));
     }
 }
 

@@ -108,7 +108,7 @@ fn a_log_can_be_restored_again_and_again() {
     let live = |name: &str, from: Option<i64>, seconds: std::ops::Range<i64>| {
         let wal =
             from.map_or_else(|| world.open(name), |from| world.restore_and_open(name, Moment::At(at(from))));
-        let mut archiver = world.archiver(&wal).keep_until_saved(1 << 30).unwrap();
+        let mut archiver = world.archiver(&wal);
         for second in seconds.clone() {
             wal.release(world.write(&wal, second)).unwrap();
             if second % 7 == 0 || second + 1 == seconds.end {

@@ -76,7 +76,9 @@ impl FilesBeside for Snapshots {
         self.open(name).map(drop)
     }
 
-    fn let_go_of_earlier(&self) {}
+    fn complete_since(&self) -> seawall::Lsn {
+        seawall::Lsn::new(u64::MAX)
+    }
 
     fn kept_bytes(&self) -> u64 {
         0

@@ -252,7 +252,8 @@ fn mistyped_buckets_and_endpoints_are_explained() {
 pub(crate) fn with_a_gap() -> TempDir {
     let [log, archive] = [(); 2].map(|()| TempDir::new().unwrap());
     let wal = seawall::Options::new().segment_size(32 << 10).threads(false).open(log.path()).unwrap();
-    let mut archiver = Archiver::new(&wal, Arc::new(Directory::open(archive.path()).unwrap()));
+    let store = Arc::new(Directory::open(archive.path()).unwrap());
+    let mut archiver = Archiver::new(&wal, store).keep_until_saved(0).unwrap();
     wal.append(b"archived").unwrap();
     archiver.save().unwrap();
     (0..30).for_each(|_| wal.release(wal.append([1; 4000]).unwrap()).unwrap());
@@ -261,11 +262,95 @@ pub(crate) fn with_a_gap() -> TempDir {
 }
 
 #[test]
-fn status_and_verify_name_a_gap_and_succeed() {
+fn a_gap_fails_status_but_is_no_damage_for_verify() {
     let archive = with_a_gap();
-    for command in ["status", "verify"] {
+    for (command, code) in [("status", 1), ("verify", 0)] {
         let output = seawall(&["archive", command, archive.path().to_str().unwrap()]);
-        assert!(output.status.success() && text(&output).contains("gaps, where"), "{}", text(&output));
+        assert!(
+            output.status.code() == Some(code) && text(&output).contains("gaps, where"),
+            "{}",
+            text(&output)
+        );
+        assert_eq!(text(&output).contains("keep_for"), code == 1);
+    }
+}
+
+#[test]
+fn a_refused_url_is_shown_without_its_credentials() {
+    let output = seawall(&["archive", "status", "ftp://user:dummy/secret@127.0.0.1/log?sig=dummy"]);
+    assert!(
+        text(&output).contains("ftp://127.0.0.1/log") && !text(&output).contains("dummy"),
+        "{}",
+        text(&output)
+    );
+}
+
+fn snapshot_files(dir: &std::path::Path) -> usize {
+    std::fs::read_dir(dir).unwrap().count()
+}
+
+#[test]
+fn replaced_snapshots_are_retained_until_each_store_has_them_also_across_a_restart() {
+    let [dir, first, second] = [(); 3].map(|()| TempDir::new().unwrap());
+    let stores = [&first, &second].map(|archive| Arc::new(Directory::open(archive.path()).unwrap()));
+    let log = crate::tool_support::raft_log(dir.path());
+    let save = |log: &seawall::raft::RaftLog, store: usize| {
+        Archiver::new(log, stores[store].clone()).save().unwrap()
+    };
+    save(&log, 0);
+    save(&log, 1);
+    let local = || snapshot_files(&dir.path().join("snapshots"));
+    let before = local();
+    let group = log.group(7).unwrap();
+    for index in [26, 27] {
+        group.save_snapshot(index, group.conf_state(), b"state").unwrap();
+    }
+    drop(group);
+    log.close().unwrap();
+    std::fs::write(dir.path().join(format!("snapshots/{0}-{0}-{0}-{0}.snap.tmp", "0".repeat(16))), b"half")
+        .unwrap();
+
+    let log = seawall::raft::RaftOptions::new().node_id(3).open(dir.path()).unwrap();
+    log.purge().unwrap();
+    save(&log, 0);
+    assert_eq!(local(), before + 2);
+    save(&log, 1);
+    assert_eq!(local(), before);
+    for archive in [first, second] {
+        assert_eq!(snapshot_files(&archive.path().join("files/snapshots")), before + 2);
+    }
+}
+
+#[test]
+fn retained_snapshots_count_toward_the_limit_and_make_way_on_a_full_disk() {
+    use seawall::io::Disk as _;
+    for (limit, most_files) in [(1 << 20, 6), (u64::MAX, 21)] {
+        let archive = TempDir::new().unwrap();
+        let disk = seawall::io::sim::SimDisk::new();
+        disk.set_space(Some(4 << 20));
+        let options = seawall::Options::new().segment_size(64 << 10).threads(false);
+        let log = seawall::raft::RaftOptions::new()
+            .node_id(1)
+            .wal(options)
+            .open_on(Arc::new(disk.clone()))
+            .unwrap();
+        let group = log.create_group(1, raft::eraftpb::ConfState::from((vec![1], vec![]))).unwrap();
+        let store = Arc::new(Directory::open(archive.path()).unwrap());
+        Archiver::new(&log, store).keep_until_saved(limit).unwrap().save().unwrap();
+        let mut most = 0;
+        for index in 1..=60 {
+            let mut snapshot = raft::eraftpb::Snapshot::default();
+            snapshot.mut_metadata().index = index;
+            snapshot.mut_metadata().term = 1;
+            snapshot.mut_metadata().set_conf_state(group.conf_state());
+            snapshot.data = vec![1; 200_000].into();
+            let mut batch = log.batch();
+            batch.install_snapshot(1, &snapshot).unwrap();
+            log.commit(batch).unwrap();
+            log.remove_obsolete_snapshots();
+            most = most.max(disk.open_dir("snapshots").unwrap().list().unwrap().len());
+        }
+        assert!((most_files / 2..=most_files).contains(&most), "{most} files under a limit of {limit}");
     }
 }
 

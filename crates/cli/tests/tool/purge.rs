@@ -51,20 +51,32 @@ fn the_space_of_a_deleted_group_is_freed_and_the_others_keep_their_entries() {
 }
 
 #[test]
-fn a_log_that_is_open_archived_missing_or_without_groups_is_refused() {
-    let [open, archived, empty, plain] = std::array::from_fn(|_| TempDir::new().unwrap());
+fn a_log_that_is_open_missing_or_without_groups_is_refused() {
+    let [open, empty, plain] = std::array::from_fn(|_| TempDir::new().unwrap());
     let _log = raft_log(open.path());
-    raft_log(archived.path()).close().unwrap();
-    std::fs::create_dir(archived.path().join("archiver")).unwrap();
     seawall::Wal::open(plain.path()).unwrap().close().unwrap();
-    for (dir, why) in
-        [(&open, "lock"), (&archived, "--allow-archive-gap"), (&empty, ""), (&plain, "no groups")]
-    {
+    for (dir, why) in [(&open, "lock"), (&empty, ""), (&plain, "no groups")] {
         let output = seawall(&["purge", dir.path().to_str().unwrap()]);
         assert!(output.status.code() == Some(2) && text(&output).contains(why), "{}", text(&output));
     }
     assert_eq!(size(&empty), 0);
-    assert!(seawall(&["purge", archived.path().to_str().unwrap(), "--allow-archive-gap"]).status.success());
+}
+
+#[test]
+fn records_are_purged_only_once_they_are_archived() {
+    let dir = after_a_deletion();
+    let path = dir.path().to_str().unwrap();
+    std::fs::create_dir(dir.path().join("archiver")).unwrap();
+    let output = text(&seawall(&["purge", path]));
+    assert!(output.starts_with("freed 0 ") && output.contains("until they are archived"), "{output}");
+
+    let archive = TempDir::new().unwrap();
+    let store = std::sync::Arc::new(seawall_archive::Directory::open(archive.path()).unwrap());
+    let log = RaftOptions::new().node_id(3).wal(Options::new().segment_size(64 << 10)).open(path).unwrap();
+    seawall_archive::Archiver::new(&log, store).save().unwrap();
+    log.close().unwrap();
+    let output = text(&seawall(&["purge", path]));
+    assert!(output.starts_with("freed ") && !output.starts_with("freed 0 "), "{output}");
 }
 
 #[cfg(unix)]

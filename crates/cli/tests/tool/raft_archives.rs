@@ -29,8 +29,7 @@ impl Cluster {
         group.elect(1);
         let store =
             |id: &u64| Arc::new(Directory::open(above.join(format!("mnt/backup/node-{id}"))).unwrap());
-        let mut archiver =
-            |id| Archiver::new(group.member(id).log(), store(&id)).keep_until_saved(1 << 30).unwrap();
+        let mut archiver = |id| Archiver::new(group.member(id).log(), store(&id));
         let archivers = NODES.into_iter().map(&mut archiver).collect();
         Cluster { group, archivers }
     }
@@ -320,7 +319,7 @@ fn a_restore_that_would_lack_a_snapshot_is_refused_whatever_the_codec() {
         let members = ConfState::from((vec![1], vec![]));
         let group = log.create_group(GROUP, members.clone()).unwrap();
         append(&log, 1..=3, 1);
-        let mut archiver = Archiver::new(&log, store.clone());
+        let mut archiver = Archiver::new(&log, store.clone()).keep_until_saved(0).unwrap();
         let ends = [1, 2, 3].map(|index| {
             let mut batch = log.batch();
             let mut hard_state = group.hard_state();

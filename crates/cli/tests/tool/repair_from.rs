@@ -92,3 +92,17 @@ fn an_unrelated_log_is_refused_even_if_only_the_footer_survives() {
     assert!(status == Some(1) && refused.contains("not of the same cluster"), "{refused}");
     assert_eq!((from(&same).0, run(ours.path(), &["verify"]).0), (Some(0), Some(0)));
 }
+
+#[test]
+fn a_repair_gives_an_archive_no_gap_without_consent() {
+    let [ours, _] = corrupt_members();
+    std::fs::create_dir(ours.path().join("archiver")).unwrap();
+    let other = TempDir::new().unwrap();
+    raft_log(other.path()).close().unwrap();
+    let oldest = segments(ours.path()).remove(0);
+    let repair = ["repair", "--from", other.path().to_str().unwrap(), "--yes"];
+    let (status, done) = run(ours.path(), &repair);
+    assert!(status == Some(1) && done.contains("the archive cannot restore") && oldest.exists(), "{done}");
+    let (status, done) = run(ours.path(), &[&repair[..], &["--accept-loss"]].concat());
+    assert_eq!((status, run(ours.path(), &["verify"]).0), (Some(0), Some(0)), "{done}");
+}

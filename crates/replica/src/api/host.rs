@@ -103,7 +103,6 @@ impl Host {
     pub async fn open<M: StateMachine>(&self, group: u64, machine: M) -> Result<Replica<M>, Error> {
         let runtime = Arc::clone(&self.runtime);
         let log = self.runtime.log(group)?;
-        runtime.begin_purging();
         if log.group(group).is_some_and(|storage| storage.conf_state().voters == [self.id()]) {
             // Only a peer can tell that this directory has replaced another one, or is an image.
             runtime.network().meet_peers().await;

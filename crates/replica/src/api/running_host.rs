@@ -8,7 +8,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use seawall::groups::Position;
 use seawall::raft::{GroupStorage, Node, NodeConfig, RaftLog};
-use tokio::sync::watch;
 use tokio::time::interval;
 
 use super::space_watch::watch_space;
@@ -33,9 +32,6 @@ use crate::wire::envelope::COMMAND_OVERHEAD;
 /// The interval at which the log is purged, if that may free something.
 const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The subdirectory in which `seawall-archive` records that a log has an archive.
-const ARCHIVER_DIRECTORY: &str = "archiver";
-
 /// The ticks for which entries are kept for the receiver of a snapshot that makes no progress.
 const TRANSFER_HOLD_TICKS: u64 = 1000;
 
@@ -45,8 +41,6 @@ const ENTRY_ENVELOPE_BYTES: u64 = COMMAND_OVERHEAD as u64 + 82;
 /// A running host. Dropping this value stops the host abruptly, as if the process were killed.
 pub(crate) struct RunningHost {
     network: Arc<Network>,
-    /// Whether the application has begun to start groups, and so has attached its archiver.
-    may_purge: watch::Sender<bool>,
     /// `None` after a shutdown.
     log: Mutex<Option<RaftLog>>,
     /// Held while the log is being closed.
@@ -92,14 +86,12 @@ impl RunningHost {
             (0..context.settings.drivers).map(|number| DriverHandle::start(&network, number)).collect();
         context.tasks.spawn(Arc::clone(context).keep_identity_synced());
         context.sync_identity_soon();
-        let may_purge = watch::Sender::new(false);
-        context.tasks.spawn(purge(log.clone(), Arc::clone(context), may_purge.subscribe()));
+        context.tasks.spawn(purge(log.clone(), Arc::clone(context)));
         context.tasks.spawn(watch_space(log.clone(), Arc::clone(context)));
         let locks = Arc::<GroupLocks>::default();
         init::serve(&network, log.clone(), Arc::clone(&locks));
         RunningHost {
             network,
-            may_purge,
             log: Mutex::new(Some(log)),
             closing: Arc::default(),
             partitions_start: Arc::default(),
@@ -123,10 +115,6 @@ impl RunningHost {
 
     pub(crate) fn log(&self, group: u64) -> Result<RaftLog, Error> {
         self.log.lock().clone().ok_or(Error::Stopped { group })
-    }
-
-    pub(crate) fn begin_purging(&self) {
-        self.may_purge.send_if_modified(|may_purge| !std::mem::replace(may_purge, true));
     }
 
     pub(super) async fn lock_group(&self, group: u64) -> GroupLock {
@@ -377,13 +365,7 @@ fn stream_config(context: &Context) -> NodeConfig {
 }
 
 /// Frees the segments and snapshot files that no group needs, for as long as the host runs.
-async fn purge(log: RaftLog, context: Arc<Context>, mut may_purge: watch::Receiver<bool>) {
-    // Until its archiver holds the log, a purge would free records that the archive still lacks.
-    let disk = Arc::clone(log.wal().disk());
-    let is_archived = context.tasks.block(move || disk.open_dir(ARCHIVER_DIRECTORY).is_ok()).await;
-    if is_archived.unwrap_or(true) {
-        drop(may_purge.wait_for(|may_purge| *may_purge).await);
-    }
+async fn purge(log: RaftLog, context: Arc<Context>) {
     let mut clock = interval(PURGE_INTERVAL);
     // The end of the log when a purge last found nothing to do.
     let mut clean_at = None;

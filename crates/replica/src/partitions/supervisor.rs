@@ -124,7 +124,6 @@ impl<M: StateMachine> Supervisor<M> {
             suspects: Suspects::default(),
         });
         let invitations = this.subscribe()?;
-        this.host.runtime().begin_purging();
         let stored = log.groups().into_iter().filter(|group| this.groups.contains(group));
         let opening: Vec<_> = stored.map(|group| this.run(group, move |this| this.reopen(group))).collect();
         for opened in opening {

@@ -530,7 +530,7 @@ async fn a_restored_copy_of_a_cluster_never_calls_the_original() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_with_an_archive_purges_nothing_until_it_starts_a_group() {
+async fn a_host_with_an_archive_purges_nothing_until_it_is_archived() {
     let cluster = planned(1);
     let disk = SimDisk::new();
     disk.subdir("archiver").unwrap();
@@ -542,10 +542,11 @@ async fn a_host_with_an_archive_purges_nothing_until_it_starts_a_group() {
     }
     let options = HostOptions::new().transport(cluster.mesh.listen(&cluster.addresses[0].1));
     let host = options.start(log.clone(), cluster.addresses.clone()).await.unwrap();
-    sleep(LONG).await;
-    assert_eq!(log.wal().segments().len(), 4);
-
     let _replica = host.open(GROUP, Journal::default()).await.unwrap();
+    sleep(LONG).await;
+    assert_eq!(log.wal().first_lsn(), seawall::Lsn::ZERO);
+
+    log.wal().hold_backlog(1).advance(log.wal().durable_lsn());
     sleep(LONG).await;
     assert!(log.wal().segments().len() < 4);
     drop(syncing);

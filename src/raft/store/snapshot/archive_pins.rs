@@ -20,6 +20,7 @@ pub(crate) struct Captured {
     directory: Arc<SnapshotDir>,
     names: Vec<String>,
     earlier: Vec<String>,
+    complete_since: Lsn,
     end: Lsn,
 }
 
@@ -40,10 +41,11 @@ impl SnapshotDir {
         let obsolete = self.obsolete.lock();
         let earlier = obsolete.iter().map(|file| &file.name).filter(may_exist).cloned();
         let earlier = earlier.collect();
+        let complete_since = Lsn::new(self.complete_since.load(Ordering::Relaxed));
         self.holders.fetch_add(1, Ordering::Acquire);
         drop(obsolete);
         let names = referred.iter().map(|(group, file)| self.identity(*group, *file).name()).collect();
-        Captured { directory: Arc::clone(self), names, earlier, end }
+        Captured { directory: Arc::clone(self), names, earlier, complete_since, end }
     }
 }
 
@@ -78,8 +80,8 @@ impl FilesBeside for Captured {
         self.source(name)?.verify_rest()
     }
 
-    fn let_go_of_earlier(&self) {
-        self.directory.sweep_named(&self.earlier, self.end);
+    fn complete_since(&self) -> Lsn {
+        self.complete_since
     }
 
     fn kept_bytes(&self) -> u64 {
@@ -90,5 +92,7 @@ impl FilesBeside for Captured {
 impl Drop for Captured {
     fn drop(&mut self) {
         self.directory.holders.fetch_sub(1, Ordering::Release);
+        // The archive may now have files that were retained for it.
+        self.directory.sweep(self.end);
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ::raft::eraftpb::ConfState;
 use parking_lot::Mutex;
@@ -18,7 +18,8 @@ use crate::io::{Access, Disk, File, Opener, copy_first, leads_to, names, sync_na
 use crate::raft::store::state::SnapshotRef;
 use crate::wal::codec::cipher::{KeyUsage, Keys};
 use crate::wal::inner::FoundLog;
-use crate::{Error, Lsn};
+use crate::wal::manager::{Backlog, RetainedFiles};
+use crate::{Error, Lsn, Wal};
 
 /// The directory's name.
 pub(crate) const DIRECTORY: &str = "snapshots";
@@ -31,11 +32,13 @@ pub(crate) struct Meta<'a> {
     pub(crate) conf: &'a ConfState,
 }
 
-/// A file to remove once the log is durable up to `after`.
+/// A file to remove once the log is durable, and archived, up to `after`.
 #[derive(Clone, Debug)]
 pub(super) struct ObsoleteFile {
     pub(super) name: String,
     after: Lsn,
+    /// Its size, once it has been measured.
+    bytes: Option<u64>,
 }
 
 /// The snapshot files of one log.
@@ -54,6 +57,10 @@ pub(crate) struct SnapshotDir {
     pub(super) obsolete: Mutex<Vec<ObsoleteFile>>,
     /// Number of users, such as backups, that currently prevent the removal of obsolete files.
     pub(super) holders: AtomicUsize,
+    /// Unset for offline inspection.
+    backlog: OnceLock<Arc<Backlog>>,
+    /// No file that was replaced above this LSN has been removed. It changes under `obsolete`.
+    pub(super) complete_since: AtomicU64,
 }
 
 /// Whether a file of this name may be a snapshot, complete or not.
@@ -88,6 +95,8 @@ impl SnapshotDir {
             next_serial: AtomicU64::new(1),
             obsolete: Mutex::new(Vec::new()),
             holders: AtomicUsize::new(0),
+            backlog: OnceLock::new(),
+            complete_since: AtomicU64::new(0),
         }
     }
 
@@ -178,7 +187,8 @@ impl SnapshotDir {
         if !self.opener.is_here() {
             return;
         }
-        self.obsolete.lock().push(ObsoleteFile { name: self.identity(group, file).name(), after });
+        let name = self.identity(group, file).name();
+        self.obsolete.lock().push(ObsoleteFile { name, after, bytes: None });
     }
 
     /// Removes files that nothing refers to, if they exist.
@@ -186,7 +196,11 @@ impl SnapshotDir {
         if !self.opener.is_here() {
             return;
         }
-        self.obsolete.lock().extend(names.into_iter().map(|name| ObsoleteFile { name, after: Lsn::ZERO }));
+        self.obsolete.lock().extend(names.into_iter().map(|name| ObsoleteFile {
+            name,
+            after: Lsn::ZERO,
+            bytes: None,
+        }));
         self.sweep(Lsn::ZERO);
     }
 
@@ -198,25 +212,35 @@ impl SnapshotDir {
         if !self.opener.is_here() {
             return 0;
         }
+        let Some(backlog) = self.backlog.get().filter(|backlog| backlog.is_archived()) else {
+            return self.sweep_up_to(durable);
+        };
+        // The files that the archives have must go first, or they would count toward the limit.
+        self.sweep_up_to(durable.min(backlog.lowest().unwrap_or(durable)));
+        backlog.set_side_file_bytes(self.obsolete_bytes());
+        let left = self.sweep_up_to(durable.min(backlog.lowest().unwrap_or(durable)));
+        backlog.set_side_file_bytes(self.obsolete_bytes());
+        left
+    }
+
+    /// Removes the files that were replaced at or below `lsn`.
+    fn sweep_up_to(&self, lsn: Lsn) -> usize {
         let mut obsolete = self.obsolete.lock();
         if self.holders.load(Ordering::Acquire) > 0 {
             return obsolete.len();
         }
-        let gone = obsolete.extract_if(.., |file| file.after <= durable).collect();
+        let gone: Vec<ObsoleteFile> = obsolete.extract_if(.., |file| file.after <= lsn).collect();
+        for file in &gone {
+            self.complete_since.fetch_max(file.after.get(), Ordering::Relaxed);
+        }
         drop(obsolete);
         self.remove_all(gone)
     }
 
-    /// Removes the named obsolete files, if the caller is the only one that is blocking their
-    /// removal (see `holders`).
-    pub(super) fn sweep_named(&self, names: &[String], durable: Lsn) {
-        let mut obsolete = self.obsolete.lock();
-        if self.opener.is_here() && self.holders.load(Ordering::Acquire) == 1 {
-            let names: HashSet<&String> = names.iter().collect();
-            let is_gone = |file: &mut ObsoleteFile| names.contains(&file.name) && file.after <= durable;
-            let gone = obsolete.extract_if(.., is_gone).collect();
-            drop(obsolete);
-            self.remove_all(gone);
+    /// Lets the next sweep or purge free what is retained only for an archive.
+    pub(super) fn abandon_backlog(&self) {
+        if let Some(backlog) = self.backlog.get() {
+            backlog.abandon();
         }
     }
 
@@ -233,15 +257,33 @@ impl SnapshotDir {
 
     /// Size of the files that are no longer needed.
     pub(super) fn obsolete_bytes(&self) -> u64 {
-        let obsolete = self.obsolete.lock().clone();
-        let len =
-            |name: &String| self.disk().open(name, Access::Read).and_then(|file| file.len()).unwrap_or(0);
-        obsolete.iter().map(|file| len(&file.name)).sum()
+        let obsolete = self.obsolete.lock();
+        let new: Vec<String> =
+            obsolete.iter().filter(|file| file.bytes.is_none()).map(|file| file.name.clone()).collect();
+        drop(obsolete);
+        // Measure outside the lock, so that a stalled disk blocks no other thread.
+        let len = |name: &str| self.disk().open(name, Access::Read).and_then(|file| file.len()).unwrap_or(0);
+        let measured: BTreeMap<&String, u64> = new.iter().map(|name| (name, len(name))).collect();
+        let mut total = 0;
+        for file in self.obsolete.lock().iter_mut() {
+            file.bytes = file.bytes.or(measured.get(&file.name).copied());
+            total += file.bytes.unwrap_or(0);
+        }
+        total
     }
 
-    /// Removes unreferenced snapshot files, and advances the serial counter so that no serial is
-    /// reused.
-    pub(crate) fn remove_orphans(&self, referred: &[(u64, SnapshotRef)]) -> Result<(), Error> {
+    /// Makes replaced files a part of the backlog of `wal`, which has just been opened.
+    pub(crate) fn join_backlog(self: &Arc<Self>, wal: &Wal) {
+        // Nothing records which files an earlier process has removed.
+        self.complete_since.store(wal.durable_lsn().get(), Ordering::Relaxed);
+        self.backlog.get_or_init(|| Arc::clone(wal.backlog())).include(Arc::<Self>::downgrade(self));
+    }
+
+    /// Removes the unreferenced snapshot files of a log that ends at `end`, unless an archive may
+    /// lack them. Advances the serial counter, so that no serial is reused.
+    pub(crate) fn remove_orphans(&self, referred: &[(u64, SnapshotRef)], end: Lsn) -> Result<(), Error> {
+        let unarchived = self.backlog.get().and_then(|backlog| backlog.lowest());
+        let has_backlog = unarchived.is_some_and(|unarchived| unarchived < end);
         let kept: HashSet<String> =
             referred.iter().map(|(g, file)| self.identity(*g, *file).name()).collect();
         let highest = referred.iter().map(|(_, file)| file.serial).max().unwrap_or(0);
@@ -251,7 +293,12 @@ impl SnapshotDir {
             // Leave files that are not snapshots alone.
             let Some(serial) = parse_serial(&name) else { continue };
             self.next_serial.fetch_max(serial.saturating_add(1), Ordering::Relaxed);
-            if !kept.contains(&name) {
+            if kept.contains(&name) {
+                continue;
+            }
+            if has_backlog && Identity::named(self.uuid, &name).is_some() {
+                self.obsolete.lock().push(ObsoleteFile { name, after: end, bytes: None });
+            } else {
                 self.disk().remove(&name).map_err(Error::at("remove", self.path(&name)))?;
                 removed = true;
             }
@@ -260,6 +307,12 @@ impl SnapshotDir {
             sync_names(&*self.disk())?;
         }
         Ok(())
+    }
+}
+
+impl RetainedFiles for SnapshotDir {
+    fn free(&self, durable: Lsn) {
+        self.sweep(durable);
     }
 }
 

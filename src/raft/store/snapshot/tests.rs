@@ -130,7 +130,7 @@ fn orphans_are_removed_but_referenced_and_unrelated_files_stay() {
     let temporary = format!("{}.tmp", name_of(7, SnapshotRef { serial: 40, ..kept }));
     std::fs::write(dir.path().join(&temporary), b"half").unwrap();
     std::fs::write(dir.path().join("notes.txt"), b"mine").unwrap();
-    store.remove_orphans(&[(7, kept)]).unwrap();
+    store.remove_orphans(&[(7, kept)], Lsn::ZERO).unwrap();
     let mut left = store.disk().list().unwrap();
     left.sort();
     assert_eq!(left, [name_of(7, kept), "notes.txt".to_owned()]);

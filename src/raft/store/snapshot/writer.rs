@@ -220,6 +220,7 @@ impl FileWriter {
         if !error.is_full() {
             return Err(error);
         }
+        self.store.abandon_backlog();
         // The file will be removed, and the final size of a streamed snapshot is not known yet.
         let so_far = self.at.max(at + bytes.len() as u64);
         Err(error.with_note(format!("the write needs at least {so_far} bytes of free space")))

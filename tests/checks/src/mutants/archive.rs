@@ -88,10 +88,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         edit("crates/archive/src/store/retrying_client.rs",
             "!self.get(ABSENT).is_ok_and(|found| found.is_none())", "true"),
     ]),
-    mutant("RetainWholeLog", "a new archiver retains the whole log", &[ARCHIVE], &[
-        edit("crates/archive/src/writer/holds.rs", "let first = «limit_behind(wal, limit)»", "Lsn::ZERO"),
-        edit("crates/archive/src/writer/holds.rs",
-            "if let Some(Backlog { hold, .. }) = «held.backlog.as_ref()»", "None"),
+    mutant("RetainWholeLog", "the log retains its backlog beyond the limit", &[ARCHIVE], &[
+        edit("src/wal/manager/backlog.rs", "records.saturating_add(self.side_file_bytes) > limit", "false"),
+        edit("src/wal/manager/backlog.rs", "Lsn::new(end.get().saturating_sub(limit))", "Lsn::ZERO"),
     ]),
     mutant("HideUnrecordedClaim", "a claim that the log's directory could not record is not marked",
         &[ARCHIVE], &[

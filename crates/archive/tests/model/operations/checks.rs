@@ -7,7 +7,7 @@ use seawall::io::sim::SimDisk;
 use seawall_archive::{Archiver, Error, Moment, Plan, Role, Saved, Timeline, promote, status, verify};
 
 use super::machine::{SEGMENT_SIZE, options};
-use super::{Action, BACKLOG_LIMIT, DAY, Operations, Written};
+use super::{Action, DAY, Operations, Written};
 use crate::store::POINTS;
 use crate::world::{Outcome, id_of};
 
@@ -110,7 +110,8 @@ impl Operations<'_> {
     fn check_backlog(&mut self, machine: usize) -> Outcome {
         let wal = &self.machines[machine].wal;
         let held = wal.lowest_hold().and_then(|hold| wal.next_lsn().distance_from(hold)).unwrap_or(0);
-        ensure!(held <= BACKLOG_LIMIT + SEGMENT_SIZE, "the archiver retains {held} bytes");
+        let limit = self.machines[machine].backlog_limit.unwrap_or(u64::MAX);
+        ensure!(held <= limit.saturating_add(SEGMENT_SIZE), "the archiver retains {held} bytes");
         self.count("failed run");
         Ok(())
     }

@@ -27,6 +27,8 @@ pub struct Machine {
     skew: i64,
     /// The retention of its archiver, in seconds.
     pub keep_for: u64,
+    /// `None` for the default.
+    pub backlog_limit: Option<u64>,
     pub records: Vec<Record>,
     /// The timeline of its last successful run, if its primary disk could record that.
     pub timeline: Option<u32>,
@@ -45,8 +47,14 @@ fn open(primary: &SimDisk, standby: &SimDisk, clock: &Arc<AtomicU64>) -> Wal {
 }
 
 impl Machine {
-    pub fn first(store: &Arc<Unreliable>) -> Machine {
-        Machine::new(SimDisk::new(), START, 0, KEEP_FOR, store)
+    pub fn first(seed: u64, store: &Arc<Unreliable>) -> Machine {
+        let mut machine = Machine::new(SimDisk::new(), START, 0, KEEP_FOR, store);
+        // Not drawn, so that the seeds which once failed keep their actions.
+        if seed % 4 == 3 {
+            machine.backlog_limit = None;
+            machine.start_archiver(store);
+        }
+        machine
     }
 
     pub fn new(primary: SimDisk, now: u64, skew: i64, keep_for: u64, store: &Arc<Unreliable>) -> Machine {
@@ -60,6 +68,7 @@ impl Machine {
             clock,
             skew,
             keep_for,
+            backlog_limit: Some(BACKLOG_LIMIT),
             records: Vec::new(),
             timeline: None,
             has_failed_over: false,
@@ -74,7 +83,10 @@ impl Machine {
     }
 
     pub fn start_archiver(&mut self, store: &Arc<Unreliable>) {
-        let archiver = Archiver::new(&self.wal, store.clone()).keep_until_saved(BACKLOG_LIMIT).unwrap();
+        let mut archiver = Archiver::new(&self.wal, store.clone());
+        if let Some(limit) = self.backlog_limit {
+            archiver = archiver.keep_until_saved(limit).unwrap();
+        }
         self.archiver = Some(archiver.keep_for(Duration::from_secs(self.keep_for)));
     }
 

@@ -71,7 +71,7 @@ impl<'a> Operations<'a> {
         let store = Arc::<Unreliable>::default();
         let mut operations = Operations {
             rng: Rng::new(seed),
-            machines: vec![Machine::first(&store)],
+            machines: vec![Machine::first(seed, &store)],
             store,
             now: START,
             next_record: 0,

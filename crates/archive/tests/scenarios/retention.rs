@@ -1,0 +1,219 @@
+//! With the default settings the log retains what is not archived, and that never fills its disk.
+
+use std::sync::Arc;
+
+use seawall::Wal;
+use seawall::groups::GroupOptions;
+use seawall::io::Disk as _;
+use seawall::io::sim::SimDisk;
+use seawall_archive::{Archiver, Moment, status};
+
+use crate::world::{World, all};
+
+const VOLUME: u64 = 4 << 20;
+const SEGMENT: u64 = 64 << 10;
+
+fn volume() -> SimDisk {
+    let disk = SimDisk::new();
+    disk.set_space(Some(VOLUME));
+    disk
+}
+
+fn open(world: &World, disk: &SimDisk) -> Wal {
+    world.options().open_on(Arc::new(disk.clone())).unwrap()
+}
+
+/// Writes a record at each second, and then sets a checkpoint at the last one.
+fn checkpoint_after(world: &World, wal: &Wal, seconds: std::ops::Range<i64>) {
+    let last = seconds.map(|second| world.write(wal, second)).last().unwrap();
+    wal.checkpoint(last).unwrap();
+}
+
+fn len(wal: &Wal) -> u64 {
+    wal.next_lsn().distance_from(wal.first_lsn()).unwrap()
+}
+
+/// Another file takes all but `left` bytes of the volume.
+fn fill(disk: &SimDisk, left: u64) {
+    disk.set_space(Some(VOLUME - disk.free_space().unwrap() + left));
+}
+
+#[test]
+fn a_checkpoint_between_two_runs_leaves_no_gap() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, [1]);
+    checkpoint_after(&world, &wal, 2..60);
+    assert_eq!(archiver.save().unwrap().last_gap, None);
+    assert_eq!(world.as_of(30).unwrap(), all(1..=30));
+    assert!(status(&*world.store).unwrap().is_ok());
+    checkpoint_after(&world, &wal, 60..61);
+    assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
+}
+
+#[test]
+fn a_checkpoint_before_the_archiver_starts_leaves_no_gap() {
+    for is_from_last_release in [false, true] {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        let mut archiver = world.archiver(&wal);
+        world.run(&wal, &mut archiver, [1]);
+        (2..40).for_each(|second| _ = world.write(&wal, second));
+        let disk = disk.kill();
+        if is_from_last_release {
+            let directory = disk.open_dir("archiver").unwrap();
+            let names = directory.list().unwrap();
+            directory.remove(names.iter().find(|name| name.starts_with("saved-")).unwrap()).unwrap();
+        }
+        drop((archiver, wal));
+
+        let wal = open(&world, &disk);
+        checkpoint_after(&world, &wal, 40..60);
+        assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None);
+        assert_eq!(world.as_of(30).unwrap(), all(1..=30));
+        checkpoint_after(&world, &wal, 60..61);
+        assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
+    }
+}
+
+#[test]
+fn a_restored_log_retains_its_records_until_its_archiver_starts() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), 1..4);
+    let restored = world.restore_and_open("restored", Moment::Latest);
+    checkpoint_after(&world, &restored, 10..60);
+    world.archiver(&restored).save().unwrap();
+    assert_eq!(status(&*world.store).unwrap().gaps, []);
+    assert_eq!(world.as_of(30).unwrap(), all((1..4).chain(10..=30)));
+}
+
+#[test]
+fn each_store_has_its_own_backlog_across_a_restart() {
+    let [world, second] = [World::new(), World::new()];
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), [1]);
+    second.archiver(&wal).save().unwrap();
+    drop(wal);
+
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), 2..40);
+    checkpoint_after(&world, &wal, 40..41);
+    assert_eq!(second.archiver(&wal).save().unwrap().last_gap, None);
+    assert_eq!(second.as_of(20).unwrap(), all(1..=20));
+}
+
+#[test]
+fn a_log_that_is_no_longer_archived_retains_a_quarter_of_its_volume_and_then_nothing() {
+    let world = World::new();
+    let mut disk = volume();
+    let wal = open(&world, &disk);
+    world.run(&wal, &mut world.archiver(&wal), [1]);
+    drop(wal);
+    let mut lens = Vec::new();
+    for start in (2..602).step_by(20) {
+        disk = disk.kill();
+        let wal = open(&world, &disk);
+        checkpoint_after(&world, &wal, start..start + 20);
+        lens.push(len(&wal));
+    }
+    let most = *lens.iter().max().unwrap();
+    assert!((VOLUME / 6..=VOLUME / 4).contains(&most), "{lens:?}");
+    assert!(lens[20..].iter().all(|len| *len <= 2 * SEGMENT), "{lens:?}");
+}
+
+#[test]
+fn deleting_the_archivers_directory_ends_the_retention() {
+    let world = World::new();
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), [1]);
+    drop(wal);
+    std::fs::remove_dir_all(world.dir("log").join("archiver")).unwrap();
+    let wal = world.open("log");
+    checkpoint_after(&world, &wal, 2..60);
+    assert!(len(&wal) <= 2 * SEGMENT);
+}
+
+#[test]
+fn a_higher_limit_holds_from_the_next_open() {
+    let world = World::new();
+    let disk = volume();
+    let wal = open(&world, &disk);
+    world.run(&wal, &mut world.archiver(&wal).keep_until_saved(VOLUME / 2).unwrap(), [1]);
+    let wal = open(&world, &disk.kill());
+    checkpoint_after(&world, &wal, 2..350);
+    assert!(len(&wal) > VOLUME / 4);
+    assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None);
+}
+
+#[test]
+fn the_backlog_makes_way_for_writes_without_another_release() {
+    for limit in [None, Some(u64::MAX)] {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        let mut archiver = world.archiver(&wal);
+        if let Some(limit) = limit {
+            archiver = archiver.keep_until_saved(limit).unwrap();
+        }
+        world.run(&wal, &mut archiver, [1]);
+        checkpoint_after(&world, &wal, 2..200);
+        assert!(len(&wal) > 10 * SEGMENT);
+        fill(&disk, 0);
+        (200..300).for_each(|second| _ = world.write(&wal, second));
+        assert!(archiver.save().unwrap().last_gap.is_some());
+    }
+}
+
+#[test]
+fn a_release_that_was_held_up_spares_a_later_checkpoint() {
+    let world = World::new();
+    let disk = volume();
+    let wal = open(&world, &disk);
+    world.run(&wal, &mut world.archiver(&wal), [1]);
+    let lsns: Vec<_> = (2..200).map(|second| world.write(&wal, second)).collect();
+    wal.release(wal.durable_lsn()).unwrap();
+    wal.checkpoint(lsns[150]).unwrap();
+    fill(&disk, 0);
+    (200..250).for_each(|second| _ = world.write(&wal, second));
+    assert_eq!(wal.replay().unwrap().count(), 47 + 50);
+}
+
+#[test]
+fn groups_keep_writing_on_a_small_volume_while_nothing_is_archived() {
+    let world = World::new();
+    let disk = volume();
+    let log = GroupOptions::new().wal(world.options()).open_on(Arc::new(disk.clone())).unwrap();
+    let [idle, busy] = [1, 2].map(|id| log.create_group(id, None).unwrap());
+    idle.append(&[b"stays"]).unwrap().1.wait().unwrap();
+    let mut archiver = Archiver::new(log.wal(), world.store.clone()).keep_until_saved(u64::MAX).unwrap();
+    archiver.save().unwrap();
+    for round in 0..300 {
+        for _ in 0..10 {
+            let appended = busy.append(&[[1; 4000]]).unwrap_or_else(|e| panic!("round {round}: {e}"));
+            appended.1.wait().unwrap();
+        }
+        let mut batch = log.batch();
+        batch.purge(2, busy.last().unwrap().unwrap()).unwrap();
+        log.commit(batch).unwrap();
+        log.purge().unwrap();
+    }
+    assert_eq!(idle.entries(idle.indexes().unwrap(), u64::MAX).unwrap().len(), 1);
+    assert!(archiver.save().unwrap().last_gap.is_some());
+}
+
+#[test]
+fn a_gap_fails_the_status_until_it_expires() {
+    let world = World::new();
+    let wal = world.open("log");
+    let keep_for = std::time::Duration::from_secs(100);
+    let mut archiver = world.archiver(&wal).keep_until_saved(0).unwrap().keep_for(keep_for);
+    world.run(&wal, &mut archiver, [1]);
+    checkpoint_after(&world, &wal, 2..60);
+    world.run(&wal, &mut archiver, [60, 150]);
+    assert!(!status(&*world.store).unwrap().is_ok());
+    world.run(&wal, &mut archiver, [170]);
+    assert!(status(&*world.store).unwrap().is_ok());
+}
