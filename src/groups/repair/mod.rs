@@ -89,8 +89,7 @@ impl CopyPlan {
         self.0.entries()
     }
 
-    /// Leaves the corrupt segments in the log, for example because an archiver has not uploaded
-    /// all that a purge would free.
+    /// Leaves the corrupt segments in the log, instead of purging them.
     #[must_use]
     pub fn keep_segments(self) -> Self {
         CopyPlan(self.0.keep_segments())
@@ -99,7 +98,7 @@ impl CopyPlan {
     /// Performs the repair: saves undo copies, as [`DropPlan::apply`] does, and replaces the
     /// entries that have a copy. If every unreadable entry has one and all records of the log
     /// belong to groups, no corrupt byte remains: the entries are restored in place, or else their
-    /// segments are purged.
+    /// segments are purged. A segment that the log's archive lacks stays until it is archived.
     ///
     /// # Errors
     /// As [`DropPlan::apply`].

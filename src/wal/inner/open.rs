@@ -54,7 +54,11 @@ impl Log {
             Err(_) if dirs.pair().is_some() => None,
             marks => marks?,
         };
-        let (log, initial) = Log::assemble(dirs, lock, options, summarizer, opened, marks)?;
+        let initial = InitialWork {
+            next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
+            footers: opened.without_footer(),
+        };
+        let log = Log::assemble(dirs, lock, options, summarizer, opened, marks)?;
         log.segments.measure_volume();
         closed_logs::release_files(log.segments.uuid(), &log.dirs);
         if let Some(pair) = log.dirs.pair() {
@@ -84,11 +88,7 @@ impl Log {
         summarizer: Option<Arc<dyn Summarizer>>,
         opened: Opened,
         marks: Option<Vec<Mark>>,
-    ) -> Result<(Log, InitialWork)> {
-        let initial = InitialWork {
-            next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
-            footers: opened.without_footer(),
-        };
+    ) -> Result<Log> {
         let opener = Opener::of(dirs.disk().path());
         let counters = Arc::new(Counters::default());
         let caller = Arc::clone(&opened.superblock.caller);
@@ -135,7 +135,7 @@ impl Log {
             observed: options.observed.clone(),
             lock: Mutex::new(Some(lock)),
         });
-        let log = Log {
+        Ok(Log {
             holds,
             is_closed: AtomicBool::new(false),
             history: opened.history.number(),
@@ -149,8 +149,7 @@ impl Log {
             monitor,
             recovery,
             closer,
-        };
-        Ok((log, initial))
+        })
     }
 }
 
