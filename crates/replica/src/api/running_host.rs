@@ -369,6 +369,8 @@ async fn purge(log: RaftLog, context: Arc<Context>) {
     let mut clock = interval(PURGE_INTERVAL);
     // The end of the log when a purge last found nothing to do.
     let mut clean_at = None;
+    // The lowest hold at that time. An archiver moves it while the log is idle.
+    let mut held_from = None;
     // The end of the log when no obsolete snapshot file was left.
     let mut swept_at = None;
     loop {
@@ -378,6 +380,13 @@ async fn purge(log: RaftLog, context: Arc<Context>) {
             let log = log.clone();
             let left = context.tasks.block(move || log.remove_obsolete_snapshots()).await;
             swept_at = left.is_ok_and(|left| left == 0).then_some(end);
+        }
+        // A release keeps the lock of the holds during its I/O.
+        let of_task = log.clone();
+        let held = context.tasks.block(move || of_task.wal().lowest_hold()).await.unwrap_or(held_from);
+        if held != held_from {
+            held_from = held;
+            clean_at = None;
         }
         let is_clean = clean_at == Some(end) || log.wal().segments().len() < 2;
         if is_clean && !log.has_corrupt_segment() {
