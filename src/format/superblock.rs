@@ -136,9 +136,18 @@ impl Checkpoint {
         }
     }
 
-    /// The oldest format version that can hold this checkpoint.
+    /// The log must keep the segment with this LSN, and all later ones. That is the segment in which
+    /// the covered records end, because the next one may begin above the start of the replay.
     #[must_use]
-    pub fn version(self) -> u32 {
+    pub fn oldest_needed(self) -> Lsn {
+        match self {
+            Checkpoint::At { lsn, .. } => lsn,
+            other => Lsn::new(other.replay_start().get().saturating_sub(1)),
+        }
+    }
+
+    /// The oldest format version that can hold this checkpoint.
+    fn version(self) -> u32 {
         match self {
             Checkpoint::At { lsn, next } if next > lsn.plus(1) => WITH_REPLAY_START,
             _ => WITH_CHECKPOINT,

@@ -84,9 +84,7 @@ impl Wal {
     /// checkpoints.
     pub(super) fn needed_for_replay(&self) -> Lsn {
         match self.log.segments.superblock().checkpoint {
-            Some(Checkpoint::At { lsn, .. }) => lsn,
-            // The segment that ends there stays, because the next one may begin at a higher LSN.
-            Some(other) => Lsn::new(other.replay_start().get().saturating_sub(1)),
+            Some(checkpoint) => checkpoint.oldest_needed(),
             None if self.log.is_replayed.load(Ordering::Relaxed) => Lsn::ZERO,
             None => Lsn::MAX,
         }

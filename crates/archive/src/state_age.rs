@@ -65,8 +65,8 @@ impl Start {
 
     fn fit(self, catalog: &Catalog<'_>, target: &Target, segments: &[FileRef]) -> Result<Fit> {
         let from = match self.checkpoint {
-            Some(Checkpoint::At { lsn, .. } | Checkpoint::BeyondEnd { end: lsn, .. }) => lsn,
             Some(Checkpoint::Lost) | None => self.first_lsn,
+            Some(checkpoint) => checkpoint.oldest_needed(),
         };
         let earlier = match segments.first() {
             Some(oldest) => earlier_segments::find(catalog, &target.manifest.point, oldest, from)?,

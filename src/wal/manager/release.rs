@@ -58,7 +58,8 @@ impl SegmentManager {
 
     fn release_with(&self, lsn: Lsn, checkpoint: Option<Checkpoint>) -> Result<usize> {
         let _span = span!(DEBUG, "release", below = lsn.get());
-        let released = self.release_segments(lsn, checkpoint);
+        let below = self.below_backlog(lsn, checkpoint.map(Checkpoint::oldest_needed));
+        let released = self.release_segments(below, checkpoint);
         self.monitor.report_resumed();
         let (ids, deleted) = released?;
         ids.iter().for_each(|id| self.options.observed.notify(|o| o.released(*id)));

@@ -49,7 +49,7 @@ fn a_record_that_is_larger_than_a_segment_and_a_part_is_restored() {
 fn status_and_verify_leave_out_a_gap() {
     let world = World::new();
     let wal = world.open("log");
-    let mut archiver = world.archiver(&wal);
+    let mut archiver = world.archiver(&wal).keep_until_saved(0).unwrap();
     for second in 1..100 {
         let newest = world.write(&wal, second);
         if second % 40 == 1 {
@@ -135,7 +135,7 @@ fn an_empty_log_is_restored_as_an_empty_log() {
 fn a_gap_is_named_although_a_later_run_shares_its_last_second() {
     let world = World::new();
     let wal = world.open("log");
-    let mut archiver = world.archiver(&wal);
+    let mut archiver = world.archiver(&wal).keep_until_saved(0).unwrap();
     world.run(&wal, &mut archiver, [1]);
     (2..60).for_each(|second| wal.release(world.write(&wal, second)).unwrap());
     world.run(&wal, &mut archiver, [60, 60]);
@@ -157,10 +157,6 @@ fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
         if restarts {
             archiver = start();
         }
-        // The watchdog enforces the limit once a second.
-        while wal.lowest_hold() == Some(before.end) {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
         wal.release(world.write(&wal, 80)).unwrap();
         let after = archiver.save().unwrap();
         let gap = after.last_gap.unwrap();
@@ -168,7 +164,7 @@ fn a_gap_from_exceeding_the_backlog_limit_is_reported() {
         assert_eq!(archiver.check().unwrap().last_gap, Some(gap));
         drop(archiver);
         let status = status(&*world.store).unwrap();
-        assert!(status.is_ok());
+        assert!(!status.is_ok());
         assert_eq!(status.gaps, [gap]);
         assert_eq!(verify(&*world.store, |_| {}).unwrap().gaps, [gap]);
     }

@@ -59,21 +59,24 @@ pub enum Wrong {
 impl Oracle {
     /// Submits and awaits one random batch.
     pub fn append(&mut self, wal: &Wal, rng: &mut Rng) -> Result<(), Error> {
-        self.submit(rng, |batch| wal.commit(batch).map(|lsns| (lsns.first, true)))
+        self.submit(wal, rng, |batch| wal.commit(batch).map(|lsns| (lsns.first, true)))
     }
 
     /// Submits one random batch, which need not be durable yet.
     pub fn write(&mut self, wal: &Wal, rng: &mut Rng) -> Result<(), Error> {
-        self.submit(rng, |batch| wal.write(batch).map(|ticket| (ticket.lsns().first, ticket.is_durable())))
+        self.submit(wal, rng, |batch| {
+            wal.write(batch).map(|ticket| (ticket.lsns().first, ticket.is_durable()))
+        })
     }
 
     fn submit(
         &mut self,
+        wal: &Wal,
         rng: &mut Rng,
         submit: impl FnOnce(&Batch) -> Result<(Lsn, bool), Error>,
     ) -> Result<(), Error> {
         let batch = self.random_batch(rng);
-        let mut b = Batch::new();
+        let mut b = wal.batch();
         for record in &batch.records {
             b.push(record);
         }

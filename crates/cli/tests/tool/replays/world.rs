@@ -187,7 +187,7 @@ impl World {
         let mut submitted = Vec::new();
         for _ in 0..=self.rng.below(3) {
             self.transfers += 1;
-            let most = if self.rng.below(30) == 0 { SEGMENT / 4 } else { 2500 };
+            let most = if self.rng.below(30) == 0 { SEGMENT } else { 2500 };
             let padding = self.rng.below(most) as usize;
             let batch = program.transfer(self.rng.below(4), self.rng.below(4), self.transfers, padding);
             let lsns = program.wal.submit(&batch).unwrap().lsns();
