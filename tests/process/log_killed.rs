@@ -45,9 +45,9 @@ fn child() {
                     let mut batch = Batch::new();
                     batch.push(payload(n));
                     let lsn = match thread {
-                        0 => wal.submit(batch).unwrap().wait().unwrap(),
+                        0 => wal.submit(batch).unwrap().wait().unwrap().first,
                         1 | 2 => wal.write(batch).unwrap().lsns().first,
-                        _ => wal.commit(batch).unwrap(),
+                        _ => wal.commit(batch).unwrap().first,
                     };
                     // One write per line: a killed process leaves no partial lines.
                     println!("ack {n} {lsn}");

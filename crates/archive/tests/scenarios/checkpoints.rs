@@ -308,5 +308,5 @@ fn a_checkpoint_without_new_records_is_archived() {
     let replay =
         |second| replayed(&world.restore_for(Moment::At(at(second)), &StateAge::At(at(second))).unwrap());
     assert_eq!(replay(5), [1]);
-    assert_eq!(replay(15), []);
+    assert!(replay(15).is_empty());
 }
