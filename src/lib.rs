@@ -104,6 +104,8 @@ pub use wal::{SegmentInfo, Wal};
 
 // Hidden items are for the other packages of this repository, and may change in any release.
 #[doc(hidden)]
+pub use inspect::verify::damage_under;
+#[doc(hidden)]
 pub use util::random::random_u64;
 #[doc(hidden)]
 pub use wal::backlog::BacklogHold;

@@ -68,7 +68,8 @@ impl fmt::Debug for Lsn {
 /// The LSNs of a batch's first and last record.
 ///
 /// An empty batch has no record. Its `first` is the end of the log, and its `last` is the last
-/// record that was submitted since the log was opened, or [`Lsn::ZERO`] if there is none.
+/// record that was submitted or replayed before it. In an empty log that is [`Lsn::ZERO`], which a
+/// checkpoint and a replay take for no record.
 ///
 /// A checkpoint takes one of the two LSNs, so it cannot split a batch by accident:
 ///

@@ -258,8 +258,8 @@ impl Plan {
 
     /// Whether the truncation discards the record of the log's checkpoint.
     fn loses_checkpoint(&self) -> bool {
-        let Some(Checkpoint::At { lsn, .. }) = self.superblock.checkpoint else { return false };
-        self.loss.as_ref().is_some_and(|loss| loss.lsns.start <= lsn)
+        let Some(Checkpoint::At { next, .. }) = self.superblock.checkpoint else { return false };
+        self.loss.as_ref().is_some_and(|loss| loss.lsns.start < next)
     }
 
     /// The size of the segment that a truncation writes; 0 if the plan has none.

@@ -284,9 +284,16 @@ impl Repairing<'_> {
         let oldest = segments.recorded_in(self.diagnosis.superblock()).oldest;
         segments.install(|segments| {
             self.update_superblock(|sb| {
-                // No record is left for a checkpoint to name. A replay returns those that follow.
-                let checkpoint = sb.checkpoint.map(|_| Checkpoint::Lost);
-                Superblock { checkpoint, ..segments.recorded_in(sb) }
+                let mut sb = segments.recorded_in(sb);
+                // The loss is accepted, so a replay continues with the records that follow it.
+                match sb.checkpoint {
+                    Some(Checkpoint::At { lsn, .. }) if lsn < sb.durable => {
+                        sb.set_checkpoint(Checkpoint::At { lsn, next: sb.durable });
+                    }
+                    Some(_) => sb.set_checkpoint(Checkpoint::Lost),
+                    None => {}
+                }
+                sb
             })
         })?;
         self.remove_files_before(oldest)

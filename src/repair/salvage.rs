@@ -11,6 +11,7 @@
 use super::diagnosis::Diagnosis;
 use super::{Choice, Plan};
 use crate::error::{Error, RepairProblem, Result};
+use crate::format::superblock::Checkpoint;
 use crate::lsn::SegmentId;
 use crate::wal::recovery::walk;
 
@@ -64,13 +65,15 @@ impl Salvage {
 
     /// Keeps the records up to the first corruption after the checkpoint.
     fn for_replay(diagnosis: &mut Diagnosis) -> Result<Salvage> {
-        // Without its superblock, a log cannot tell its released files from the others. A gap after
-        // them is no further loss.
-        let after_release = diagnosis.newest_chain();
+        let is_known = !matches!(diagnosis.superblock().checkpoint, None | Some(Checkpoint::Lost));
+        // Without a checkpoint, released files look like the others, and a gap after them is usual.
+        let after_release = if is_known { None } else { diagnosis.newest_chain() };
         if let Some(first) = after_release {
             diagnosis.begin_with(first)?;
         }
         let mut salvage = match Plan::of(&diagnosis.disk(), Choice::Cut) {
+            // The state may be newer than the corruption, and older records would overwrite it.
+            Ok(cut) if !is_known && cut.loss().is_some() => Salvage::NOTHING,
             Ok(cut) => Salvage::by_cut(cut),
             Err(Error::Repair { problem: RepairProblem::NothingLeft, .. }) => Salvage::NOTHING,
             Err(e) => return Err(e),

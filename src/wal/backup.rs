@@ -50,7 +50,9 @@ use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
 use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND, is_drop_mark};
-use crate::wal::segment::{CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, create_mark};
+use crate::wal::segment::{
+    CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, copy_checkpoint, create_mark,
+};
 use crate::wal::state_copy::{self, StateCopy};
 
 /// A summary of a completed backup.
@@ -706,7 +708,7 @@ impl UnfinishedBackup {
         // This also syncs the directory entries of the segments.
         History::mark_rewound(&*self.disk)?;
         if self.superblock.checkpoint.is_some() {
-            create_mark(&*self.disk, CHECKPOINTED)?;
+            copy_checkpoint(&*self.disk, &self.superblock)?;
         }
         SuperblockFile::create_as(UNFINISHED, &self.disk, self.superblock)?;
         Ok(())

@@ -32,7 +32,7 @@ impl Wal {
     ///
     /// To cover a whole batch, pass its [`last`](crate::BatchLsns::last) LSN.
     ///
-    /// The call waits until the record is durable, and then takes two syncs that no commit waits
+    /// The call waits until the record is durable, and then takes three syncs that no commit waits
     /// for. It works on a full disk. A checkpoint never moves backwards: with a lower LSN, the log
     /// keeps the one that it has. Reads, [`Wal::iter`] and holds ignore the checkpoint.
     ///
@@ -65,6 +65,10 @@ impl Wal {
             );
             return Err(Error::InvalidOptions { what });
         }
+        if lsn == Lsn::ZERO {
+            // The `last` of an empty batch in an empty log covers nothing.
+            return Ok(());
+        }
         if lsn >= self.durable_lsn() {
             self.sync()?;
         }
@@ -83,6 +87,10 @@ impl Wal {
     /// The records at and above this LSN must stay for [`Wal::replay`]. The caller must exclude
     /// checkpoints.
     pub(super) fn needed_for_replay(&self) -> Lsn {
+        // Groups release their own records, even in a log that began as a plain one.
+        if self.log.segments.has_higher_layer() {
+            return Lsn::MAX;
+        }
         match self.log.segments.superblock().checkpoint {
             Some(checkpoint) => checkpoint.oldest_needed(),
             None if self.log.is_replayed.load(Ordering::Relaxed) => Lsn::ZERO,
@@ -93,7 +101,7 @@ impl Wal {
     /// The records after the last [`Wal::checkpoint`], oldest first, or all records if the log has
     /// never had one. Apply them to your saved state when your application starts.
     ///
-    /// The replay returns all of these records or an error. If a repair has lost the checkpoint, it
+    /// The replay returns all of these records or an error. If the log has lost its checkpoint, it
     /// begins with the oldest record, and so repeats some. It ends where the log ends now, so you may
     /// append and set checkpoints while it runs.
     ///
@@ -105,8 +113,7 @@ impl Wal {
         match self.log.segments.superblock().checkpoint {
             None => {
                 let records = self.records_after(None)?;
-                // A higher layer releases its own records.
-                self.log.is_replayed.store(!self.log.segments.has_higher_layer(), Ordering::Relaxed);
+                self.log.is_replayed.store(true, Ordering::Relaxed);
                 Ok(records)
             }
             Some(Checkpoint::At { lsn, next }) => self.records_from(next, Some(lsn)),
@@ -142,7 +149,7 @@ impl Wal {
     /// release overtakes it.
     pub fn replay_after(&self, checkpoint: Option<Lsn>) -> Result<Iter> {
         self.sync_for_replay()?;
-        self.records_after(checkpoint)
+        self.records_after(checkpoint.filter(|lsn| *lsn > Lsn::ZERO))
     }
 
     /// An iterator returns only durable records, but a replay must include all that were submitted.
@@ -180,7 +187,8 @@ impl Wal {
         if first > start {
             return Err(self.cannot_replay(ReplayProblem::Released { checkpoint, first }));
         }
-        Ok(Iter::exactly(Arc::clone(&self.log), start..self.durable_lsn()))
+        self.log.pipeline.note_last_record(checkpoint.unwrap_or(Lsn::ZERO));
+        Ok(Iter::replay(Arc::clone(&self.log), start..self.durable_lsn()))
     }
 
     /// The LSN after the durable record at `lsn`, or after its block if it is the last one there.

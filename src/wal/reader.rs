@@ -16,6 +16,8 @@ pub struct Iter {
     cursor: Cursor,
     /// Whether the first item is whichever record is the oldest by then.
     seeks_oldest: bool,
+    /// In a replay, the last record so far.
+    replayed: Option<Lsn>,
     failed: bool,
 }
 
@@ -175,7 +177,7 @@ impl Reader {
 
 impl Iter {
     pub(crate) fn new(log: Arc<Log>, from: Lsn) -> Self {
-        Iter { cursor: Cursor::new(log, from), seeks_oldest: false, failed: false }
+        Iter { cursor: Cursor::new(log, from), seeks_oldest: false, replayed: None, failed: false }
     }
 
     /// Begins with the record that is the oldest when the first item is read.
@@ -186,9 +188,9 @@ impl Iter {
 
     /// The records that begin within `lsns`, which must end at a durable block boundary. If any of
     /// them is released before it is read, the iterator fails.
-    pub(crate) fn exactly(log: Arc<Log>, lsns: Range<Lsn>) -> Self {
+    pub(crate) fn replay(log: Arc<Log>, lsns: Range<Lsn>) -> Self {
         let cursor = Cursor { log, from: lsns.start, end: lsns.end, block: None, rest: None };
-        Iter { cursor, seeks_oldest: false, failed: false }
+        Iter { cursor, seeks_oldest: false, replayed: Some(Lsn::ZERO), failed: false }
     }
 }
 
@@ -208,6 +210,11 @@ impl Iterator for Iter {
             next = self.cursor.next();
         }
         self.seeks_oldest = false;
+        match (&next, self.replayed) {
+            (Ok(Some(record)), Some(_)) => self.replayed = Some(record.lsn()),
+            (Ok(None), Some(last)) => self.cursor.log.pipeline.note_last_record(last),
+            _ => {}
+        }
         self.failed = next.is_err();
         next.transpose()
     }

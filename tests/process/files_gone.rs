@@ -206,6 +206,7 @@ fn restored_files_are_not_modified() {
     let copy = above.path().join("copy");
     let wal = filled(&dir, false);
     wal.backup(&copy, |_| Ok(())).unwrap();
+    fs::remove_dir(copy.join("state")).unwrap();
     fs::read_dir(&dir).unwrap().for_each(|entry| fs::remove_file(entry.unwrap().path()).unwrap());
     for entry in fs::read_dir(&copy).unwrap().map(|entry| entry.unwrap()) {
         fs::copy(entry.path(), dir.join(entry.file_name())).unwrap();

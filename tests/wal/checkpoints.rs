@@ -7,7 +7,7 @@ use seawall::error::ReplayProblem;
 use seawall::format::segment::file_name;
 use seawall::format::superblock::Superblock;
 use seawall::format::{DATA_START, VERSION, WITH_REPLAY_START};
-use seawall::groups::GroupLog;
+use seawall::groups::{GroupLog, GroupOptions};
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::repair::{Choice, Plan, undo};
@@ -82,13 +82,13 @@ fn an_older_checkpoint_is_refused_once_its_records_are_released() {
 fn a_checkpoint_must_be_a_record_of_this_log() {
     let wal = open(&SimDisk::new());
     assert_eq!(lsns(wal.replay()), []);
-    assert!(matches!(problem(wal.replay_after(Some(Lsn::ZERO))), ReplayProblem::BeyondEnd { .. }));
-    assert!(matches!(wal.checkpoint(Lsn::ZERO), Err(Error::NotFound { .. })));
+    assert!(matches!(problem(wal.replay_after(Some(Lsn::new(40)))), ReplayProblem::BeyondEnd { .. }));
+    assert!(matches!(wal.checkpoint(Lsn::new(40)), Err(Error::NotFound { .. })));
 
     let first = append(&wal, 1)[0];
     let between = wal.durable_lsn();
     let second = append(&wal, 1)[0];
-    for lsn in [Lsn::ZERO, first.plus(1), first.plus(8), between] {
+    for lsn in [Lsn::new(8), first.plus(1), first.plus(8), between] {
         assert!(matches!(problem(wal.replay_after(Some(lsn))), ReplayProblem::NoRecord { .. }), "{lsn}");
         assert!(matches!(wal.checkpoint(lsn), Err(Error::NotFound { .. })), "{lsn}");
     }
@@ -237,11 +237,11 @@ fn a_backup_has_the_checkpoint_of_its_time() {
     assert_eq!(lsns(open(&backup.kill()).replay()), all[1..]);
 
     rebuild_superblock(&backup);
-    assert_eq!(lsns(open(&backup).replay()), all);
+    assert_eq!(lsns(open(&backup).replay()), all[1..]);
 }
 
 #[test]
-fn a_rebuilt_superblock_replays_from_the_oldest_record() {
+fn a_log_that_has_lost_its_checkpoint_replays_from_the_oldest_record() {
     let disk = SimDisk::new();
     let wal = open(&disk);
     let all = append(&wal, 15);
@@ -249,6 +249,11 @@ fn a_rebuilt_superblock_replays_from_the_oldest_record() {
     drop(wal);
     disk.take(&file_name(SegmentId::new(1), Lsn::ZERO)).unwrap();
 
+    let with_copy = disk.kill();
+    rebuild_superblock(&with_copy);
+    assert_eq!(lsns(open(&with_copy).replay()), all[10..]);
+
+    disk.put("checkpointed", []);
     rebuild_superblock(&disk);
     let wal = open(&disk);
     wal.release(wal.durable_lsn()).unwrap();
@@ -541,4 +546,32 @@ fn a_backup_removes_only_a_state_that_it_has_copied() {
         wal.backup(&backup, |_| Ok(())).unwrap_err();
         assert!(backup.join("state/precious").exists());
     }
+}
+
+#[test]
+fn an_empty_batch_after_a_restart_keeps_the_states_lsn() {
+    let disk = SimDisk::new();
+    let last_of_empty = |wal: &Wal| wal.commit(wal.batch()).unwrap().last;
+    let wal = open(&disk);
+    let nothing = last_of_empty(&wal);
+    wal.checkpoint(nothing).unwrap();
+    let all = append(&wal, 3);
+    assert_eq!(lsns(wal.replay_after(Some(nothing))), all);
+    for saved in all.clone() {
+        let wal = open(&disk.kill());
+        lsns(wal.replay_after(Some(saved)));
+        assert_eq!(last_of_empty(&wal), all[2]);
+    }
+}
+
+#[test]
+fn groups_free_a_log_that_once_had_a_checkpoint() {
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    wal.checkpoint(append(&wal, 2)[0]).unwrap();
+    let log = GroupOptions::new().wal(options()).allow_other_records(true).open_on(on(&disk.kill())).unwrap();
+    let group = log.create_group(1, None).unwrap();
+    (0..20).for_each(|_| group.append(&[[7; 1000]]).unwrap().1.wait().map(drop).unwrap());
+    log.remove_group(1).unwrap();
+    assert!(log.purge().unwrap().segments_freed > 3);
 }

@@ -327,6 +327,12 @@ impl<'a> Plan<'a> {
             if !self.target.keeps_checkpoint && scan_groups(&*disk, &log)?.has_groups() {
                 return Err(StateProblem::HasGroups.into());
             }
+            // A segment that was corrupt when it was archived may stop the replay.
+            if log.segments.iter().any(|segment| segment.stored_len() > segment.len)
+                && let Some(corrupt) = seawall::damage_under(&disk, &superblock)?.first()
+            {
+                return Err(StateProblem::Gap { before: corrupt.lsns.start, after: corrupt.lsns.end }.into());
+            }
         } else if self.node.is_none() {
             // The mark keeps Raft members from voting until they have caught up. Every kind of log
             // is marked, so safety does not depend on knowing the kind.

@@ -163,7 +163,7 @@ fn whole(found: &Contents, format: Format) {
     say!("ends at   LSN {}", log.end);
     if let Some(Replay { lsn, records_after, bytes_after }) = replay {
         let at = lsn.map_or("unknown".to_owned(), |lsn| format!("at LSN {lsn}"));
-        say!("checkpoint {at}; a replay returns {records_after} records, {bytes_after} bytes");
+        say!("checkpoint {at}, followed by {records_after} records ({bytes_after} bytes)");
     }
     say!("");
     log.files.print();

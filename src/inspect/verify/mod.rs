@@ -75,7 +75,11 @@ pub(crate) fn damage_on(disk: &Arc<dyn Disk>) -> Result<Vec<Corruption>> {
 
 /// The corruption that the log would have with this superblock. One pass is enough, because a log
 /// without a superblock has no writer.
-pub(crate) fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<Corruption>> {
+///
+/// # Errors
+/// As [`verify`].
+#[doc(hidden)]
+pub fn damage_under(disk: &Arc<dyn Disk>, sb: &Superblock) -> Result<Vec<Corruption>> {
     check_under(disk, sb, &mut Meter::new(&mut |_| {})).map(|report| report.problems)
 }
 

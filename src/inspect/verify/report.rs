@@ -121,7 +121,7 @@ impl fmt::Display for VerifyReport {
             write!(f, "\ncorrupt: {problem}")?;
         }
         for covered in &self.before_checkpoint {
-            write!(f, "\nbefore the checkpoint, and not needed: {covered}")?;
+            write!(f, "\nbefore the checkpoint, and not needed: {}", covered.without_advice())?;
         }
         for torn in &self.torn {
             write!(f, "\nwould be truncated: {torn}")?;

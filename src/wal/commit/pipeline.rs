@@ -160,6 +160,11 @@ impl Pipeline {
         drop(empty);
     }
 
+    /// Tells of a record from before the open, which may be the `last` of an empty batch.
+    pub(crate) fn note_last_record(&self, lsn: Lsn) {
+        self.state.lock().staging_mut().note_last_record(lsn);
+    }
+
     pub(crate) fn recent_batches(&self) -> super::RecentBatches {
         self.state.lock().staging().recent_batches().clone()
     }

@@ -72,7 +72,6 @@ mod table;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use crate::error::{Error, LogUuid, Result};
 use crate::format::superblock::Superblock;
@@ -124,8 +123,6 @@ pub(crate) struct SegmentManager {
     /// Held during a release, or to keep releases from running: see
     /// [`SegmentManager::pause_releases`].
     release_lock: Mutex<()>,
-    /// Whether this process has made sure of the mark of a log with a checkpoint.
-    is_marked_checkpointed: AtomicBool,
     /// Whether the close deletes large spare files.
     frees_large_files: bool,
 
@@ -213,7 +210,6 @@ impl SegmentManager {
             durable_mark: DurableMark::new(),
             errors: BackgroundErrors::new(&counters, &options.observed),
             release_lock: Mutex::default(),
-            is_marked_checkpointed: AtomicBool::new(false),
             frees_large_files: spares.frees_large_files,
             table,
             files: parts.files,

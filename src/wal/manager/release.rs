@@ -8,15 +8,13 @@
 //! A checkpoint is stored by the same update of the superblock as its release. No crash can
 //! therefore leave an older checkpoint whose records are gone.
 
-use std::sync::atomic::Ordering;
-
 use super::SegmentManager;
 use crate::error::Result;
 use crate::format::superblock::{Checkpoint, Superblock};
 use crate::lsn::{Lsn, SegmentId};
 use crate::util::sync::MutexGuard;
 use crate::util::trace::{event, span};
-use crate::wal::segment::{CHECKPOINTED, create_mark};
+use crate::wal::segment::copy_checkpoint;
 
 impl SegmentManager {
     /// Blocks releases until the guard is dropped.
@@ -45,15 +43,7 @@ impl SegmentManager {
     pub(crate) fn checkpoint(&self, checkpoint: Checkpoint, release: Lsn) -> Result<()> {
         debug_assert!((release..=self.progress.durable()).contains(&checkpoint.replay_start()));
         self.release_with(release, Some(checkpoint))?;
-        if !self.is_marked_checkpointed.load(Ordering::Relaxed) {
-            match create_mark(&*self.dirs.active_disk(), CHECKPOINTED) {
-                Ok(()) => self.is_marked_checkpointed.store(true, Ordering::Relaxed),
-                // A checkpoint must work on a full disk. A later checkpoint or open tries again.
-                Err(e) if e.is_full() => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(())
+        copy_checkpoint(&*self.dirs.active_disk(), &self.superblock())
     }
 
     fn release_with(&self, lsn: Lsn, checkpoint: Option<Checkpoint>) -> Result<usize> {

@@ -8,7 +8,7 @@ use super::Opened;
 use crate::error::{Error, Result};
 use crate::format::superblock::Checkpoint;
 use crate::io::{Disk, sync_names};
-use crate::wal::segment::{CHECKPOINTED, create_mark};
+use crate::wal::segment::{CHECKPOINTED, copied_checkpoint, copy_checkpoint};
 
 impl Opened {
     /// The checkpoint that the superblock must hold from now on.
@@ -16,7 +16,9 @@ impl Opened {
         let end = self.tip.end;
         match self.superblock.content().checkpoint {
             None if self.is_checkpointed && !self.report.created => Some(Checkpoint::Lost),
-            Some(Checkpoint::At { lsn, .. }) if lsn >= end => Some(Checkpoint::BeyondEnd { lsn, end }),
+            Some(Checkpoint::At { lsn, next }) if next > end => {
+                Some(Checkpoint::BeyondEnd { lsn: lsn.max(end), end })
+            }
             Some(Checkpoint::BeyondEnd { lsn, end: earlier }) => {
                 Some(Checkpoint::BeyondEnd { lsn, end: earlier.min(end) })
             }
@@ -24,18 +26,14 @@ impl Opened {
         }
     }
 
-    /// Makes the mark [`CHECKPOINTED`] agree with the superblock, which must be up to date.
+    /// Makes the file [`CHECKPOINTED`] agree with the superblock, which must be up to date.
     pub(super) fn settle_checkpoint_mark(&self, primary: &dyn Disk) -> Result<()> {
-        let has_checkpoint = self.superblock.content().checkpoint.is_some();
-        if has_checkpoint && !self.is_checkpointed {
-            return match create_mark(primary, CHECKPOINTED) {
-                // A full disk must not prevent the open. The next checkpoint tries again.
-                Err(e) if e.is_full() => Ok(()),
-                created => created,
-            };
+        let sb = self.superblock.content();
+        if sb.checkpoint.is_some() && sb.checkpoint != copied_checkpoint(primary, sb.uuid) {
+            return copy_checkpoint(primary, sb);
         }
-        if !has_checkpoint && self.is_checkpointed {
-            // A deleted log has left its mark in the directory of this new one.
+        if sb.checkpoint.is_none() && self.is_checkpointed {
+            // A deleted log has left its file in the directory of this new one.
             primary.remove(CHECKPOINTED).map_err(Error::at("remove", primary.path().join(CHECKPOINTED)))?;
             sync_names(primary)?;
         }

@@ -7,6 +7,7 @@
 //! | oldest segment | the end of the chain of predecessors, starting from the newest |
 //! | durable LSN | the strongest evidence in headers, blocks and footers |
 //! | codec | encryption, if a record is encrypted; otherwise none |
+//! | checkpoint | its copy in the file `checkpointed` |
 //! | owner | none: the operator provides it |
 //!
 //! **The oldest segment** can be wrong. In a log that has released segments, the first segment's
@@ -14,7 +15,7 @@
 //! followed as far as files exist. A segment that was released but not yet removed rejoins the log,
 //! which resurrects released records but loses none. If older segments exist before a gap in the
 //! chain, either choice would be a guess. The result then begins with the oldest file and has a
-//! doubt, which only the operator or the groups in the log can settle.
+//! doubt, which only the operator, the groups in the log or its checkpoint can settle.
 //!
 //! If the newest segment was lost together with the superblock, this is noticed only if another
 //! segment shows that it existed. This module only reads.
@@ -28,11 +29,11 @@ use super::listing::identity;
 use super::segment_catalog::Catalog;
 use crate::error::{Error, RepairProblem, Result};
 use crate::format::encrypted;
-use crate::format::superblock::Superblock;
+use crate::format::superblock::{Checkpoint, Superblock};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::codec::Decoder;
-use crate::wal::segment::SegmentReader;
+use crate::wal::segment::{SegmentReader, copied_checkpoint};
 
 /// A superblock reconstructed from the segments.
 #[derive(Clone, Debug)]
@@ -78,6 +79,8 @@ pub(crate) fn rebuild(
     let files = Unchained::read(disk, &superblock)?;
     let mut chain = files.chain();
     let first = chain.first().ok_or_else(no_segment)?;
+    let checkpoint = copied_checkpoint(&**disk, superblock.uuid);
+    let oldest = oldest.or_else(|| start_of_chain_with(checkpoint?, &chain));
     // A file before the first readable segment is a part of the log that can no longer be read.
     let exists = |id: &SegmentId| !files.damage.iter().any(|damage| damage.missing == Some(*id));
     let unreadable = first.predecessor().map(|named| named.id).filter(exists);
@@ -85,6 +88,9 @@ pub(crate) fn rebuild(
     chain.retain(|one| one.segment.id() >= superblock.oldest);
     let versions = chain.iter().map(|one| one.segment.generation.version);
     superblock.version = versions.max().unwrap_or(superblock.version);
+    if let Some(checkpoint) = checkpoint {
+        superblock.set_checkpoint(checkpoint);
+    }
     // Without the codec, the log would open without a key and append plain text.
     superblock.codec = chain.iter().copied().rev().any(is_encrypted).then_some(encrypted::CODEC);
 
@@ -105,6 +111,23 @@ pub(crate) fn rebuild(
         after_gap: after_gap.map(|(_, one)| one.segment.id()),
         doubt,
     })
+}
+
+/// The oldest segment that leads to the checkpoint without a gap. No replay needs an earlier one.
+fn start_of_chain_with(checkpoint: Checkpoint, chain: &[&UnchainedSegment]) -> Option<SegmentId> {
+    if checkpoint == Checkpoint::Lost {
+        return None;
+    }
+    let needed = checkpoint.oldest_needed();
+    let mut backwards = chain.iter().rev().skip_while(|one| one.segment.first_lsn() > needed);
+    let mut start = backwards.next().filter(|one| needed < one.end)?;
+    for earlier in backwards {
+        if earlier.header.is_none() || start.follows_gap(Some(earlier), earlier.segment.id()) {
+            break;
+        }
+        start = earlier;
+    }
+    Some(start.segment.id())
 }
 
 fn is_encrypted(one: &UnchainedSegment) -> bool {

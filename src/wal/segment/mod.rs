@@ -27,6 +27,7 @@
 
 mod block_lookup;
 mod block_times;
+mod checkpoint_copy;
 mod commit_progress;
 mod compressed;
 mod corrupt_record;
@@ -69,13 +70,14 @@ use crate::wal::codec::{Decoder, Refused};
 use block_lookup::SpanCache;
 
 pub(crate) use block_times::BlockTimes;
+pub(crate) use checkpoint_copy::{CHECKPOINTED, copied_checkpoint, copy_checkpoint};
 pub(crate) use commit_progress::Progress;
 pub(crate) use corrupt_record::Remains;
 pub(crate) use footer_io::{
     SealInput, clear_footer, cleared_footer, corrected_footer, has_corrupt_footer, is_footer_space_pinned,
     load_footer, seal,
 };
-pub(crate) use marks::{CHECKPOINTED, create_mark};
+pub(crate) use marks::create_mark;
 pub(crate) use preallocate::{Plan, Unprepared, prepare, size_of};
 pub(crate) use reader::Blocks;
 pub use reader::{SegmentReader, Summarizer};

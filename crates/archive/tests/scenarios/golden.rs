@@ -179,7 +179,7 @@ fn a_fork_record_of_layout_1_is_restored_with_its_snapshots() {
 
 #[test]
 fn a_newer_layout_is_refused_as_newer() {
-    let text = "seawall archive 5\nanything\n";
+    let text = "seawall archive 6\nanything\n";
     let newer = format!("{text}checksum {:08x}\n", seawall::format::crc32(text.as_bytes()));
     // The last name is the version of this manifest from before its writer stopped.
     let last_manifest = golden("layout-2/plain").objects("catalog/points/").into_iter().nth_back(1).unwrap();

@@ -6,12 +6,17 @@ use seawall::Wal;
 use seawall::groups::GroupOptions;
 use seawall::io::Disk as _;
 use seawall::io::sim::SimDisk;
-use seawall_archive::{Archiver, Moment, status};
+use seawall_archive::{Archiver, Moment, StateAge, status};
 
-use crate::world::{World, all};
+use crate::world::{World, all, at, replayed};
 
 const VOLUME: u64 = 4 << 20;
 const SEGMENT: u64 = 64 << 10;
+
+/// The records that an empty state gets from a restore to `second`.
+fn replayed_up_to(world: &World, second: i64) -> Vec<i64> {
+    replayed(&world.restore_for(Moment::At(at(second)), &StateAge::Empty).unwrap())
+}
 
 fn volume() -> SimDisk {
     let disk = SimDisk::new();
@@ -46,7 +51,7 @@ fn a_checkpoint_between_two_runs_leaves_no_gap() {
     world.run(&wal, &mut archiver, [1]);
     checkpoint_after(&world, &wal, 2..60);
     assert_eq!(archiver.save().unwrap().last_gap, None);
-    assert_eq!(world.as_of(30).unwrap(), all(1..=30));
+    assert_eq!(replayed_up_to(&world, 30), all(1..=30));
     assert!(status(&*world.store).unwrap().is_ok());
     checkpoint_after(&world, &wal, 60..61);
     assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
@@ -72,7 +77,7 @@ fn a_checkpoint_before_the_archiver_starts_leaves_no_gap() {
         let wal = open(&world, &disk);
         checkpoint_after(&world, &wal, 40..60);
         assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None);
-        assert_eq!(world.as_of(30).unwrap(), all(1..=30));
+        assert_eq!(replayed_up_to(&world, 30), all(1..=30));
         checkpoint_after(&world, &wal, 60..61);
         assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
     }
@@ -87,7 +92,7 @@ fn a_restored_log_retains_its_records_until_its_archiver_starts() {
     checkpoint_after(&world, &restored, 10..60);
     world.archiver(&restored).save().unwrap();
     assert_eq!(status(&*world.store).unwrap().gaps, []);
-    assert_eq!(world.as_of(30).unwrap(), all((1..4).chain(10..=30)));
+    assert_eq!(replayed_up_to(&world, 30), all((1..4).chain(10..=30)));
 }
 
 #[test]
@@ -102,7 +107,7 @@ fn each_store_has_its_own_backlog_across_a_restart() {
     world.run(&wal, &mut world.archiver(&wal), 2..40);
     checkpoint_after(&world, &wal, 40..41);
     assert_eq!(second.archiver(&wal).save().unwrap().last_gap, None);
-    assert_eq!(second.as_of(20).unwrap(), all(1..=20));
+    assert_eq!(replayed_up_to(&second, 20), all(1..=20));
 }
 
 #[test]

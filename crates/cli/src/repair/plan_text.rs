@@ -315,7 +315,10 @@ fn truncation(plan: &Plan, loss: &Loss) -> Vec<String> {
         ));
     }
     lines.extend(loss.unreadable.iter().map(|name| format!("  unreadable: all of {name}")));
-    lines.push(format!("files: {}", plan.files_to_remove().join(", ")));
+    let files = plan.files_to_remove();
+    if !files.is_empty() {
+        lines.push(format!("files: {}", files.join(", ")));
+    }
     lines.push(format!("the rest ends at LSN {}", plan.remaining().end_lsn()));
     lines
 }

@@ -83,7 +83,7 @@ fn nothing_is_left_when_a_log_cannot_be_opened() {
     let mut stages = BTreeSet::new();
     // Three descriptors are always open and one is the device file; removing a directory needs two
     // more.
-    for files in (5..40).step_by(3) {
+    for files in 5..40 {
         let (dir, before) = populated_dir();
         let output = bench(dir.path(), &format!("ulimit -n {files}"));
         assert_eq!(tree(dir.path()), before, "{files} files: {output:?}");

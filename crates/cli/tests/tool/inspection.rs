@@ -738,3 +738,22 @@ fn records_of_raft_groups_are_described() {
         assert!(shown.contains(line), "{line}\n{shown}");
     }
 }
+
+#[test]
+fn inspect_shows_the_checkpoint_and_what_follows_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = seawall::Wal::open(dir.path()).unwrap();
+    let lsns: Vec<_> = (0..5).map(|_| wal.append([7; 104]).unwrap()).collect();
+    let inspect = |flags: &[&str]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_seawall"));
+        String::from_utf8(command.arg("inspect").arg(dir.path()).args(flags).output().unwrap().stdout)
+            .unwrap()
+    };
+    assert!(!inspect(&[]).contains("checkpoint"));
+    wal.checkpoint(lsns[1]).unwrap();
+    let line = format!("checkpoint at LSN {}, followed by 3 records (360 bytes)", lsns[1]);
+    assert!(inspect(&[]).contains(&line), "{}", inspect(&[]));
+    let document: serde_json::Value = serde_json::from_str(&inspect(&["--json"])).unwrap();
+    let expected = serde_json::json!({ "lsn": lsns[1].get(), "records_after": 3, "bytes_after": 360 });
+    assert_eq!(document["checkpoint"], expected);
+}

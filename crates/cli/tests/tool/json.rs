@@ -102,6 +102,18 @@ impl Logs {
     }
 }
 
+/// A plain log whose checkpoint covers a corrupt record with a label.
+fn with_covered_corruption() -> TempDir {
+    let dir = TempDir::new().unwrap();
+    let wal = seawall::Wal::open(dir.path()).unwrap();
+    let mut batch = wal.batch();
+    batch.push_labelled(seawall::Label::default(), &[&[7; 100]]);
+    wal.checkpoint(wal.commit(batch).unwrap().last).unwrap();
+    drop(wal);
+    edit(&segments(dir.path())[0], |bytes| bytes[8192 + 100] ^= 1);
+    dir
+}
+
 /// The JSON documents that the CLI prints.
 fn documents(args: &[&str]) -> Vec<Value> {
     let output = seawall(&[args, &["--json"]].concat());
@@ -164,10 +176,12 @@ fn inspecting_a_log() {
     // Without a superblock and an intact segment the log's identity is unknown.
     let nameless = of_damage().into_iter().chain([(".uuid", Value::Null)]);
     let unchecked = (".unchecked", json!(["whether the data decrypts"]));
-    check("verify", of_all(&["verify"]), nameless.chain([unchecked]), &[]);
+    let covered = with_covered_corruption();
+    let and_covered = |command: &str| [of_all(&[command]), documents(&[command, at(&covered)])].concat();
+    check("verify", and_covered("verify"), nameless.chain([unchecked]), &[]);
     let of_logs =
         of_damage().into_iter().chain([(".standby", json!({ "dir": "/second/disk", "segments": [7] }))]);
-    check("inspect", of_all(&["inspect"]), of_logs, &[]);
+    check("inspect", and_covered("inspect"), of_logs.chain([(".checkpoint.lsn", Value::Null)]), &[]);
     check("dump", of_all(&["dump"]), of_damage(), &[]);
     check("map", [of_all(&["map"]), of_all(&["map", "--svg", &svg])].concat(), [], &[]);
     check("report", of_all(&["report", "--html", &html]), [], &[]);

@@ -61,7 +61,7 @@ fn a_log_and_its_state_are_restored() {
     let [log, state] = ["/var/lib/log", "/var/lib/state"].map(|path| page.path(path));
     run_with_checkpoints(&log, &page.path("/mnt/backup/log"), &page.path("/mnt/backup/nightly"));
     std::fs::create_dir(&state).unwrap();
-    (0..3).for_each(|_| page.run(0));
+    (0..4).for_each(|_| page.run(0));
     assert_eq!(replayed_minutes(&log), [10, 11]);
 
     std::fs::remove_dir_all(&log).unwrap();

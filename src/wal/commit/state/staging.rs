@@ -41,7 +41,7 @@ pub(crate) struct Staging {
     tail: Lsn,
     /// The LSN after the last submitted record.
     submitted: Lsn,
-    /// The last record that was submitted since the open; zero if there is none.
+    /// The last record that was submitted or replayed since the open; zero if there is none.
     last_record: Lsn,
     /// The sequence number of the block opened last.
     newest: BlockSeq,
@@ -193,6 +193,10 @@ impl Staging {
         self.last_record = batch.last().from_first(first);
         let lsns = BatchLsns { first, last: self.last_record };
         Some((open.seq(), Placement::new(open.segment(), lsns, self.submitted)))
+    }
+
+    pub(crate) fn note_last_record(&mut self, lsn: Lsn) {
+        self.last_record = self.last_record.max(lsn);
     }
 
     /// The position of a batch without records. It counts as durable once everything submitted

@@ -27,10 +27,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("CheckpointBeyondEnd", "a checkpoint beyond the end becomes valid when its LSN is reused",
         &[at("wal", &["checkpoints::a_checkpoint_beyond"])], &[
-        edit("src/wal/recovery/checkpoint.rs", "lsn >= end", "false"),
+        edit("src/wal/recovery/checkpoint.rs", "next > end", "false"),
     ]),
     mutant("CheckpointLost", "a rebuilt superblock passes for one that never had a checkpoint",
-        &[at("wal", &["checkpoints::a_rebuilt"])], &[
+        &[at("wal", &["checkpoints::a_log_that_has_lost"])], &[
         edit("src/wal/recovery/checkpoint.rs", "self.is_checkpointed && !self.report.created", "false"),
     ]),
     mutant("PublishEarly", "the durable LSN is published before the sync", &[MODEL], &[
@@ -191,7 +191,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("MarkNeedsSpace", "a log's first checkpoint fails on a full disk",
         &[at("wal", &["checkpoints::the_first_checkpoint_succeeds"])], &[
-        edit("src/wal/manager/release.rs", "Err(e) if «e.is_full()» => {}", "false"),
+        edit("src/wal/segment/checkpoint_copy.rs", "Err(e) if «e.is_full()» =>", "false"),
     ]),
     mutant("IdleSpares", "an idle plain log keeps its large spare files",
         &[at(UNIT_TESTS, &["an_idle_log_keeps_no_large_file"])], &[

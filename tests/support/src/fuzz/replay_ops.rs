@@ -91,7 +91,7 @@ impl Model {
     /// A recent record's LSN, or at times an LSN near it.
     fn any_lsn(&self, input: &mut Cursor<'_>) -> Lsn {
         let record = self.records.iter().rev().take(1 + usize::from(input.below(32))).next_back();
-        let lsn = record.map_or(Lsn::ZERO, |(lsn, _)| *lsn);
+        let lsn = record.map_or(Lsn::new(8), |(lsn, _)| *lsn);
         lsn.plus([0, 0, 0, 0, 0, 1, 16, 5000][usize::from(input.below(8))])
     }
 
@@ -193,6 +193,9 @@ impl Model {
         let oldest = self.wal.segments().first().map(|segment| segment.id);
         let disk = self.closed();
         disk.take("superblock").unwrap();
+        if disk.take("checkpointed").is_some() {
+            disk.put("checkpointed", []);
+        }
         let plan = Plan::of(&shared(&disk), Choice::RebuildSuperblock { owner: None, oldest });
         plan.unwrap().apply(Some(&shared(&SimDisk::new()))).unwrap();
         match self.kept {

@@ -34,7 +34,10 @@ fn check_crash(world: &World, crashed: &SimDisk, old: &Files, repaired: &Content
     if undone.contents("repair-1/manifest").is_some() {
         seawall::repair::undo(&on(&undone), &undone.open_dir("repair-1").unwrap()).unwrap();
     }
-    assert!(files(&undone) == *old, "the undo does not restore the old log");
+    let found = files(&undone);
+    let differing: Vec<_> =
+        old.keys().chain(found.keys()).filter(|name| old.get(*name) != found.get(*name)).collect();
+    assert!(differing.is_empty(), "the undo does not restore {differing:?}");
     // The operator may just as well repeat the command.
     let again = crashed.kill();
     repair(world, &again).unwrap();

@@ -182,7 +182,12 @@ impl Search {
             });
         }
         self.is_disturbed = true;
-        if last_hit <= world.history.checkpoint {
+        let is_covered = last_hit <= world.history.checkpoint;
+        if !world.has_standby && world.history.checkpoint > 0 && world.rng.below(4) == 0 {
+            world.remove("log/superblock");
+            let promised = if is_covered { world.history.newest() } else { before_group };
+            self.repair(promised);
+        } else if is_covered {
             assert_eq!(world.run("verify /log").0, 0);
             world.start(world.history.newest());
             self.reached.insert(Outcome::CoveredCorruption);
@@ -248,14 +253,10 @@ impl Search {
             return;
         }
         world.stop();
-        // Corruption that the checkpoint has covered counts again.
-        let is_intact = seawall::verify(world.path("log")).unwrap().before_checkpoint.is_empty();
-        let promised = if is_intact { world.history.newest() } else { 0 };
         world.remove("log/superblock");
-        world.history.checkpoint = 0;
         self.is_disturbed = true;
         self.reached.insert(Outcome::SuperblockRebuilt);
-        self.repair(promised);
+        self.repair(self.world.history.newest());
     }
 
     /// Loses the first page of a segment that only a hold has kept.
@@ -381,22 +382,13 @@ impl Search {
         self.replace_log();
         std::fs::rename(self.world.path("new"), self.world.path("log")).unwrap();
         self.put_back_state(n);
-        match self.world.try_start() {
-            // The archive has copied corruption that a later checkpoint had covered.
-            Err(Error::Corruption(_)) if !must_succeed => return self.restore_backup_after_failure(),
-            started => started.expect("the program does not start"),
-        }
+        self.world.try_start().expect("the program does not start");
         let accounts = &self.world.running().accounts;
         let run = self.runs.iter().rposition(|run| run.steps[run.newest()].accounts == *accounts);
         let run = run.unwrap_or_else(|| panic!("no run has archived these accounts: {accounts:?}"));
         assert!(!must_succeed || run == self.runs.len() - 1);
         self.world.history = History { saved, checkpoint, ..self.runs[run].clone() };
         self.reached.insert(Outcome::ArchiveRestored);
-    }
-
-    fn restore_backup_after_failure(&mut self) {
-        self.world.note("the restored log is corrupt");
-        self.restore_backup();
     }
 }
 
