@@ -50,6 +50,9 @@ mod log_writing {}
 #[doc = include_str!("../docs/operate/encryption.md")]
 mod operate_encryption {}
 
+#[doc = include_str!("../docs/operate/backups.md")]
+mod operate_backups {}
+
 #[doc = include_str!("../docs/operate/erasing.md")]
 mod operate_erasing {}
 

@@ -136,8 +136,8 @@ impl Checkpoint {
         }
     }
 
-    /// The log must keep the segment with this LSN, and all later ones. That is the segment in which
-    /// the covered records end, because the next one may begin above the start of the replay.
+    /// The log must keep the segment with this LSN, and all later ones. That is the segment in
+    /// which the covered records end, because the next one may begin above the start of the replay.
     #[must_use]
     pub fn oldest_needed(self) -> Lsn {
         match self {

@@ -44,8 +44,8 @@ pub use process::Opener;
 #[cfg(any(feature = "raft", feature = "encryption"))]
 pub(crate) use process::Process;
 pub use real::leads_to;
-pub(crate) use real::make_directory;
 pub use real::{RealDisk, create_directory, is_shared_with_group, open_directory};
+pub(crate) use real::{make_directory, sync_tree};
 #[doc(hidden)]
 pub use standby::pair::{Failover, Pair};
 #[doc(hidden)]

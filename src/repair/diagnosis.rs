@@ -381,8 +381,8 @@ impl Diagnosis {
         })
     }
 
-    /// The segment that the log is to begin with, if its checkpoint covers all earlier ones, and some
-    /// of those are corrupt or missing.
+    /// The segment that the log is to begin with, if its checkpoint covers all earlier ones, and
+    /// some of those are corrupt or missing.
     #[must_use]
     pub fn after_covered_segments(&self) -> Option<SegmentId> {
         let oldest = self.superblock.oldest;

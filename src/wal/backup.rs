@@ -171,9 +171,9 @@ pub struct UnfinishedBackup {
 }
 
 impl Wal {
-    /// Backs up the log and your saved state into `dir`, which must be empty or missing. Every record
-    /// that a replay needs is verified during the copy. Appends, reads and checkpoints continue
-    /// meanwhile.
+    /// Backs up the log and your saved state into `dir`, which must be empty or missing. Every
+    /// record that a replay needs is verified during the copy. Appends, reads and checkpoints
+    /// continue meanwhile.
     ///
     /// `copy_state` gets the empty directory `dir/state`, and copies your saved state into it. The
     /// backup then has all records from the checkpoint before that copy to the end of the log after
@@ -197,8 +197,8 @@ impl Wal {
     /// # Errors
     /// [`Error::Io`], with `AlreadyExists` when the directory is not empty, or with the error of
     /// `copy_state`; [`Error::Corruption`] when a record of this log fails its checksum;
-    /// [`Error::Poisoned`], [`Error::Closed`]. The partial copy is removed on error. The leftovers of
-    /// an interrupted backup are removed by the next backup.
+    /// [`Error::Poisoned`], [`Error::Closed`]. The partial copy is removed on error. The leftovers
+    /// of an interrupted backup are removed by the next backup.
     pub fn backup(
         &self,
         dir: impl AsRef<Path>,

@@ -102,8 +102,8 @@ impl Wal {
     /// never had one. Apply them to your saved state when your application starts.
     ///
     /// The replay returns all of these records or an error. If the log has lost its checkpoint, it
-    /// begins with the oldest record, and so repeats some. It ends where the log ends now, so you may
-    /// append and set checkpoints while it runs.
+    /// begins with the oldest record, and so repeats some. It ends where the log ends now, so you
+    /// may append and set checkpoints while it runs.
     ///
     /// # Errors
     /// [`Error::Replay`] if records are missing; otherwise as [`Wal::replay_after`].

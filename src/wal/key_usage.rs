@@ -105,8 +105,8 @@ impl Wal {
         [files, copies].concat()
     }
 
-    /// Keeps a plain log from recycling the files that may have records under an earlier key. A repair
-    /// that rebuilds the superblock would bring those back, after the key has been removed.
+    /// Keeps a plain log from recycling the files that may have records under an earlier key. A
+    /// repair that rebuilds the superblock would bring those back, after the key has been removed.
     pub(super) fn discard_files_of_earlier_keys(&self) -> Result<()> {
         let Some(cipher) = self.keys().cipher() else { return Ok(()) };
         let keys = cipher.keys_in_use();

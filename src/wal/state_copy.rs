@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
-use crate::io::{Disk, Opener, RealDisk, sync_names};
+use crate::io::{Disk, Opener, sync_names, sync_tree};
 
 const DIRECTORY: &str = "state";
 
@@ -59,20 +59,4 @@ pub(super) fn remove(backup: &dyn Disk) -> Result<()> {
         Err(e) if e.kind() != ErrorKind::NotFound => Err(Error::io("remove", path, e)),
         _ => Ok(()),
     }
-}
-
-fn sync_tree(dir: &Path) -> Result<()> {
-    for entry in fs::read_dir(dir).map_err(Error::at("list", dir))? {
-        let entry = entry.map_err(Error::at("list", dir))?;
-        let path = entry.path();
-        let kind = entry.file_type().map_err(Error::at("stat", &path))?;
-        if kind.is_dir() {
-            sync_tree(&path)?;
-        } else if kind.is_file() {
-            // Windows syncs only a file that is open for writing.
-            let file = fs::File::options().read(true).write(cfg!(windows)).open(&path);
-            file.and_then(|file| file.sync_all()).map_err(Error::at("fsync", &path))?;
-        }
-    }
-    sync_names(&RealDisk::open(dir).map_err(Error::at("open", dir))?)
 }

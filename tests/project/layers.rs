@@ -39,6 +39,7 @@ const PARTS_OF_WAL: &[&str] = &[
     "reserve",
     "restore_mark",
     "shrink",
+    "state_copy",
 ];
 
 /// The entry of `LAYERS` that a path from the crate root belongs to, and its level.

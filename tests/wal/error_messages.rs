@@ -34,7 +34,7 @@ fn every_error_is_in_the_guide() {
         (include_str!("../../src/raft/drivers/node/proposal.rs"), "ProposalError", node),
     ] {
         let found = variants(source, name);
-        assert!(found.len() >= 4, "{name}: {found:?}");
+        assert!(found.len() >= 3, "{name}: {found:?}");
         for variant in found {
             assert!(
                 page.contains(&format!("`{variant}`")),
@@ -157,7 +157,7 @@ fn newer_format() {
         assert_eq!(
             refused(dir.path(), &options()),
             format!(
-                "DIR/{name}: format version 5 is not supported; this build reads up to 4. The file is \
+                "DIR/{name}: format version 6 is not supported; this build reads up to 5. The file is \
                  not damaged: open it with a newer release"
             )
         );

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use seawall::Error;
-use seawall::error::{DecodeError, StandbyProblem};
+use seawall::error::StandbyProblem;
 
 /// Why a command ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,13 +45,6 @@ pub(crate) fn without_rust_names(e: &Error) -> String {
             format!(
                 "{file}: the payload of the record at LSN {lsn} was encoded by codec {id}, which this tool does not have. This \
                  is not corruption: {hint}"
-            )
-        }
-        Error::Undecodable { file, offset, lsn, id, source: DecodeError::TooLong { len, max } } => {
-            let file = file.display();
-            format!(
-                "{file} at offset {offset}: codec {id} expands the record at LSN {lsn} to {len} bytes, and this tool reads at most \
-                 {max}. The stored bytes are intact"
             )
         }
         Error::MissingKey { file, key, given } if given.is_empty() => {
@@ -168,14 +161,7 @@ mod tests {
         let all = [
             Error::UnknownCodec { file: file.clone(), lsn, id: id(1) },
             Error::UnknownCodec { file: file.clone(), lsn, id: id(300) },
-            Error::MissingKey { file: file.clone(), key: None, given: Vec::new() },
-            Error::Undecodable {
-                file,
-                offset: 7,
-                lsn,
-                id: id(1),
-                source: DecodeError::TooLong { len: 9, max: 8 },
-            },
+            Error::MissingKey { file, key: None, given: Vec::new() },
             Error::RecordTooLarge { size: 9, max: 8 },
             Error::BatchTooLarge { size: 9, max: 8 },
         ];

@@ -37,6 +37,23 @@ pub(crate) fn make_directory(dir: &Path) -> crate::error::Result<Arc<dyn Disk>> 
     Ok(Arc::new(disk))
 }
 
+/// Syncs all files and directories in `dir`, which another writer has created.
+pub(crate) fn sync_tree(dir: &Path) -> crate::error::Result<()> {
+    for entry in std::fs::read_dir(dir).map_err(Error::at("list", dir))? {
+        let entry = entry.map_err(Error::at("list", dir))?;
+        let path = entry.path();
+        let kind = entry.file_type().map_err(Error::at("stat", &path))?;
+        if kind.is_dir() {
+            sync_tree(&path)?;
+        } else if kind.is_file() {
+            // Windows syncs only a file that is open for writing.
+            let file = std::fs::File::options().read(true).write(cfg!(windows)).open(&path);
+            file.and_then(|file| file.sync_all()).map_err(Error::at("fsync", &path))?;
+        }
+    }
+    super::sync_names(&*open_directory(dir)?)
+}
+
 /// Whether `name` still refers to the open `file`. Returns `true` if this cannot be determined.
 #[doc(hidden)]
 pub fn leads_to(disk: &dyn Disk, name: &str, file: &dyn File) -> bool {

@@ -1,8 +1,8 @@
 //! The file `checkpointed`, from which a repair takes the checkpoint if the superblock is lost.
 //!
 //! Without it, the repair could tell neither released files from needed ones, nor corruption that
-//! the checkpoint covers from a loss. The file has one slot of the superblock. If that is missing or
-//! corrupt, the file's name still tells the log from one that never had a checkpoint.
+//! the checkpoint covers from a loss. The file has one slot of the superblock. If that is missing
+//! or corrupt, the file's name still tells the log from one that never had a checkpoint.
 //!
 //! **Invariant.** The file is written after a checkpoint is durable, and before it is acknowledged.
 //! A crash in between, or a full disk, leaves an older copy or none until the next open.

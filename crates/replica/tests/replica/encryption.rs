@@ -186,9 +186,13 @@ async fn life_of_a_service(storage: Storage) -> TempDir {
         let rotation = tokio::task::spawn_blocking(move || log.reencrypt().unwrap());
         service.propose(10).await;
         assert!(!rotation.await.unwrap().has_plain_text);
-        // A batch or a snapshot may have been under way.
+        // A batch or a snapshot may have been under way, and the log retains what is not archived.
         let log = service.log(id);
-        wait_until("rotation", async || log.reencrypt().unwrap().keys == ids(&[10 + id as u8])).await;
+        let is_rotated = async || {
+            archiver.save().unwrap();
+            log.reencrypt().unwrap().keys == ids(&[10 + id as u8])
+        };
+        wait_until("rotation", is_rotated).await;
     }
     service.propose(5).await;
     service.assert_all_have_the_state().await;

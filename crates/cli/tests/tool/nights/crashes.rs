@@ -34,7 +34,11 @@ fn check_crash(world: &World, crashed: &SimDisk, old: &Files, repaired: &Content
     if undone.contents("repair-1/manifest").is_some() {
         seawall::repair::undo(&on(&undone), &undone.open_dir("repair-1").unwrap()).unwrap();
     }
-    let found = files(&undone);
+    let mut found = files(&undone);
+    // A power failure can fill the first page of a new file with garbage. By the format's rule that
+    // file is foreign, and neither the log nor an undo touches it.
+    let is_foreign = |name| seawall::verify_on(&on(&undone)).unwrap().foreign.contains(&name);
+    found.retain(|name, _| old.contains_key(name) || !is_foreign(name.clone()));
     let differing: Vec<_> =
         old.keys().chain(found.keys()).filter(|name| old.get(*name) != found.get(*name)).collect();
     assert!(differing.is_empty(), "the undo does not restore {differing:?}");

@@ -16,7 +16,7 @@ use seawall::{Error, LogView, Lsn};
 use seawall_test_support::{golden, search};
 
 use self::world::{History, World};
-use crate::tool_support::edit;
+use crate::tool_support::{edit, seawall, segments};
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -417,4 +417,23 @@ fn the_tutorials_program_always_starts_with_an_acknowledged_state() {
         reached.append(&mut search.reached);
     }
     assert_eq!(reached.len(), 8, "{reached:?}");
+}
+
+#[test]
+fn a_state_at_the_checkpoint_starts_after_a_repair_that_leaves_no_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = seawall::Wal::open(dir.path()).unwrap();
+    let mut batch = wal.batch();
+    (0..2).for_each(|_| _ = batch.push([7; 100]));
+    let lsns = wal.commit(&batch).unwrap();
+    wal.checkpoint(lsns.first).unwrap();
+    drop(wal);
+    edit(&segments(dir.path())[0], |bytes| bytes[(DATA_START + lsns.last.get()) as usize + 50] ^= 1);
+    assert!(seawall(&["repair", dir.path().to_str().unwrap(), "--yes", "--accept-loss"]).status.success());
+
+    let later = seawall::Wal::open(dir.path()).unwrap().append(b"later").unwrap();
+    let wal = seawall::Wal::open(dir.path()).unwrap();
+    for replay in [wal.replay(), wal.replay_after(Some(lsns.first))] {
+        assert_eq!(replay.unwrap().map(|record| record.unwrap().lsn()).collect::<Vec<_>>(), [later]);
+    }
 }
