@@ -13,7 +13,7 @@ use crate::util::random::random_u64;
 use crate::util::sync::Mutex;
 use crate::util::trace::{event, span};
 use crate::wal::commit::{Pipeline, PipelineParts};
-use crate::wal::manager::{Backlog, Holds, Mark, SegmentManager, SegmentManagerParts};
+use crate::wal::manager::{Backlog, Holds, SegmentManager, SegmentManagerParts};
 use crate::wal::observe::recovery_report::Recovery;
 use crate::wal::observe::stats::Counters;
 use crate::wal::options::Checked;
@@ -49,16 +49,11 @@ impl Log {
             event!(error, dir = disk.path().display().to_string(), error = e.to_string(), "open refused")
         })?;
         trace_recovery(&**disk, &opened.report);
-        let marks = match Mark::read_all(&**disk) {
-            // The marks are on the primary, and a log with a standby must open although that fails.
-            Err(_) if dirs.pair().is_some() => None,
-            marks => marks?,
-        };
         let initial = InitialWork {
             next_segment: opened.current.as_ref().map_or(opened.tip.end, |s| s.limit()),
             footers: opened.without_footer(),
         };
-        let log = Log::assemble(dirs, lock, options, summarizer, opened, marks)?;
+        let log = Log::assemble(dirs, lock, options, summarizer, opened)?;
         log.segments.measure_volume();
         closed_logs::release_files(log.segments.uuid(), &log.dirs);
         if let Some(pair) = log.dirs.pair() {
@@ -87,7 +82,6 @@ impl Log {
         options: &Checked,
         summarizer: Option<Arc<dyn Summarizer>>,
         opened: Opened,
-        marks: Option<Vec<Mark>>,
     ) -> Result<Log> {
         let opener = Opener::of(dirs.disk().path());
         let counters = Arc::new(Counters::default());
@@ -106,7 +100,7 @@ impl Log {
             obsolete: opened.leftovers.replaced,
             newest: opened.tip.segment,
             next_id: opened.next_id,
-            backlog: Backlog::new(marks, Arc::clone(&progress)),
+            backlog: Backlog::open(&dirs, Arc::clone(&progress))?,
             holds: Arc::clone(&holds),
             progress: Arc::clone(&progress),
             summarizer,

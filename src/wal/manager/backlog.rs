@@ -9,7 +9,8 @@
 //! * Beyond the limit, or on a full disk, nothing is retained for that store. Its archive gets a
 //!   gap however much is freed, so a store that nobody writes to any more soon costs no space.
 //! * A stored position is never ahead of its store. A crash leaves an older one, or none, and the
-//!   next open then retains more than it must.
+//!   next open then retains more than it must. If recovery or a repair has shortened the log, the
+//!   open lowers the position, because new records will reuse those LSNs.
 //!
 //! A position is stored in the name of an empty file, so an update is atomic and needs no space.
 
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 
 use super::SegmentManager;
 use crate::error::{Error, Result};
-use crate::io::Disk;
+use crate::io::{Dirs, Disk};
 use crate::lsn::Lsn;
 use crate::wal::segment::{Progress, SegmentSource as _};
 
@@ -66,6 +67,26 @@ impl Mark {
             // The log has an archive, and its archiver will report the error.
             Err(e) if e.kind() == ErrorKind::PermissionDenied => Ok(Some(Vec::new())),
             Err(e) => Err(Error::io("list", disk.path().join(ARCHIVER), e)),
+        }
+    }
+
+    /// The marks of a log that is being opened and ends at `end`, none of which is beyond that.
+    fn load(disk: &dyn Disk, end: Lsn) -> Result<Option<Vec<Mark>>> {
+        let Some(mut marks) = Mark::read_all(disk)? else { return Ok(None) };
+        for mark in marks.iter_mut().filter(|mark| mark.saved > end) {
+            mark.saved = end;
+            mark.write_at_open(disk)?;
+        }
+        Ok(Some(marks))
+    }
+
+    fn write_at_open(self, disk: &dyn Disk) -> Result<()> {
+        match self.write(disk).map_err(Error::at("write", disk.path().join(ARCHIVER))) {
+            // A full disk must not fail the open, and ends the retention anyway.
+            Err(e) if e.is_full() => Ok(()),
+            // As in `read_all`.
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(()),
+            written => written,
         }
     }
 
@@ -167,7 +188,7 @@ impl State {
     }
 }
 
-/// See the module's documentation. No method does I/O.
+/// See the module's documentation. Only `open` does I/O.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     progress: Arc<Progress>,
@@ -176,23 +197,27 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// The backlog of a log that has just been opened, with the result of [`Mark::read_all`].
-    pub(crate) fn new(marks: Option<Vec<Mark>>, progress: Arc<Progress>) -> Backlog {
+    /// The backlog of a log that has just been recovered, and has no new record yet.
+    pub(crate) fn open(dirs: &Dirs, progress: Arc<Progress>) -> Result<Backlog> {
         let end = progress.durable();
+        let marks = match Mark::load(&**dirs.disk(), end) {
+            // The marks are on the primary, and a log with a standby must open although that fails.
+            Err(_) if dirs.pair().is_some() => None,
+            marks => marks?,
+        };
         let mut positions = Vec::new();
         if marks.as_ref().is_some_and(Vec::is_empty) {
             positions.push(Position::unknown(None, end));
         }
         for Mark { store, saved, limit } in marks.into_iter().flatten() {
             let mut position = Position { limit, ..Position::unknown(Some(store), end) };
-            // A repair may have truncated the log.
-            position.move_to(saved.min(end));
+            position.move_to(saved);
             positions.push(position);
         }
         let volume = Volume { size: u64::MAX, free: u64::MAX, is_full: false };
         let state =
             State { positions, archivers_started: 0, volume, side_file_bytes: 0, withheld: Lsn::ZERO };
-        Backlog { progress, state: Mutex::new(state), side_files: OnceLock::new() }
+        Ok(Backlog { progress, state: Mutex::new(state), side_files: OnceLock::new() })
     }
 
     /// Whether the log has an archiver, or waits for one.

@@ -222,3 +222,39 @@ fn a_gap_fails_the_status_until_it_expires() {
     world.run(&wal, &mut archiver, [170]);
     assert!(status(&*world.store).unwrap().is_ok());
 }
+
+/// The position in the log's only mark.
+fn stored_mark(disk: &SimDisk) -> u64 {
+    let names = disk.open_dir("archiver").unwrap().list().unwrap();
+    let mark = names.iter().find(|name| name.starts_with("saved-")).unwrap();
+    u64::from_str_radix(mark.split('-').nth(2).unwrap(), 16).unwrap()
+}
+
+#[test]
+fn the_open_lowers_a_mark_that_is_ahead_of_the_log() {
+    for is_full in [false, true] {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        world.run(&wal, &mut world.archiver(&wal), [1]);
+        drop(wal);
+        // The mark of a log that has lost its end since.
+        let directory = disk.open_dir("archiver").unwrap();
+        let name = directory.list().unwrap().into_iter().find(|name| name.starts_with("saved-")).unwrap();
+        let ahead = format!("{}-{:016x}", name.rsplit_once('-').unwrap().0, 3 * SEGMENT);
+        directory.rename(&name, &ahead).unwrap();
+        directory.sync().unwrap();
+        if is_full {
+            fill(&disk, 0);
+        }
+
+        let wal = open(&world, &disk);
+        assert_eq!(stored_mark(&disk), wal.durable_lsn().get());
+        disk.set_space(Some(VOLUME));
+        (2..60).for_each(|second| _ = world.write(&wal, second));
+        let wal = open(&world, &disk.kill());
+        checkpoint_after(&world, &wal, 60..61);
+        assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None);
+        assert_eq!(replayed_up_to(&world, 30), all(1..=30));
+    }
+}
