@@ -343,7 +343,9 @@ impl SegmentManager {
             state.withheld = state.withheld.min(checkpoint);
         }
         self.measure_volume();
-        match self.backlog.lowest() {
+        // The segment with the last archived byte stays too. Recovery may have moved that block to
+        // a segment which the archive has never seen, and which links it to the later ones.
+        match self.backlog.lowest().map(|lowest| Lsn::new(lowest.get().saturating_sub(1))) {
             Some(lowest) if lowest < lsn => {
                 let mut state = self.backlog.state.lock();
                 state.withheld = state.withheld.max(lsn);

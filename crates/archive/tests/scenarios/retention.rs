@@ -258,3 +258,19 @@ fn the_open_lowers_a_mark_that_is_ahead_of_the_log() {
         assert_eq!(replayed_up_to(&world, 30), all(1..=30));
     }
 }
+
+#[test]
+fn a_block_that_recovery_has_moved_is_no_gap() {
+    for saved in 1..20 {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        (1..saved).for_each(|second| _ = world.write(&wal, second));
+        world.run(&wal, &mut world.archiver(&wal), [saved]);
+
+        let wal = open(&world, &disk.kill());
+        (saved + 1..60).for_each(|second| checkpoint_after(&world, &wal, second..second + 1));
+        assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None, "{saved}");
+        assert_eq!(replayed_up_to(&world, 30), all(1..=30));
+    }
+}

@@ -77,7 +77,7 @@ fn search(seed: u64) -> usize {
                 saved += 1 + pick(&mut rng, log.len() - saved);
                 process.wal.checkpoint(log[saved - 1].lsn).unwrap();
             }
-            2 | 3 => _ = process.archiver.save().unwrap(),
+            2 | 3 => assert_eq!(process.archiver.save().unwrap().last_gap, None, "seed {seed}"),
             4 => {
                 let disk = process.disk.kill();
                 drop(process);
@@ -153,6 +153,8 @@ fn search(seed: u64) -> usize {
             }
         }
     }
+    process.archiver.save().unwrap();
+    assert_eq!(seawall_archive::status(&*world.store).unwrap().gaps, [], "seed {seed}");
     restores
 }
 
