@@ -176,7 +176,7 @@ pub fn status(store: &dyn Store) -> Result<Status> {
         last: last.summary(),
         until: last.until().to_time(),
         ranges: survey.mainline_ranges(),
-        gaps: survey.gaps(),
+        gaps: survey.gaps()?,
         timelines: survey.timelines(),
         moments: survey.health.len(),
         damaged: survey
@@ -248,7 +248,7 @@ pub fn verify(store: &dyn Store, mut progress: impl FnMut(Progress)) -> Result<R
         lost: points.filter(|(_, health)| !health.has_own_files).map(|(point, _)| point.summary()).collect(),
         last: survey.restorable().last().map(|point| point.summary()),
         ranges: survey.mainline_ranges(),
-        gaps: survey.gaps(),
+        gaps: survey.gaps()?,
         timelines: survey.timelines(),
         bytes: intact.values().sum(),
         problems: survey.problems.into_values().collect(),
@@ -391,15 +391,24 @@ impl<'a> Survey<'a> {
         points
     }
 
-    fn gaps(&self) -> Vec<Gap> {
+    fn gaps(&self) -> Result<Vec<Gap>> {
         // An unreadable manifest is reported as damage, and says nothing about its link.
         let follows_gap = |point: &&Point| {
             point.link == Link::Gap
                 || self.has(point, |health| health.has_own_files && health.link == Link::Gap)
         };
         let points = restorable_times::points_of(&self.catalog, self.succession.mainline());
-        let gap_before = |point| Some(Gap::between(self.catalog.previous(point)?, point));
-        points.into_iter().filter(follows_gap).filter_map(gap_before).collect()
+        let mut gaps = Vec::new();
+        for point in points.into_iter().filter(follows_gap) {
+            if let Some(previous) = self.catalog.previous(point) {
+                gaps.push(Gap::between(previous, point));
+            } else if point.id.timeline > 1
+                && let Ok(first) = tolerate_damage(self.catalog.manifest(point))?
+            {
+                gaps.extend(Gap::before_timeline(&self.catalog, &first)?);
+            }
+        }
+        Ok(gaps)
     }
 
     fn ranges(&self, spans: &[Span<'_>]) -> Vec<RangeInclusive<SystemTime>> {

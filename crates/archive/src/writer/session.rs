@@ -6,6 +6,7 @@
 use seawall::Lsn;
 
 use super::continuity::{Linked, Previous};
+use crate::catalog::Catalog;
 use crate::error::{Error, Result, tolerate_damage};
 use crate::gap::Gap;
 use crate::layout::batch_boundaries::BatchBoundaries;
@@ -221,16 +222,27 @@ impl Session {
                 (manifest, None)
             }
         };
+        let gap = if replaced.is_none() { self.gap_before(client, &manifest)? } else { None };
         // If the put fails, the manifest may have arrived all the same.
         self.is_settled = false;
         client.put(&manifest.point.name(), &manifest.encode())?;
         self.is_settled = true;
-        let follows_gap = replaced.is_none() && manifest.point.link == Link::Gap;
-        let before = self.previous.as_ref().filter(|previous| follows_gap && !previous.is_origin());
-        let gap = before.map(|before| Gap::between(&before.manifest.point, &manifest.point));
         self.stale.extend(replaced);
         self.previous = Some(Previous { base: manifest.point.end, manifest });
         Ok(gap)
+    }
+
+    fn gap_before(&self, client: Client<'_>, next: &Manifest) -> Result<Option<Gap>> {
+        if next.point.link != Link::Gap {
+            return Ok(None);
+        }
+        match &self.previous {
+            Some(previous) if !previous.is_origin() => {
+                Ok(Some(Gap::between(&previous.manifest.point, &next.point)))
+            }
+            _ if self.id.timeline > 1 => Gap::before_timeline(&Catalog::load(client)?, next),
+            _ => Ok(None),
+        }
     }
 
     fn next_manifest(&mut self, draft: Draft) -> Manifest {

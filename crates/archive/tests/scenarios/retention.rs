@@ -274,3 +274,39 @@ fn a_block_that_recovery_has_moved_is_no_gap() {
         assert_eq!(replayed_up_to(&world, 30), all(1..=30));
     }
 }
+
+/// Archives a log that has released its first records, and returns the directory of its backup.
+fn archive_an_old_log(world: &World) -> std::path::PathBuf {
+    let wal = world.open("log");
+    checkpoint_after(world, &wal, 1..40);
+    let mut archiver = world.archiver(&wal);
+    assert_eq!(archiver.save().unwrap().last_gap, None);
+    wal.backup(world.dir("backup"), |_| Ok(())).unwrap();
+    world.run(&wal, &mut archiver, [40]);
+    assert_eq!(status(&*world.store).unwrap().gaps, []);
+    world.dir("backup")
+}
+
+#[test]
+fn a_gap_at_the_start_of_a_timeline_is_reported() {
+    for is_from_backup in [false, true] {
+        for has_gap in [false, true] {
+            let world = World::new();
+            let backup = archive_an_old_log(&world);
+            let wal = match is_from_backup {
+                true => world.options().open(backup).unwrap(),
+                false => world.restore_for(Moment::Latest, &StateAge::Backup(backup)).unwrap(),
+            };
+            let mut archiver = world.archiver(&wal);
+            if has_gap {
+                archiver = archiver.keep_until_saved(0).unwrap();
+            }
+            checkpoint_after(&world, &wal, 100..160);
+            let gap = archiver.save().unwrap().last_gap;
+            assert_eq!(gap.is_some(), has_gap, "from a backup: {is_from_backup}");
+            let status = status(&*world.store).unwrap();
+            assert_eq!(status.gaps, Vec::from_iter(gap));
+            assert_eq!(status.is_ok(), !has_gap);
+        }
+    }
+}
