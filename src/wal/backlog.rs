@@ -95,7 +95,7 @@ impl BacklogHold {
     pub fn advance(&mut self, saved: Lsn) {
         let Some(archiver) = self.archiver() else { return };
         self.wal.backlog().advance(archiver, saved);
-        let mark = Mark { store: self.store, saved, limit: self.limit };
+        let mark = Mark { store: Some(self.store), saved, limit: self.limit };
         // A call to a primary that has stalled might never return.
         if self.stored == Some(mark) || self.wal.is_closed() || self.wal.health().on_standby.is_some() {
             return;

@@ -49,6 +49,7 @@ use crate::util::size_conversions::in_memory;
 use crate::wal::Wal;
 use crate::wal::codec::Decoder;
 use crate::wal::commit::{Batch, Flush, RecentBatches, SubmitOptions};
+use crate::wal::manager::{ARCHIVER, Mark};
 use crate::wal::recovery::{History, LOCK, RESTORED, REWOUND, is_drop_mark};
 use crate::wal::segment::{
     CHECKPOINTED, Segment, SegmentReader, SuperblockFile, UNFINISHED, copy_checkpoint, create_mark,
@@ -78,6 +79,7 @@ pub struct BackupReport {
 pub struct Capture {
     opener: Opener,
     drop_marks: Vec<String>,
+    is_archived: bool,
     superblock: Superblock,
     segments: Vec<Arc<Segment>>,
     end: Lsn,
@@ -239,6 +241,7 @@ impl Wal {
         Ok(Capture {
             opener: self.opener().clone(),
             drop_marks: self.log().drop_marks.clone(),
+            is_archived: self.backlog().is_archived(),
             superblock,
             segments: captured,
             end,
@@ -378,6 +381,11 @@ impl Capture {
         copy.report.first_lsn = self.segments.first().map_or(self.end, |s| s.first_lsn());
         copy.report.end_lsn = self.end;
         self.copy_segments(&*copy.disk, &mut copy.report)?;
+        if self.is_archived {
+            // The backup then retains its records from its open until its archiver starts.
+            let directory = copy.subdir(ARCHIVER)?;
+            Mark::without_store(self.end).write(&*copy.disk).map_err(Error::at("write", directory.path()))?;
+        }
         self.drop_marks.iter().try_for_each(|name| create_mark(&*copy.disk, name))
     }
 

@@ -34,16 +34,25 @@ const VOLUME_FRACTION: u64 = 4;
 /// How far a store has the log, and how much the log may retain for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// Identifies the store.
-    pub(crate) store: u64,
+    /// Identifies the store. `None` in a log that waits for its first archiver: the backlog then
+    /// counts from `saved`, but the store may lack earlier records too.
+    pub(crate) store: Option<u64>,
     pub(crate) saved: Lsn,
     /// `None` for the default.
     pub(crate) limit: Option<u64>,
 }
 
 impl Mark {
+    /// The mark of a log that ends at `end` when it begins to wait for an archiver.
+    pub(crate) fn without_store(end: Lsn) -> Mark {
+        Mark { store: None, saved: end, limit: None }
+    }
+
     fn name(self) -> String {
-        let name = format!("saved-{:016x}-{:016x}", self.store, self.saved.get());
+        let name = match self.store {
+            Some(store) => format!("saved-{store:016x}-{:016x}", self.saved.get()),
+            None => format!("saved-{:016x}", self.saved.get()),
+        };
         match self.limit {
             Some(limit) => format!("{name}-{limit:016x}"),
             None => name,
@@ -53,8 +62,11 @@ impl Mark {
     fn parse(name: &str) -> Option<Mark> {
         let fields = name.strip_prefix("saved-")?.split('-').map(|field| u64::from_str_radix(field, 16).ok());
         match *fields.collect::<Option<Vec<u64>>>()? {
-            [store, saved] => Some(Mark { store, saved: Lsn::new(saved), limit: None }),
-            [store, saved, limit] => Some(Mark { store, saved: Lsn::new(saved), limit: Some(limit) }),
+            [end] => Some(Mark::without_store(Lsn::new(end))),
+            [store, saved] => Some(Mark { store: Some(store), saved: Lsn::new(saved), limit: None }),
+            [store, saved, limit] => {
+                Some(Mark { store: Some(store), saved: Lsn::new(saved), limit: Some(limit) })
+            }
             _ => None,
         }
     }
@@ -71,13 +83,19 @@ impl Mark {
     }
 
     /// The marks of a log that is being opened and ends at `end`, none of which is beyond that.
-    fn load(disk: &dyn Disk, end: Lsn) -> Result<Option<Vec<Mark>>> {
-        let Some(mut marks) = Mark::read_all(disk)? else { return Ok(None) };
+    fn load(disk: &dyn Disk, end: Lsn) -> Result<Vec<Mark>> {
+        let Some(mut marks) = Mark::read_all(disk)? else { return Ok(Vec::new()) };
+        if marks.is_empty() {
+            // Unless it is stored, the backlog begins anew at each open, and never lapses.
+            let start = Mark::without_store(end);
+            start.write_at_open(disk)?;
+            marks.push(start);
+        }
         for mark in marks.iter_mut().filter(|mark| mark.saved > end) {
             mark.saved = end;
             mark.write_at_open(disk)?;
         }
-        Ok(Some(marks))
+        Ok(marks)
     }
 
     fn write_at_open(self, disk: &dyn Disk) -> Result<()> {
@@ -90,12 +108,14 @@ impl Mark {
         }
     }
 
-    /// Replaces the store's mark in the log in `disk`.
+    /// Replaces the store's mark, or the one without a store, in the log in `disk`.
     pub(crate) fn write(self, disk: &dyn Disk) -> io::Result<()> {
         let directory = disk.subdir(ARCHIVER)?;
         let name = self.name();
         let mut earlier = directory.list()?;
-        earlier.retain(|name| Mark::parse(name).is_some_and(|mark| mark.store == self.store));
+        earlier.retain(|name| {
+            Mark::parse(name).is_some_and(|mark| mark.store.is_none() || mark.store == self.store)
+        });
         if earlier.is_empty() {
             directory.create(&name)?;
         }
@@ -119,7 +139,7 @@ pub(crate) struct ArchiverId(u64);
 /// What the log retains for one store.
 #[derive(Debug)]
 struct Position {
-    /// `None` stands for the store of the first archiver, in a log without marks.
+    /// `None` stands for the store of the first archiver.
     store: Option<u64>,
     archiver: Option<ArchiverId>,
     /// The lowest LSN that the store may lack.
@@ -202,16 +222,15 @@ impl Backlog {
         let end = progress.durable();
         let marks = match Mark::load(&**dirs.disk(), end) {
             // The marks are on the primary, and a log with a standby must open although that fails.
-            Err(_) if dirs.pair().is_some() => None,
+            Err(_) if dirs.pair().is_some() => Vec::new(),
             marks => marks?,
         };
         let mut positions = Vec::new();
-        if marks.as_ref().is_some_and(Vec::is_empty) {
-            positions.push(Position::unknown(None, end));
-        }
-        for Mark { store, saved, limit } in marks.into_iter().flatten() {
-            let mut position = Position { limit, ..Position::unknown(Some(store), end) };
-            position.move_to(saved);
+        for Mark { store, saved, limit } in marks {
+            let mut position = Position { limit, ..Position::unknown(store, saved) };
+            if store.is_some() {
+                position.move_to(saved);
+            }
             positions.push(position);
         }
         let volume = Volume { size: u64::MAX, free: u64::MAX, is_full: false };
@@ -388,10 +407,14 @@ mod tests {
 
     #[test]
     fn the_names_of_marks_are_stable() {
-        let default = Mark { store: 0x1_0000_00ab, saved: Lsn::new(0x3000), limit: None };
+        let default = Mark { store: Some(0x1_0000_00ab), saved: Lsn::new(0x3000), limit: None };
         let limited = Mark { limit: Some(1 << 30), ..default };
         let name = "saved-00000001000000ab-0000000000003000";
-        for (mark, name) in [(default, name.to_owned()), (limited, format!("{name}-0000000040000000"))] {
+        for (mark, name) in [
+            (default, name.to_owned()),
+            (limited, format!("{name}-0000000040000000")),
+            (Mark::without_store(default.saved), "saved-0000000000003000".to_owned()),
+        ] {
             assert_eq!(mark.name(), name);
             assert_eq!(Mark::parse(&name), Some(mark));
         }

@@ -310,3 +310,34 @@ fn a_gap_at_the_start_of_a_timeline_is_reported() {
         }
     }
 }
+
+#[test]
+fn the_backlog_of_a_log_that_never_gets_its_archiver_lapses() {
+    let world = World::new();
+    let mut disk = volume();
+    drop(open(&world, &disk));
+    disk.subdir("archiver").unwrap();
+    let mut lens = Vec::new();
+    for start in (2..602).step_by(20) {
+        disk = disk.kill();
+        let wal = open(&world, &disk);
+        checkpoint_after(&world, &wal, start..start + 20);
+        lens.push(len(&wal));
+    }
+    assert!(lens[5] > 5 * SEGMENT, "{lens:?}");
+    assert!(lens[20..].iter().all(|len| *len <= 2 * SEGMENT), "{lens:?}");
+}
+
+#[test]
+fn a_backup_retains_its_records_until_its_archiver_starts() {
+    let world = World::new();
+    let wal = world.options().open(archive_an_old_log(&world)).unwrap();
+    let first = wal.first_lsn();
+    checkpoint_after(&world, &wal, 100..160);
+    assert_eq!(wal.first_lsn(), first);
+    assert_eq!(world.archiver(&wal).save().unwrap().last_gap, None);
+    drop(wal);
+    let wal = world.open("backup");
+    checkpoint_after(&world, &wal, 160..161);
+    assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
+}
