@@ -114,6 +114,7 @@ impl Wal {
             None => {
                 let records = self.records_after(None)?;
                 self.log.is_replayed.store(true, Ordering::Relaxed);
+                self.backlog().spare_from(Lsn::ZERO);
                 Ok(records)
             }
             Some(Checkpoint::At { lsn, next }) => self.records_from(next, Some(lsn)),

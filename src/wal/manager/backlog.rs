@@ -256,6 +256,12 @@ impl Backlog {
         self.state.lock().positions.iter_mut().for_each(|position| position.is_abandoned = true);
     }
 
+    /// Keeps a release that the backlog has held up from freeing the records from `lsn` on.
+    pub(crate) fn spare_from(&self, lsn: Lsn) {
+        let mut state = self.state.lock();
+        state.withheld = state.withheld.min(lsn);
+    }
+
     /// Gives a new archiver the position of its store.
     pub(crate) fn start(&self, store: u64) -> ArchiverId {
         let end = self.progress.durable();
@@ -358,8 +364,7 @@ impl SegmentManager {
     pub(super) fn below_backlog(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Lsn {
         if let Some(checkpoint) = checkpoint {
             // A replay needs the records from there on, whatever was released before.
-            let mut state = self.backlog.state.lock();
-            state.withheld = state.withheld.min(checkpoint);
+            self.backlog.spare_from(checkpoint);
         }
         self.measure_volume();
         // The segment with the last archived byte stays too. Recovery may have moved that block to
@@ -371,6 +376,20 @@ impl SegmentManager {
                 lowest
             }
             _ => lsn,
+        }
+    }
+
+    /// Counts the stored checkpoint's release as held up, which it may have been before the open.
+    /// This waits until a segment has lacked space, so that the application has tried to write by
+    /// the time that the release is completed. It takes its holds only after the open.
+    pub(super) fn recall_release(&self) {
+        // Groups release their own records, even in a log that began as a plain one.
+        if self.backlog.is_archived()
+            && !self.has_higher_layer()
+            && let Some(checkpoint) = self.superblock().checkpoint
+        {
+            let mut state = self.backlog.state.lock();
+            state.withheld = state.withheld.max(checkpoint.oldest_needed());
         }
     }
 

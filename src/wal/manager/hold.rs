@@ -64,7 +64,8 @@ impl Holds {
 /// Protects records from being released, from [`Wal::hold`](crate::Wal::hold) until it is dropped.
 ///
 /// A hold exists only in memory. After a restart, the application must take it again before it
-/// releases anything.
+/// releases anything. In an archived log it must do so before it writes, because a write to a full
+/// disk frees the records before the checkpoint.
 #[must_use = "records are held until this is dropped"]
 pub struct Hold {
     lsn: Arc<AtomicU64>,

@@ -341,3 +341,38 @@ fn a_backup_retains_its_records_until_its_archiver_starts() {
     checkpoint_after(&world, &wal, 160..161);
     assert!(len(&wal) <= 2 * SEGMENT, "what is archived is freed");
 }
+
+#[test]
+fn a_full_disk_frees_the_backlog_after_a_restart_but_no_held_record() {
+    for threads in [false, true] {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        world.run(&wal, &mut world.archiver(&wal), [1]);
+        let lsns: Vec<_> = (2..200).map(|second| world.write(&wal, second)).collect();
+        wal.checkpoint(lsns[197]).unwrap();
+        let disk = disk.kill();
+        fill(&disk, 0);
+
+        let wal = world.options().threads(threads).open_on(Arc::new(disk)).unwrap();
+        // The background thread finds the disk full meanwhile.
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        let _hold = wal.hold(lsns[150]).unwrap();
+        (200..260).for_each(|second| _ = world.write(&wal, second));
+        wal.read(lsns[150]).unwrap();
+    }
+}
+
+#[test]
+fn a_release_that_was_held_up_spares_a_later_replay() {
+    let world = World::new();
+    let disk = volume();
+    let wal = open(&world, &disk);
+    world.run(&wal, &mut world.archiver(&wal), [1]);
+    (2..200).for_each(|second| _ = world.write(&wal, second));
+    wal.release(wal.durable_lsn()).unwrap();
+    let replay = wal.replay().unwrap();
+    fill(&disk, 0);
+    (0..50).for_each(|_| drop(wal.append([0; 4000])));
+    assert_eq!(replay.map(Result::unwrap).count(), 199);
+}
