@@ -418,6 +418,29 @@ impl SegmentManager {
         let withheld = self.backlog.state.lock().withheld;
         self.release(withheld.min(held.lsn)).map(drop)
     }
+
+    /// Completes the releases that the backlog has held up, if the disk lacks `needed` bytes for an
+    /// oversized batch. Abandons the backlog only if that makes the batch fit.
+    pub(super) fn free_backlog_for(&self, needed: u64) -> Result<()> {
+        if !self.backlog.is_archived() {
+            return Ok(());
+        }
+        let shortage = needed.saturating_sub(self.free_space().saturating_add(self.overhead().spare));
+        if shortage == 0 {
+            return Ok(());
+        }
+        let Some(held) = self.holds.try_lowest() else { return Ok(()) };
+        self.recall_release();
+        let withheld = self.backlog.state.lock().withheld.min(held.lsn);
+        let frees_enough = |lsn| {
+            let count = self.table.releasable(lsn).map_or(0, |(count, _)| count);
+            self.table.all().iter().take(count).map(|segment| segment.file_bytes()).sum::<u64>() >= shortage
+        };
+        if !frees_enough(self.below_backlog(withheld, None)) && frees_enough(withheld) {
+            self.backlog.abandon();
+        }
+        self.release(withheld).map(drop)
+    }
 }
 
 #[cfg(test)]

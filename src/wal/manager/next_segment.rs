@@ -46,8 +46,7 @@ impl SegmentManager {
             Wanted::From(pool) => pool,
             // A disk without space for this segment need not be full for other batches.
             Wanted::Oversized { batch } => {
-                let needed = self.reserve.missing() + DATA_START + oversized_capacity(batch, &self.options);
-                return prepared.map_err(|e| e.needing_space(needed));
+                return prepared.map_err(|e| e.needing_space(self.space_for_oversized(batch)));
             }
         };
         if prepared.as_ref().is_err_and(Error::is_full) {
@@ -167,6 +166,16 @@ impl SegmentManager {
         }
     }
 
+    pub(super) fn space_for_oversized(&self, batch: u64) -> u64 {
+        self.reserve.missing() + DATA_START + oversized_capacity(batch, &self.options)
+    }
+
+    /// The most space that a new file can get.
+    pub(super) fn free_space(&self) -> u64 {
+        let disk = self.dirs.active_disk();
+        disk.free_space().unwrap_or(u64::MAX).saturating_add(disk.privileged_space())
+    }
+
     /// Creates the segment of an oversized batch in a new file. It is not zero-filled, which would
     /// double the bytes written to save time in a few syncs.
     fn create_oversized(&self, id: SegmentId, first_lsn: Lsn, batch: u64) -> Result<Segment> {
@@ -174,9 +183,8 @@ impl SegmentManager {
         self.errors.record(&self.recycler.delete_obsolete(&self.monitor.background));
         let capacity = oversized_capacity(batch, &self.options);
         // A hopeless attempt would cost the spare files, and fill the disk for a moment.
-        let disk = self.dirs.active_disk();
-        let free = disk.free_space().unwrap_or(u64::MAX).saturating_add(disk.privileged_space());
-        if free.saturating_add(self.recycler.bytes()) < DATA_START + capacity {
+        if self.free_space().saturating_add(self.recycler.bytes()) < DATA_START + capacity {
+            let disk = self.dirs.active_disk();
             return Err(Error::io("allocate a segment in", disk.path(), ErrorKind::StorageFull.into()));
         }
         self.replenish_reserve(first_lsn, self.next_capacity(first_lsn), ReserveSync::Now)?;

@@ -131,6 +131,9 @@ impl SegmentSource for SegmentManager {
             Work::Prepare(id, first_lsn, wanted) => {
                 self.check_files_before_preparing().inspect_err(|_| self.abandon_files())?;
                 self.errors.record(&self.free_backlog_if_short_of_space());
+                if let Wanted::Oversized { batch } = wanted {
+                    self.errors.record(&self.free_backlog_for(self.space_for_oversized(batch)));
+                }
                 let exclusive = self.preallocator.exclusive();
                 self.jobs.take_discards().into_iter().for_each(|segment| self.discard(segment));
                 let prepared = self.prepare_requested(id, first_lsn, wanted);

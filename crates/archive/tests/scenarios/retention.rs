@@ -376,3 +376,25 @@ fn a_release_that_was_held_up_spares_a_later_replay() {
     (0..50).for_each(|_| drop(wal.append([0; 4000])));
     assert_eq!(replay.map(Result::unwrap).count(), 199);
 }
+
+#[test]
+fn the_backlog_makes_way_for_an_oversized_batch_only_if_that_helps() {
+    const LEFT: usize = 1 << 20;
+    for (is_archived, batch, fits) in
+        [(true, LEFT * 3 / 2, true), (false, LEFT * 3 / 2, true), (false, 3 * LEFT, false)]
+    {
+        let world = World::new();
+        let disk = volume();
+        let wal = open(&world, &disk);
+        let mut archiver = world.archiver(&wal);
+        world.run(&wal, &mut archiver, [1]);
+        checkpoint_after(&world, &wal, 2..200);
+        if is_archived {
+            archiver.save().unwrap();
+        }
+        fill(&disk, LEFT as u64);
+        assert_eq!(wal.append(vec![0; batch]).is_ok(), fits);
+        disk.set_space(Some(4 * VOLUME));
+        assert_eq!(archiver.save().unwrap().last_gap.is_some(), fits && !is_archived);
+    }
+}
