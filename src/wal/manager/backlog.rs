@@ -15,6 +15,7 @@
 //! A position is stored in the name of an empty file, so an update is atomic and needs no space.
 
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
@@ -179,6 +180,10 @@ struct State {
     positions: Vec<Position>,
     archivers_started: u64,
     volume: Volume,
+    /// The free space that the volume reported when it last refused a segment.
+    refused_at: u64,
+    /// The LSNs between the log's segments, which take no space.
+    skipped: Vec<Range<Lsn>>,
     side_file_bytes: u64,
     /// The highest LSN up to which a release would have freed the log, but for the backlog.
     withheld: Lsn,
@@ -196,11 +201,16 @@ impl State {
     /// The lowest LSN that is retained for `position`, in a log that ends at `end`.
     fn retained_for(&self, position: &Position, end: Lsn) -> Option<Lsn> {
         let limit = self.limit(position.limit);
-        let records = end.distance_from(position.counts_from).unwrap_or(0);
+        let mut records = end.distance_from(position.counts_from).unwrap_or(0);
+        for Range { start, end: next } in &self.skipped {
+            let skipped = end.min(*next).distance_from(position.counts_from.max(*start));
+            records = records.saturating_sub(skipped.unwrap_or(0));
+        }
         if position.is_abandoned || limit == 0 || records.saturating_add(self.side_file_bytes) > limit {
             return None;
         }
-        Some(position.keeps_from.max(Lsn::new(end.get().saturating_sub(limit))))
+        let left = limit.saturating_sub(records);
+        Some(position.keeps_from.max(Lsn::new(position.counts_from.get().saturating_sub(left))))
     }
 
     fn of(&mut self, archiver: ArchiverId) -> Option<&mut Position> {
@@ -234,8 +244,15 @@ impl Backlog {
             positions.push(position);
         }
         let volume = Volume { size: u64::MAX, free: u64::MAX, is_full: false };
-        let state =
-            State { positions, archivers_started: 0, volume, side_file_bytes: 0, withheld: Lsn::ZERO };
+        let state = State {
+            positions,
+            archivers_started: 0,
+            volume,
+            refused_at: 0,
+            skipped: Vec::new(),
+            side_file_bytes: 0,
+            withheld: Lsn::ZERO,
+        };
         Ok(Backlog { progress, state: Mutex::new(state), side_files: OnceLock::new() })
     }
 
@@ -349,9 +366,33 @@ impl SegmentManager {
         let first = self.table.oldest().map_or(Lsn::ZERO, |oldest| oldest.first_lsn());
         let log_len = self.progress.durable().distance_from(first).unwrap_or(0);
         let size = disk.volume_size().unwrap_or(free.saturating_add(log_len));
-        let is_full =
-            self.monitor.is_full() || self.reserve.lacks_space() || self.lacks_space_for_segment(free);
-        self.backlog.state.lock().volume = Volume { size, free, is_full };
+        let lacks_space = self.lacks_space_for_segment(free);
+        let was_refused = self.monitor.is_full();
+        let mut state = self.backlog.state.lock();
+        // A quota may not show in the free space, so a refusal counts until some space is freed.
+        let is_full = lacks_space || (was_refused && free <= state.refused_at);
+        state.volume = Volume { size, free, is_full };
+        drop(state);
+        self.measure_skipped_lsns();
+    }
+
+    pub(super) fn measure_skipped_lsns(&self) {
+        let mut state = self.backlog.state.lock();
+        if state.positions.is_empty() {
+            return;
+        }
+        let segments = self.table.all();
+        let pairs = segments.iter().zip(segments.iter().skip(1));
+        state.skipped = pairs.filter_map(|(one, next)| Some(one.end()?..next.first_lsn())).collect();
+    }
+
+    /// Notes that the disk was too full for an ordinary segment.
+    pub(super) fn note_refusal(&self) {
+        if self.backlog.is_archived() {
+            let free = self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
+            self.backlog.state.lock().refused_at = free;
+            self.recall_release();
+        }
     }
 
     fn lacks_space_for_segment(&self, free: u64) -> bool {
@@ -382,10 +423,9 @@ impl SegmentManager {
     /// Counts the stored checkpoint's release as held up, which it may have been before the open.
     /// This waits until a segment has lacked space, so that the application has tried to write by
     /// the time that the release is completed. It takes its holds only after the open.
-    pub(super) fn recall_release(&self) {
+    fn recall_release(&self) {
         // Groups release their own records, even in a log that began as a plain one.
-        if self.backlog.is_archived()
-            && !self.has_higher_layer()
+        if !self.has_higher_layer()
             && let Some(checkpoint) = self.superblock().checkpoint
         {
             let mut state = self.backlog.state.lock();

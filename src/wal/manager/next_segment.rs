@@ -51,7 +51,7 @@ impl SegmentManager {
         };
         if prepared.as_ref().is_err_and(Error::is_full) {
             self.preallocator.note_disk_full();
-            self.recall_release();
+            self.note_refusal();
             // The next attempt refills the reserve, and asks for the smallest segment that fits.
             let needed = self.reserve.missing() + DATA_START + self.next_capacity(first_lsn);
             prepared = prepared.map_err(|full| full.needing_space(needed));

@@ -32,6 +32,7 @@ impl SegmentSource for SegmentManager {
         event!(debug, segment = segment.id().get(), first_lsn = segment.first_lsn().get(), "segment started");
         let Tip { end, digest, .. } = predecessor;
         self.table.push(Arc::clone(segment), end);
+        self.measure_skipped_lsns();
         self.recycler.note_segment_started();
         let unlinked = self.preallocator.mark_started(segment.id());
         unlinked.iter().for_each(|segment| self.recycler.discard_unused(segment));

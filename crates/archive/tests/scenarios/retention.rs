@@ -398,3 +398,34 @@ fn the_backlog_makes_way_for_an_oversized_batch_only_if_that_helps() {
         assert_eq!(archiver.save().unwrap().last_gap.is_some(), fits && !is_archived);
     }
 }
+
+#[test]
+fn a_disk_that_is_no_longer_full_keeps_the_backlog() {
+    let world = World::new();
+    let disk = volume();
+    let wal = open(&world, &disk);
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, [1]);
+    (2..60).for_each(|second| _ = world.write(&wal, second));
+    fill(&disk, 0);
+    let last = std::iter::from_fn(|| wal.append([0; 4000]).ok()).last().unwrap();
+    disk.set_space(Some(VOLUME));
+    wal.checkpoint(last).unwrap();
+    assert_eq!(archiver.save().unwrap().last_gap, None);
+}
+
+#[test]
+fn the_lsns_that_oversized_batches_skip_are_no_backlog() {
+    const MIB: u64 = 1 << 20;
+    let world = World::new();
+    let wal = world.options().segment_size(MIB).open_on(Arc::new(SimDisk::new())).unwrap();
+    let mut archiver = world.archiver(&wal).keep_until_saved(9 * MIB).unwrap();
+    world.run(&wal, &mut archiver, [1]);
+    let start = wal.durable_lsn();
+    for second in 2..10 {
+        wal.append(vec![0; MIB as usize]).unwrap();
+        checkpoint_after(&world, &wal, second..second + 1);
+    }
+    assert!(wal.durable_lsn().distance_from(start).unwrap() > 9 * MIB);
+    assert_eq!(archiver.save().unwrap().last_gap, None);
+}

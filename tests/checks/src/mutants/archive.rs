@@ -90,7 +90,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("RetainWholeLog", "the log retains its backlog beyond the limit", &[ARCHIVE], &[
         edit("src/wal/manager/backlog.rs", "records.saturating_add(self.side_file_bytes) > limit", "false"),
-        edit("src/wal/manager/backlog.rs", "Lsn::new(end.get().saturating_sub(limit))", "Lsn::ZERO"),
+        edit("src/wal/manager/backlog.rs", "limit.saturating_sub(records)", "u64::MAX"),
     ]),
     mutant("HideUnrecordedClaim", "a claim that the log's directory could not record is not marked",
         &[ARCHIVE], &[
