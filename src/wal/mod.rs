@@ -210,9 +210,9 @@ impl Wal {
         self.log.pipeline.is_flush_requested()
     }
 
-    /// Like [`Wal::submit`], but never blocks, neither on backpressure nor on I/O. A batch that
-    /// would have to wait is returned in the error. The batch may be passed by value or by
-    /// reference.
+    /// Like [`Wal::submit`], but blocks neither on backpressure nor on I/O. A batch that would have
+    /// to wait is returned in the error. The batch may be passed by value or by reference. The call
+    /// does wait for the commit lock, which another thread holds while it copies a large batch.
     ///
     /// The log's background thread syncs the batch. Backpressure ends when that thread has written
     /// the staged data, or when the next segment is ready. [`Wal::submit_async`] waits for this,
