@@ -119,11 +119,9 @@ impl Holds {
         let Some(HeldCapture { capture, side_files }) = &held.capture else { return };
         // Bytes that the log no longer needs, and that the current run keeps on disk.
         let mut pinned = side_files.as_ref().map_or(0, |files| files.kept_bytes());
-        let oldest = wal.first_lsn();
-        for segment in capture.segments() {
-            if parse_file_name(segment.name()).is_some_and(|(_, first)| first < oldest) {
-                pinned += segment.len();
-            }
+        if let Some((_, first)) = capture.segments().next().and_then(|oldest| parse_file_name(oldest.name()))
+        {
+            pinned += wal.first_lsn().distance_from(first).unwrap_or(0);
         }
         if pinned > limit {
             *held = Held { capture: None, exceeded: limit };

@@ -386,7 +386,7 @@ fn the_backlog_makes_way_for_an_oversized_batch_only_if_that_helps() {
         let world = World::new();
         let disk = volume();
         let wal = open(&world, &disk);
-        let mut archiver = world.archiver(&wal);
+        let mut archiver = world.archiver(&wal).keep_until_saved(u64::MAX).unwrap();
         world.run(&wal, &mut archiver, [1]);
         checkpoint_after(&world, &wal, 2..200);
         if is_archived {
