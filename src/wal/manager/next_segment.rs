@@ -149,7 +149,7 @@ impl SegmentManager {
         Ok(())
     }
 
-    fn is_oversized(&self, segment: &Segment) -> bool {
+    pub(super) fn is_oversized(&self, segment: &Segment) -> bool {
         segment.pool == SpacePool::Ordinary && self.options.is_oversized(segment.generation.capacity)
     }
 

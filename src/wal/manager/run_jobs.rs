@@ -192,6 +192,7 @@ impl SegmentManager {
     /// Writes the final superblock. Call it after the commit path has closed and synced everything.
     pub(crate) fn finish(&self) -> Result<()> {
         self.check_files()?;
+        self.errors.record(&self.delete_unused_oversized());
         let mut superblock = self.superblock.lock();
         let finished = self.record_in_superblock(&mut superblock, |sb| {
             self.record_progress(sb);
@@ -219,6 +220,19 @@ impl SegmentManager {
         }
         self.monitor.report_resumed();
         finished
+    }
+
+    /// Deletes the segment that was prepared for an oversized batch which never returned.
+    fn delete_unused_oversized(&self) -> Result<()> {
+        // With a standby, a write that timed out may have put a block into the file.
+        if self.dirs.pair().is_some() {
+            return Ok(());
+        }
+        for segment in self.preallocator.segments().iter().filter(|segment| self.is_oversized(segment)) {
+            self.discard_segment(segment)?;
+            self.recycler.delete_obsolete(&self.monitor.background)?;
+        }
+        Ok(())
     }
 
     /// Whether the disk has space for as many files again. Otherwise the program that is filling it

@@ -429,3 +429,26 @@ fn the_lsns_that_oversized_batches_skip_are_no_backlog() {
     assert!(wal.durable_lsn().distance_from(start).unwrap() > 9 * MIB);
     assert_eq!(archiver.save().unwrap().last_gap, None);
 }
+
+#[test]
+fn close_deletes_the_file_of_an_abandoned_oversized_batch() {
+    let world = World::new();
+    let disk = SimDisk::new();
+    // On a volume this full, a close keeps its ordinary spare files.
+    let space = VOLUME * 3 / 2;
+    disk.set_space(Some(space));
+    let wal = world.options().threads(true).open_on(Arc::new(disk.clone())).unwrap();
+    world.write(&wal, 1);
+    let used = || space - disk.free_space().unwrap();
+    let mut batch = wal.batch();
+    batch.push(&vec![0; VOLUME as usize]);
+    // An ordinary segment that is being prepared delays the request.
+    while used() < VOLUME {
+        if wal.try_submit(&batch).is_ok() {
+            return;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+    wal.close().unwrap();
+    assert!(used() < VOLUME / 2, "{}", used());
+}
