@@ -9,18 +9,20 @@
 //! * Beyond the limit, or on a full disk, nothing is retained for that store. Its archive gets a
 //!   gap however much is freed, so a store that nobody writes to any more soon costs no space.
 //! * A stored position is never ahead of its store. A crash leaves an older one, or none, and the
-//!   next open then retains more than it must.
+//!   next open then retains more than it must. If recovery or a repair has shortened the log, the
+//!   open lowers the position, because new records will reuse those LSNs.
 //!
 //! A position is stored in the name of an empty file, so an update is atomic and needs no space.
 
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
 use super::SegmentManager;
 use crate::error::{Error, Result};
-use crate::io::Disk;
+use crate::io::{Dirs, Disk};
 use crate::lsn::Lsn;
 use crate::wal::segment::{Progress, SegmentSource as _};
 
@@ -33,16 +35,25 @@ const VOLUME_FRACTION: u64 = 4;
 /// How far a store has the log, and how much the log may retain for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// Identifies the store.
-    pub(crate) store: u64,
+    /// Identifies the store. `None` in a log that waits for its first archiver: the backlog then
+    /// counts from `saved`, but the store may lack earlier records too.
+    pub(crate) store: Option<u64>,
     pub(crate) saved: Lsn,
     /// `None` for the default.
     pub(crate) limit: Option<u64>,
 }
 
 impl Mark {
+    /// The mark of a log that ends at `end` when it begins to wait for an archiver.
+    pub(crate) fn without_store(end: Lsn) -> Mark {
+        Mark { store: None, saved: end, limit: None }
+    }
+
     fn name(self) -> String {
-        let name = format!("saved-{:016x}-{:016x}", self.store, self.saved.get());
+        let name = match self.store {
+            Some(store) => format!("saved-{store:016x}-{:016x}", self.saved.get()),
+            None => format!("saved-{:016x}", self.saved.get()),
+        };
         match self.limit {
             Some(limit) => format!("{name}-{limit:016x}"),
             None => name,
@@ -52,8 +63,11 @@ impl Mark {
     fn parse(name: &str) -> Option<Mark> {
         let fields = name.strip_prefix("saved-")?.split('-').map(|field| u64::from_str_radix(field, 16).ok());
         match *fields.collect::<Option<Vec<u64>>>()? {
-            [store, saved] => Some(Mark { store, saved: Lsn::new(saved), limit: None }),
-            [store, saved, limit] => Some(Mark { store, saved: Lsn::new(saved), limit: Some(limit) }),
+            [end] => Some(Mark::without_store(Lsn::new(end))),
+            [store, saved] => Some(Mark { store: Some(store), saved: Lsn::new(saved), limit: None }),
+            [store, saved, limit] => {
+                Some(Mark { store: Some(store), saved: Lsn::new(saved), limit: Some(limit) })
+            }
             _ => None,
         }
     }
@@ -69,12 +83,40 @@ impl Mark {
         }
     }
 
-    /// Replaces the store's mark in the log in `disk`.
+    /// The marks of a log that is being opened and ends at `end`, none of which is beyond that.
+    fn load(disk: &dyn Disk, end: Lsn) -> Result<Vec<Mark>> {
+        let Some(mut marks) = Mark::read_all(disk)? else { return Ok(Vec::new()) };
+        if marks.is_empty() {
+            // Unless it is stored, the backlog begins anew at each open, and never lapses.
+            let start = Mark::without_store(end);
+            start.write_at_open(disk)?;
+            marks.push(start);
+        }
+        for mark in marks.iter_mut().filter(|mark| mark.saved > end) {
+            mark.saved = end;
+            mark.write_at_open(disk)?;
+        }
+        Ok(marks)
+    }
+
+    fn write_at_open(self, disk: &dyn Disk) -> Result<()> {
+        match self.write(disk).map_err(Error::at("write", disk.path().join(ARCHIVER))) {
+            // A full disk must not fail the open, and ends the retention anyway.
+            Err(e) if e.is_full() => Ok(()),
+            // As in `read_all`.
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(()),
+            written => written,
+        }
+    }
+
+    /// Replaces the store's mark, or the one without a store, in the log in `disk`.
     pub(crate) fn write(self, disk: &dyn Disk) -> io::Result<()> {
         let directory = disk.subdir(ARCHIVER)?;
         let name = self.name();
         let mut earlier = directory.list()?;
-        earlier.retain(|name| Mark::parse(name).is_some_and(|mark| mark.store == self.store));
+        earlier.retain(|name| {
+            Mark::parse(name).is_some_and(|mark| mark.store.is_none() || mark.store == self.store)
+        });
         if earlier.is_empty() {
             directory.create(&name)?;
         }
@@ -98,7 +140,7 @@ pub(crate) struct ArchiverId(u64);
 /// What the log retains for one store.
 #[derive(Debug)]
 struct Position {
-    /// `None` stands for the store of the first archiver, in a log without marks.
+    /// `None` stands for the store of the first archiver.
     store: Option<u64>,
     archiver: Option<ArchiverId>,
     /// The lowest LSN that the store may lack.
@@ -138,6 +180,10 @@ struct State {
     positions: Vec<Position>,
     archivers_started: u64,
     volume: Volume,
+    /// The free space that the volume reported when it last refused a segment.
+    refused_at: u64,
+    /// The LSNs between the log's segments, which take no space.
+    skipped: Vec<Range<Lsn>>,
     side_file_bytes: u64,
     /// The highest LSN up to which a release would have freed the log, but for the backlog.
     withheld: Lsn,
@@ -155,11 +201,16 @@ impl State {
     /// The lowest LSN that is retained for `position`, in a log that ends at `end`.
     fn retained_for(&self, position: &Position, end: Lsn) -> Option<Lsn> {
         let limit = self.limit(position.limit);
-        let records = end.distance_from(position.counts_from).unwrap_or(0);
+        let mut records = end.distance_from(position.counts_from).unwrap_or(0);
+        for Range { start, end: next } in &self.skipped {
+            let skipped = end.min(*next).distance_from(position.counts_from.max(*start));
+            records = records.saturating_sub(skipped.unwrap_or(0));
+        }
         if position.is_abandoned || limit == 0 || records.saturating_add(self.side_file_bytes) > limit {
             return None;
         }
-        Some(position.keeps_from.max(Lsn::new(end.get().saturating_sub(limit))))
+        let left = limit.saturating_sub(records);
+        Some(position.keeps_from.max(Lsn::new(position.counts_from.get().saturating_sub(left))))
     }
 
     fn of(&mut self, archiver: ArchiverId) -> Option<&mut Position> {
@@ -167,7 +218,7 @@ impl State {
     }
 }
 
-/// See the module's documentation. No method does I/O.
+/// See the module's documentation. Only `open` does I/O.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     progress: Arc<Progress>,
@@ -176,23 +227,33 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// The backlog of a log that has just been opened, with the result of [`Mark::read_all`].
-    pub(crate) fn new(marks: Option<Vec<Mark>>, progress: Arc<Progress>) -> Backlog {
+    /// The backlog of a log that has just been recovered, and has no new record yet.
+    pub(crate) fn open(dirs: &Dirs, progress: Arc<Progress>) -> Result<Backlog> {
         let end = progress.durable();
+        let marks = match Mark::load(&**dirs.disk(), end) {
+            // The marks are on the primary, and a log with a standby must open although that fails.
+            Err(_) if dirs.pair().is_some() => Vec::new(),
+            marks => marks?,
+        };
         let mut positions = Vec::new();
-        if marks.as_ref().is_some_and(Vec::is_empty) {
-            positions.push(Position::unknown(None, end));
-        }
-        for Mark { store, saved, limit } in marks.into_iter().flatten() {
-            let mut position = Position { limit, ..Position::unknown(Some(store), end) };
-            // A repair may have truncated the log.
-            position.move_to(saved.min(end));
+        for Mark { store, saved, limit } in marks {
+            let mut position = Position { limit, ..Position::unknown(store, saved) };
+            if store.is_some() {
+                position.move_to(saved);
+            }
             positions.push(position);
         }
         let volume = Volume { size: u64::MAX, free: u64::MAX, is_full: false };
-        let state =
-            State { positions, archivers_started: 0, volume, side_file_bytes: 0, withheld: Lsn::ZERO };
-        Backlog { progress, state: Mutex::new(state), side_files: OnceLock::new() }
+        let state = State {
+            positions,
+            archivers_started: 0,
+            volume,
+            refused_at: 0,
+            skipped: Vec::new(),
+            side_file_bytes: 0,
+            withheld: Lsn::ZERO,
+        };
+        Ok(Backlog { progress, state: Mutex::new(state), side_files: OnceLock::new() })
     }
 
     /// Whether the log has an archiver, or waits for one.
@@ -210,6 +271,12 @@ impl Backlog {
     /// Stops retaining what is not archived yet.
     pub(crate) fn abandon(&self) {
         self.state.lock().positions.iter_mut().for_each(|position| position.is_abandoned = true);
+    }
+
+    /// Keeps a release that the backlog has held up from freeing the records from `lsn` on.
+    pub(crate) fn spare_from(&self, lsn: Lsn) {
+        let mut state = self.state.lock();
+        state.withheld = state.withheld.min(lsn);
     }
 
     /// Gives a new archiver the position of its store.
@@ -299,9 +366,33 @@ impl SegmentManager {
         let first = self.table.oldest().map_or(Lsn::ZERO, |oldest| oldest.first_lsn());
         let log_len = self.progress.durable().distance_from(first).unwrap_or(0);
         let size = disk.volume_size().unwrap_or(free.saturating_add(log_len));
-        let is_full =
-            self.monitor.is_full() || self.reserve.lacks_space() || self.lacks_space_for_segment(free);
-        self.backlog.state.lock().volume = Volume { size, free, is_full };
+        let lacks_space = self.lacks_space_for_segment(free);
+        let was_refused = self.monitor.is_full();
+        let mut state = self.backlog.state.lock();
+        // A quota may not show in the free space, so a refusal counts until some space is freed.
+        let is_full = lacks_space || (was_refused && free <= state.refused_at);
+        state.volume = Volume { size, free, is_full };
+        drop(state);
+        self.measure_skipped_lsns();
+    }
+
+    pub(super) fn measure_skipped_lsns(&self) {
+        let mut state = self.backlog.state.lock();
+        if state.positions.is_empty() {
+            return;
+        }
+        let segments = self.table.all();
+        let pairs = segments.iter().zip(segments.iter().skip(1));
+        state.skipped = pairs.filter_map(|(one, next)| Some(one.end()?..next.first_lsn())).collect();
+    }
+
+    /// Notes that the disk was too full for an ordinary segment.
+    pub(super) fn note_refusal(&self) {
+        if self.backlog.is_archived() {
+            let free = self.dirs.active_disk().free_space().unwrap_or(u64::MAX);
+            self.backlog.state.lock().refused_at = free;
+            self.recall_release();
+        }
     }
 
     fn lacks_space_for_segment(&self, free: u64) -> bool {
@@ -314,17 +405,31 @@ impl SegmentManager {
     pub(super) fn below_backlog(&self, lsn: Lsn, checkpoint: Option<Lsn>) -> Lsn {
         if let Some(checkpoint) = checkpoint {
             // A replay needs the records from there on, whatever was released before.
-            let mut state = self.backlog.state.lock();
-            state.withheld = state.withheld.min(checkpoint);
+            self.backlog.spare_from(checkpoint);
         }
         self.measure_volume();
-        match self.backlog.lowest() {
+        // The segment with the last archived byte stays too. Recovery may have moved that block to
+        // a segment which the archive has never seen, and which links it to the later ones.
+        match self.backlog.lowest().map(|lowest| Lsn::new(lowest.get().saturating_sub(1))) {
             Some(lowest) if lowest < lsn => {
                 let mut state = self.backlog.state.lock();
                 state.withheld = state.withheld.max(lsn);
                 lowest
             }
             _ => lsn,
+        }
+    }
+
+    /// Counts the stored checkpoint's release as held up, which it may have been before the open.
+    /// This waits until a segment has lacked space, so that the application has tried to write by
+    /// the time that the release is completed. It takes its holds only after the open.
+    fn recall_release(&self) {
+        // Groups release their own records, even in a log that began as a plain one.
+        if !self.has_higher_layer()
+            && let Some(checkpoint) = self.superblock().checkpoint
+        {
+            let mut state = self.backlog.state.lock();
+            state.withheld = state.withheld.max(checkpoint.oldest_needed());
         }
     }
 
@@ -353,6 +458,29 @@ impl SegmentManager {
         let withheld = self.backlog.state.lock().withheld;
         self.release(withheld.min(held.lsn)).map(drop)
     }
+
+    /// Completes the releases that the backlog has held up, if the disk lacks `needed` bytes for an
+    /// oversized batch. Abandons the backlog only if that makes the batch fit.
+    pub(super) fn free_backlog_for(&self, needed: u64) -> Result<()> {
+        if !self.backlog.is_archived() {
+            return Ok(());
+        }
+        let shortage = needed.saturating_sub(self.free_space().saturating_add(self.overhead().spare));
+        if shortage == 0 {
+            return Ok(());
+        }
+        let Some(held) = self.holds.try_lowest() else { return Ok(()) };
+        self.recall_release();
+        let withheld = self.backlog.state.lock().withheld.min(held.lsn);
+        let frees_enough = |lsn| {
+            let count = self.table.releasable(lsn).map_or(0, |(count, _)| count);
+            self.table.all().iter().take(count).map(|segment| segment.file_bytes()).sum::<u64>() >= shortage
+        };
+        if !frees_enough(self.below_backlog(withheld, None)) && frees_enough(withheld) {
+            self.backlog.abandon();
+        }
+        self.release(withheld).map(drop)
+    }
 }
 
 #[cfg(test)]
@@ -361,10 +489,14 @@ mod tests {
 
     #[test]
     fn the_names_of_marks_are_stable() {
-        let default = Mark { store: 0x1_0000_00ab, saved: Lsn::new(0x3000), limit: None };
+        let default = Mark { store: Some(0x1_0000_00ab), saved: Lsn::new(0x3000), limit: None };
         let limited = Mark { limit: Some(1 << 30), ..default };
         let name = "saved-00000001000000ab-0000000000003000";
-        for (mark, name) in [(default, name.to_owned()), (limited, format!("{name}-0000000040000000"))] {
+        for (mark, name) in [
+            (default, name.to_owned()),
+            (limited, format!("{name}-0000000040000000")),
+            (Mark::without_store(default.saved), "saved-0000000000003000".to_owned()),
+        ] {
             assert_eq!(mark.name(), name);
             assert_eq!(Mark::parse(&name), Some(mark));
         }

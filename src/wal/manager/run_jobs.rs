@@ -32,6 +32,7 @@ impl SegmentSource for SegmentManager {
         event!(debug, segment = segment.id().get(), first_lsn = segment.first_lsn().get(), "segment started");
         let Tip { end, digest, .. } = predecessor;
         self.table.push(Arc::clone(segment), end);
+        self.measure_skipped_lsns();
         self.recycler.note_segment_started();
         let unlinked = self.preallocator.mark_started(segment.id());
         unlinked.iter().for_each(|segment| self.recycler.discard_unused(segment));
@@ -131,6 +132,9 @@ impl SegmentSource for SegmentManager {
             Work::Prepare(id, first_lsn, wanted) => {
                 self.check_files_before_preparing().inspect_err(|_| self.abandon_files())?;
                 self.errors.record(&self.free_backlog_if_short_of_space());
+                if let Wanted::Oversized { batch } = wanted {
+                    self.errors.record(&self.free_backlog_for(self.space_for_oversized(batch)));
+                }
                 let exclusive = self.preallocator.exclusive();
                 self.jobs.take_discards().into_iter().for_each(|segment| self.discard(segment));
                 let prepared = self.prepare_requested(id, first_lsn, wanted);
@@ -188,6 +192,7 @@ impl SegmentManager {
     /// Writes the final superblock. Call it after the commit path has closed and synced everything.
     pub(crate) fn finish(&self) -> Result<()> {
         self.check_files()?;
+        self.errors.record(&self.delete_unused_oversized());
         let mut superblock = self.superblock.lock();
         let finished = self.record_in_superblock(&mut superblock, |sb| {
             self.record_progress(sb);
@@ -215,6 +220,19 @@ impl SegmentManager {
         }
         self.monitor.report_resumed();
         finished
+    }
+
+    /// Deletes the segment that was prepared for an oversized batch which never returned.
+    fn delete_unused_oversized(&self) -> Result<()> {
+        // With a standby, a write that timed out may have put a block into the file.
+        if self.dirs.pair().is_some() {
+            return Ok(());
+        }
+        for segment in self.preallocator.segments().iter().filter(|segment| self.is_oversized(segment)) {
+            self.discard_segment(segment)?;
+            self.recycler.delete_obsolete(&self.monitor.background)?;
+        }
+        Ok(())
     }
 
     /// Whether the disk has space for as many files again. Otherwise the program that is filling it
