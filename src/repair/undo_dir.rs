@@ -32,6 +32,7 @@ use crate::io::{
     Access, Dirs, Disk, File, PIECE, Side, create_in_place, names, read_full_at, sync_names, write_all_at,
 };
 use crate::wal::recovery::{LOST_DATA, is_drop_mark, is_foreign, is_temporary};
+use crate::wal::segment::CHECKPOINTED;
 
 /// Prefix of the names of undo directories in the log's directory; a number follows.
 pub const UNDO_DIR_PREFIX: &str = "repair-";
@@ -110,7 +111,7 @@ pub(super) struct Selection<'a> {
 pub(super) fn is_ours(layer: Option<&Layer>, name: &str) -> bool {
     match layer {
         None => {
-            [FILE_NAME, LOST_DATA].contains(&name)
+            [FILE_NAME, LOST_DATA, CHECKPOINTED].contains(&name)
                 || parse_file_name(name).is_some()
                 || is_temporary(name)
                 || is_drop_mark(name)

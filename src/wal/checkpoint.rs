@@ -125,7 +125,7 @@ impl Wal {
                 Err(self.cannot_replay(ReplayProblem::BeyondEnd { checkpoint: lsn, end }))
             }
             // The state includes all that the log has kept, and nothing that was appended later.
-            Some(Checkpoint::BeyondEnd { lsn, end }) => self.records_from(end, Some(lsn)),
+            Some(Checkpoint::BeyondEnd { end, .. }) => self.records_from(end, None),
         }
     }
 

@@ -575,3 +575,20 @@ fn groups_free_a_log_that_once_had_a_checkpoint() {
     log.remove_group(1).unwrap();
     assert!(log.purge().unwrap().segments_freed > 3);
 }
+
+/// A stale copy would name released files, and a repair would take the gap after them for a loss.
+#[test]
+fn a_rebuilt_superblock_is_right_after_a_crash_at_any_call_of_a_checkpoint() {
+    let disk = SimDisk::new();
+    let wal = open(&disk);
+    let all = append(&wal, 40);
+    wal.checkpoint(all[1]).unwrap();
+    disk.keep_history();
+    wal.checkpoint(all[37]).unwrap();
+    for call in disk.history() {
+        let killed = disk.before(call).unwrap().kill();
+        rebuild_superblock(&killed);
+        let replayed = lsns(open(&killed).replay());
+        assert!(replayed == all[2..] || replayed == all[38..], "call {call}: {replayed:?}");
+    }
+}

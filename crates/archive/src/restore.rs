@@ -331,7 +331,9 @@ impl<'a> Plan<'a> {
             if log.segments.iter().any(|segment| segment.stored_len() > segment.len)
                 && let Some(corrupt) = seawall::damage_under(&disk, &superblock)?.first()
             {
-                return Err(StateProblem::Gap { before: corrupt.lsns.start, after: corrupt.lsns.end }.into());
+                let ends = self.catalog.points().iter().map(|point| point.end);
+                let before = ends.filter(|end| *end <= corrupt.lsns.start).max().unwrap_or(Lsn::ZERO);
+                return Err(StateProblem::Gap { before, after: corrupt.lsns.end }.into());
             }
         } else if self.node.is_none() {
             // The mark keeps Raft members from voting until they have caught up. Every kind of log

@@ -66,7 +66,8 @@ impl Start {
     fn fit(self, catalog: &Catalog<'_>, target: &Target, segments: &[FileRef]) -> Result<Fit> {
         let from = match self.checkpoint {
             Some(Checkpoint::Lost) | None => self.first_lsn,
-            Some(checkpoint) => checkpoint.oldest_needed(),
+            // A repair may have discarded the checkpoint's own record.
+            Some(checkpoint) => checkpoint.oldest_needed().max(self.first_lsn.min(checkpoint.replay_start())),
         };
         let earlier = match segments.first() {
             Some(oldest) => earlier_segments::find(catalog, &target.manifest.point, oldest, from)?,

@@ -318,8 +318,9 @@ impl RepairPlan {
 
     /// The files that need no undo copy.
     fn untouched(&self, scope: Scope) -> Result<Vec<String>> {
-        // A rewrite or a purge may free any segment.
-        if scope.cleanup != Cleanup::None {
+        // A rewrite or a purge may free any segment, and so does a repair that keeps no record.
+        let keeps_nothing = self.salvage.as_ref().is_some_and(|salvage| salvage.cut().is_none());
+        if scope.cleanup != Cleanup::None || keeps_nothing {
             return Ok(Vec::new());
         }
         let mut untouched = self.diagnosis.untouched_files()?;

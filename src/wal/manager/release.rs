@@ -42,8 +42,7 @@ impl SegmentManager {
     /// Durably stores a checkpoint, and releases the segments that end at or below `release`.
     pub(crate) fn checkpoint(&self, checkpoint: Checkpoint, release: Lsn) -> Result<()> {
         debug_assert!((release..=self.progress.durable()).contains(&checkpoint.replay_start()));
-        self.release_with(release, Some(checkpoint))?;
-        copy_checkpoint(&*self.dirs.active_disk(), &self.superblock())
+        self.release_with(release, Some(checkpoint)).map(drop)
     }
 
     fn release_with(&self, lsn: Lsn, checkpoint: Option<Checkpoint>) -> Result<usize> {
@@ -83,13 +82,17 @@ impl SegmentManager {
                 self.prove_durable(sb, self.progress.durable());
             }
         };
+        let copy_checkpoint = || match checkpoint {
+            Some(_) => copy_checkpoint(&*self.dirs.active_disk(), &self.superblock()),
+            None => Ok(()),
+        };
         let Some((count, oldest)) = self.table.releasable(lsn) else {
             if checkpoint.is_some() {
                 self.superblock.check_not_replaced(&self.dirs)?;
                 self.update_superblock(&mut superblock, record_checkpoint)?;
             }
             drop(superblock);
-            return Ok((Vec::new(), self.retry_postponed_deletions()));
+            return Ok((Vec::new(), copy_checkpoint().and(self.retry_postponed_deletions())));
         };
         self.superblock.check_not_replaced(&self.dirs)?;
         let newest = self.table.newest_with_a_block().map(|(id, _)| id);
@@ -107,6 +110,8 @@ impl SegmentManager {
         self.update_superblock(&mut superblock, record_remaining)?;
         let mut released = self.table.remove_oldest(count);
         drop(superblock);
+        // The older copy needs the released files, so it is replaced before they are touched.
+        let copied = copy_checkpoint();
         event!(debug, segments = count, oldest = oldest.get(), "segments released");
         self.counters.segments_released.add(count as u64);
         let ids = released.iter().map(|segment| segment.id()).collect();
@@ -115,6 +120,6 @@ impl SegmentManager {
         let deleted = self.recycler.delete_obsolete(&self.monitor.release);
         self.jobs.note_pool_grown();
         drop(one_at_a_time);
-        Ok((ids, deleted))
+        Ok((ids, copied.and(deleted)))
     }
 }

@@ -8,7 +8,7 @@ use super::Opened;
 use crate::error::{Error, Result};
 use crate::format::superblock::Checkpoint;
 use crate::io::{Disk, sync_names};
-use crate::wal::segment::{CHECKPOINTED, copied_checkpoint, copy_checkpoint};
+use crate::wal::segment::{CHECKPOINTED, copied_checkpoint, copy_checkpoint, keeps_copy_current};
 
 impl Opened {
     /// The checkpoint that the superblock must hold from now on.
@@ -29,7 +29,8 @@ impl Opened {
     /// Makes the file [`CHECKPOINTED`] agree with the superblock, which must be up to date.
     pub(super) fn settle_checkpoint_mark(&self, primary: &dyn Disk) -> Result<()> {
         let sb = self.superblock.content();
-        if sb.checkpoint.is_some() && sb.checkpoint != copied_checkpoint(primary, sb.uuid) {
+        let is_outdated = || keeps_copy_current(sb) && sb.checkpoint != copied_checkpoint(primary, sb.uuid);
+        if sb.checkpoint.is_some() && (!self.is_checkpointed || is_outdated()) {
             return copy_checkpoint(primary, sb);
         }
         if sb.checkpoint.is_none() && self.is_checkpointed {

@@ -83,7 +83,10 @@ pub(crate) fn rebuild(
     let oldest = oldest.or_else(|| start_of_chain_with(checkpoint?, &chain));
     // A file before the first readable segment is a part of the log that can no longer be read.
     let exists = |id: &SegmentId| !files.damage.iter().any(|damage| damage.missing == Some(*id));
-    let unreadable = first.predecessor().map(|named| named.id).filter(exists);
+    // So is a missing one that the replay needs.
+    let lacks_start =
+        matches!(checkpoint, Some(Checkpoint::At { next, .. }) if next < first.segment.first_lsn());
+    let unreadable = first.predecessor().map(|named| named.id).filter(|id| lacks_start || exists(id));
     superblock.oldest = oldest.or(unreadable).unwrap_or(first.segment.id());
     chain.retain(|one| one.segment.id() >= superblock.oldest);
     let versions = chain.iter().map(|one| one.segment.generation.version);

@@ -4,14 +4,14 @@
 //! the checkpoint covers from a loss. The file has one slot of the superblock. If that is missing
 //! or corrupt, the file's name still tells the log from one that never had a checkpoint.
 //!
-//! **Invariant.** The file is written after a checkpoint is durable, and before it is acknowledged.
-//! A crash in between, or a full disk, leaves an older copy or none until the next open.
+//! **Invariant.** The log has all records after a valid copy. The file is therefore written before
+//! a checkpoint frees any segment, and emptied if that fails.
 
 use std::io::ErrorKind;
 
 use crate::error::{Error, LogUuid, Result};
-use crate::format::PAGE;
 use crate::format::superblock::{Checkpoint, Superblock};
+use crate::format::{PAGE, WITH_REPLAY_START};
 use crate::io::{Access, Disk, read_exact_at, write_all_at};
 
 pub(crate) const CHECKPOINTED: &str = "checkpointed";
@@ -35,15 +35,25 @@ fn write(disk: &dyn Disk, superblock: &Superblock) -> Result<()> {
         opened => opened,
     };
     let file = file.map_err(Error::at("open", &path))?;
-    write_all_at(&*file, &superblock.encode(), 0).map_err(Error::at("write", &path))?;
-    file.sync_data().map_err(Error::at("fdatasync", &path))
+    let written = write_all_at(&*file, &superblock.encode(), 0).and_then(|()| file.sync_data());
+    if written.is_err() {
+        // Best effort, because the disk has just failed.
+        drop(file.set_len(0).and_then(|()| file.sync_all()));
+    }
+    written.map_err(Error::at("write", &path))
 }
 
-/// The checkpoint that was copied for the log `uuid`, if it can be read.
+/// The checkpoint that was copied for the log `uuid`, if it can be read and trusted.
 pub(crate) fn copied_checkpoint(disk: &dyn Disk, uuid: LogUuid) -> Option<Checkpoint> {
     let file = disk.open(CHECKPOINTED, Access::Read).ok()?;
     let mut slot = [0; PAGE];
     read_exact_at(&*file, &mut slot, 0).ok()?;
     let copy = Superblock::decode(&slot).ok()?;
-    if copy.uuid == uuid { copy.checkpoint } else { None }
+    if copy.uuid == uuid && keeps_copy_current(&copy) { copy.checkpoint } else { None }
+}
+
+/// A log can take a checkpoint without updating the copy: on its standby, or under a release that
+/// reads version 4.
+pub(crate) fn keeps_copy_current(superblock: &Superblock) -> bool {
+    superblock.other.is_none() && superblock.version >= WITH_REPLAY_START
 }

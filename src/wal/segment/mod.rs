@@ -70,7 +70,7 @@ use crate::wal::codec::{Decoder, Refused};
 use block_lookup::SpanCache;
 
 pub(crate) use block_times::BlockTimes;
-pub(crate) use checkpoint_copy::{CHECKPOINTED, copied_checkpoint, copy_checkpoint};
+pub(crate) use checkpoint_copy::{CHECKPOINTED, copied_checkpoint, copy_checkpoint, keeps_copy_current};
 pub(crate) use commit_progress::Progress;
 pub(crate) use corrupt_record::Remains;
 pub(crate) use footer_io::{

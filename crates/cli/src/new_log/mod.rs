@@ -214,13 +214,17 @@ fn unfinished_copy(directory: &Path) -> io::Result<Vec<PathBuf>> {
     }
     let files = names.iter().filter(|name| *name != LOCK && *name != UnfinishedBackup::MARKER);
     let mut paths: Vec<PathBuf> = files.map(|name| directory.join(name)).collect();
-    for (subdirectory, ending) in [("snapshots", ".snap"), ("archiver", "origin")] {
+    let is_copied = |subdirectory: &str, name: &str| match subdirectory {
+        "snapshots" => name.ends_with(".snap"),
+        _ => name == "origin" || name.starts_with("saved-"),
+    };
+    for subdirectory in ["snapshots", "archiver"] {
         let path = directory.join(subdirectory);
         if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
             continue;
         }
         let entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
-        if entries.iter().all(|entry| entry.file_name().to_string_lossy().ends_with(ending)) {
+        if entries.iter().all(|entry| is_copied(subdirectory, &entry.file_name().to_string_lossy())) {
             paths.extend(entries.iter().map(DirEntry::path));
             paths.push(path);
         }

@@ -125,16 +125,17 @@ impl Search {
         let old = keys.reload().unwrap();
         assert_eq!(self.world.run("key add /keys").0, 0);
         let current = keys.reload().unwrap();
+        let is_archived = self.world.path("log/archiver").exists();
         let is_rotated = (0..100).any(|_| {
             self.world.write();
-            if !self.runs.is_empty() {
+            if is_archived {
                 self.archive();
             }
             self.world.checkpoint(0);
             self.world.running().wal.key_usage().is_ok_and(|usage| usage.keys.iter().eq([&current]))
         });
-        assert!(is_rotated || (self.is_disturbed && !self.runs.is_empty()), "the old key stays in use");
-        if self.backups.is_empty() && self.runs.is_empty() {
+        assert!(is_rotated || (self.is_disturbed && is_archived), "the old key stays in use");
+        if self.backups.is_empty() && !is_archived && self.runs.is_empty() {
             (1..30).for_each(|n| self.world.remove(&format!("log/repair-{n}")));
             assert_eq!(self.world.run(&format!("key remove /keys {old} --log /log")).0, 0);
             keys.reload().unwrap();
@@ -203,7 +204,14 @@ impl Search {
             let (_, plan) = world.run("repair /log");
             // The step of `docs/recover/replay-refused.md`, for a log without a checkpoint yet.
             let loss = ["--cut", "--accept-loss"].into_iter().find(|flag| plan.contains(flag));
-            assert_eq!(world.run(format!("repair /log --yes {}", loss.unwrap_or_default()).trim_end()).0, 0);
+            let repair = format!("repair /log --yes {}", loss.unwrap_or_default());
+            assert_eq!(world.run(repair.trim_end()).0, 0);
+            if !world.has_standby && world.rng.below(3) == 0 {
+                // The operator has a look at the result, undoes it, and repairs again.
+                world.options().open(world.path("log")).unwrap().close().unwrap();
+                assert_eq!(world.run("repair /log --undo --yes").0, 0);
+                assert_eq!(world.run(repair.trim_end()).0, 0);
+            }
             if loss.is_some() {
                 self.reached.insert(Outcome::RepairWithLoss);
             }
@@ -367,6 +375,13 @@ impl Search {
 
     /// `docs/recover/restore-from-archive.md`, with the state of a backup and the latest records.
     fn restore_archive(&mut self) {
+        // Too few seeds would draw these steps in this order by themselves.
+        if self.world.rng.below(2) == 0 {
+            for action in [Action::Archive, Action::Backup, Action::Checkpoint, Action::Archive] {
+                (0..5).for_each(|_| self.world.write());
+                self.act(action);
+            }
+        }
         let (Some(n), Some(latest)) = (self.any_backup(), self.runs.last()) else { return };
         let backup = &self.backups[n];
         let must_succeed =
@@ -395,8 +410,7 @@ impl Search {
 #[test]
 fn the_tutorials_program_always_starts_with_an_acknowledged_state() {
     let mut reached = BTreeSet::new();
-    for seed in search::seeds(0..std::env::var("K").map_or(search::sized(12, 40), |_| 0)) {
-        // TEMP
+    for seed in search::seeds(0..search::sized(12, 40)) {
         let mut world = World::draw(seed);
         let mut actions: Vec<Action> = ACTIONS.into_iter().filter(|_| world.rng.below(3) > 0).collect();
         actions.push(Action::Checkpoint);
@@ -408,6 +422,9 @@ fn the_tutorials_program_always_starts_with_an_acknowledged_state() {
             is_disturbed: false,
             reached: BTreeSet::new(),
         };
+        // The old key can be removed only while no backup or archive needs it.
+        search.world.write();
+        search.act(Action::RotateKey);
         for _ in 0..25 {
             (0..search.world.rng.below(4)).for_each(|_| search.world.write());
             let action = actions[search.world.rng.below(actions.len() as u64) as usize];
@@ -435,5 +452,39 @@ fn a_state_at_the_checkpoint_starts_after_a_repair_that_leaves_no_record() {
     let wal = seawall::Wal::open(dir.path()).unwrap();
     for replay in [wal.replay(), wal.replay_after(Some(lsns.first))] {
         assert_eq!(replay.unwrap().map(|record| record.unwrap().lsn()).collect::<Vec<_>>(), [later]);
+    }
+}
+
+/// The repair keeps nothing, because the segment with the checkpoint is gone.
+#[test]
+fn an_undo_brings_back_the_records_and_the_checkpoint() {
+    for loses_superblock in [false, true] {
+        let mut world = World::draw(2);
+        world.has_standby = false;
+        world.start(0);
+        (0..10).for_each(|_| world.write());
+        world.checkpoint(0);
+        (0..30).for_each(|_| world.write());
+        world.program = None;
+        let view = LogView::open(world.path("log")).unwrap();
+        let oldest = view.segments()[0].path();
+        let released = golden::files_in(&world.path("log")).into_keys();
+        released.take_while(|name| name != view.segments()[0].file_name()).for_each(|name| {
+            world.remove(&format!("log/{name}"));
+        });
+        std::fs::rename(oldest, world.path("found")).unwrap();
+        if loses_superblock {
+            world.remove("log/superblock");
+        }
+        assert_ne!(world.run("repair /log --yes").0, 0);
+        assert_eq!(world.run("repair /log --yes --accept-loss").0, 0);
+        world.try_start().unwrap();
+        assert_eq!(world.running().accounts, world.history.steps[world.history.saved].accounts);
+        world.program = None;
+
+        assert_eq!(world.run("repair /log --undo --yes").0, 0);
+        std::fs::rename(world.path("found"), oldest).unwrap();
+        assert_eq!(world.run("repair /log --yes").0, 0);
+        world.start(world.history.newest());
     }
 }
