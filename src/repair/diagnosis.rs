@@ -204,12 +204,19 @@ impl Diagnosis {
         }
     }
 
-    /// The segment with the checkpoint's record. No replay needs an earlier one.
+    /// The segment with the checkpoint's record, or its successor if that was its last. No replay
+    /// needs an earlier one.
     fn segment_of_checkpoint(&self) -> Result<Option<SegmentId>> {
         let Some(Checkpoint::At { lsn, .. }) = self.superblock.checkpoint else { return Ok(None) };
         let segments = Unchained::read(&self.overlay.as_disk(), &self.superblock)?.segments;
         let has_it = |one: &&UnchainedSegment| (one.segment.first_lsn()..one.end).contains(&lsn);
-        Ok(segments.iter().rfind(has_it).map(|one| one.segment.id()))
+        let follows_it =
+            |one: &&UnchainedSegment| one.checkpoint_at_start(self.superblock.checkpoint).is_some();
+        Ok(segments
+            .iter()
+            .rfind(has_it)
+            .or_else(|| segments.iter().rfind(follows_it))
+            .map(|one| one.segment.id()))
     }
 
     /// Whether the application lets the log keep its checkpoint, even if that is lost.
@@ -310,6 +317,13 @@ impl Diagnosis {
         self.superblock.oldest = oldest;
         self.superblock.newest = self.superblock.newest.filter(|newest| *newest >= oldest);
         self.steps.retain(|step| parse_file_name(&step.file).is_some_and(|(id, _)| id >= oldest));
+        let files = Unchained::read(&self.overlay.as_disk(), &self.superblock)?;
+        let first = files.segments.iter().find(|one| one.segment.id() == oldest);
+        if let Some(checkpoint) =
+            first.and_then(|first| first.checkpoint_at_start(self.superblock.checkpoint))
+        {
+            self.superblock.set_checkpoint(checkpoint);
+        }
         self.verify_overlay()
     }
 

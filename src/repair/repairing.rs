@@ -225,7 +225,14 @@ impl Repairing<'_> {
         if self.diagnosis.oldest_found() == Some(planned.oldest) {
             return Ok(());
         }
-        self.update_superblock(|sb| Superblock { oldest: planned.oldest, newest: planned.newest, ..sb })?;
+        let Superblock { version, oldest, newest, checkpoint, .. } = planned;
+        self.update_superblock(|sb| Superblock {
+            version: version.max(sb.version),
+            oldest,
+            newest,
+            checkpoint,
+            ..sb
+        })?;
         self.changes.written = Some(FILE_NAME.to_owned());
         self.remove_files_before(planned.oldest)
     }

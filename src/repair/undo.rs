@@ -19,9 +19,9 @@ use crate::error::{Error, RepairProblem, Result};
 use crate::format::segment::parse_file_name;
 use crate::format::superblock::FILE_NAME as SUPERBLOCK;
 use crate::format::{TEMPORARY, UNDO, UNFINISHED_UNDO};
-use crate::io::{Dirs, Disk, Side, names, sync_names};
+use crate::io::{Access, Dirs, Disk, Side, names, sync_names};
 use crate::wal::recovery::{History, LOST_DATA, is_drop_mark, is_foreign, standby_of, take_lock};
-use crate::wal::segment::SuperblockFile;
+use crate::wal::segment::{CHECKPOINTED, SuperblockFile};
 
 /// The result of an undo.
 #[derive(Clone, Debug, Default)]
@@ -226,7 +226,12 @@ fn restore(
         let known = is_of_standby || is_mark || here.iter().any(|e| e.name == name);
         // An unreadable file may belong to someone else, so leave it alone.
         let foreign = || layer.is_none() && is_foreign(&to, &name, manifest.uuid).unwrap_or(true);
-        if !known && is_ours(layer, &name) && !foreign() {
+        if !known && name == CHECKPOINTED && layer.is_none() {
+            // The repair of an older release has not saved the file, whose name still holds.
+            let emptied =
+                to.open(&name, Access::ReadWrite).and_then(|file| file.set_len(0).and(file.sync_all()));
+            emptied.map_err(Error::at("truncate", to.path_of(&name)))?;
+        } else if !known && is_ours(layer, &name) && !foreign() {
             to.remove(&name).map_err(Error::at("remove", to.path().join(&name)))?;
             done.removed.push(name);
         }

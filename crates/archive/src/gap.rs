@@ -5,7 +5,8 @@ use std::time::SystemTime;
 use seawall::Lsn;
 
 use crate::catalog::Catalog;
-use crate::error::{Result, tolerate_damage};
+use crate::earlier_segments::leading_up_to;
+use crate::error::Result;
 use crate::layout::manifest::Manifest;
 use crate::layout::restore_point::Point;
 
@@ -45,16 +46,12 @@ impl Gap {
             return Ok(Some(Gap::between(&branch, &first.point)));
         }
         // The log was repaired, or restored from a backup, so its branch point is unknown. LSNs are
-        // reused, and only a segment's key shows that another timeline has led up to it.
+        // reused, and only a segment's header shows that another timeline has led up to it.
         let mut before = None;
         for timeline in catalog.timelines().into_iter().filter(|other| *other < first.point.id.timeline) {
             let points = catalog.timeline(timeline);
             before = points.iter().rfind(|point| point.end <= start).or(before);
-            let Some(reaching) = points.iter().find(|point| point.end > start) else { continue };
-            // An unreadable manifest is reported as damage.
-            let Ok(manifest) = tolerate_damage(catalog.manifest(reaching))? else { return Ok(None) };
-            // The key of a corrupt segment's copy has a suffix.
-            if manifest.contents.all().any(|file| file.key.starts_with(&oldest.key)) {
+            if leading_up_to(catalog, timeline, oldest)?.is_some() {
                 return Ok(None);
             }
         }

@@ -13,7 +13,7 @@ use super::segment_catalog::check_ready;
 use crate::error::{Corruption, CorruptionReason, Error, Result, Witness, WitnessSource};
 use crate::format::PAGE;
 use crate::format::segment::{Predecessor, SegmentHeader, parse_file_name};
-use crate::format::superblock::{self, Superblock};
+use crate::format::superblock::{self, Checkpoint, Superblock};
 use crate::io::{Access, Disk};
 use crate::lsn::{Lsn, SegmentId};
 use crate::wal::segment::{Landmark, Segment, last_block_end, search_from};
@@ -210,6 +210,16 @@ impl UnchainedSegment {
 
     pub(super) fn is_rewrite_of(&self, earlier: &UnchainedSegment) -> bool {
         self.header.is_some() && earlier.header.is_some() && self.predecessor() == earlier.predecessor()
+    }
+
+    /// The checkpoint for a log that begins with this segment. `None` unless `checkpoint` covers
+    /// exactly the earlier segments.
+    pub(crate) fn checkpoint_at_start(&self, checkpoint: Option<Checkpoint>) -> Option<Checkpoint> {
+        let Checkpoint::At { lsn, next } = checkpoint? else { return None };
+        let first = self.segment.first_lsn();
+        // The LSNs between two segments are unused.
+        let is_exact = (self.predecessor()?.end..=first).contains(&next);
+        if is_exact { Some(Checkpoint::At { lsn, next: first }) } else { None }
     }
 
     /// Whether records are missing directly before this segment. `earlier` is the one before it in

@@ -80,6 +80,7 @@ pub(crate) fn rebuild(
     let mut chain = files.chain();
     let first = chain.first().ok_or_else(no_segment)?;
     let checkpoint = copied_checkpoint(&**disk, superblock.uuid);
+    let checkpoint = first.checkpoint_at_start(checkpoint).or(checkpoint);
     let oldest = oldest.or_else(|| start_of_chain_with(checkpoint?, &chain));
     // A file before the first readable segment is a part of the log that can no longer be read.
     let exists = |id: &SegmentId| !files.damage.iter().any(|damage| damage.missing == Some(*id));

@@ -202,10 +202,7 @@ impl Catalog<'_> {
         let mut contents = key.read(client)?;
         let previous = self.previous(point).and_then(|previous| previous.translation.0);
         let previous = previous.map(|key| tolerate_damage(key.read(client))).transpose()?;
-        let first_pages = |segment: &FileRef| {
-            let parts = Parts::list(client, &[&segment.key])?.needed_for(segment)?;
-            parts.first().map_or(Ok(Vec::new()), |part| part.read(client, &segment.key))
-        };
+        let first_pages = |segment: &FileRef| Parts::read_first(client, segment);
         let linked = contents.link_to(previous.and_then(Result::ok).as_ref(), first_pages);
         let link = if tolerate_damage(linked)?.unwrap_or(false) { point.link } else { Link::Gap };
         if point.is_fork_record() {

@@ -102,6 +102,12 @@ impl Part {
 pub(crate) struct Parts(BTreeMap<String, Vec<Part>>);
 
 impl Parts {
+    /// The first part of a segment, which has the two pages before its blocks.
+    pub(crate) fn read_first(client: Client<'_>, segment: &FileRef) -> Result<Vec<u8>> {
+        let parts = Parts::list(client, &[&segment.key])?.needed_for(segment)?;
+        parts.first().map_or(Ok(Vec::new()), |part| part.read(client, &segment.key))
+    }
+
     /// Lists every part in the archive.
     pub(crate) fn list_all(client: Client<'_>) -> Result<Parts> {
         Parts::list_below(client, &[SEGMENTS.to_owned(), SIDE_FILES.to_owned()])

@@ -452,3 +452,32 @@ fn close_deletes_the_file_of_an_abandoned_oversized_batch() {
     wal.close().unwrap();
     assert!(used() < VOLUME / 2, "{}", used());
 }
+
+/// The repair rewrites the log's only segment under another key, and the log begins a new timeline.
+#[test]
+fn a_repair_keeps_the_earlier_history_restorable() {
+    let world = World::new();
+    let wal = world.open("log");
+    let mut archiver = world.archiver(&wal);
+    world.run(&wal, &mut archiver, 1..36);
+    let lsns: Vec<_> = (36..40).map(|second| world.write(&wal, second)).collect();
+    archiver.save().unwrap();
+    wal.checkpoint(lsns[0]).unwrap();
+    drop((archiver, wal));
+
+    let view = seawall::LogView::open(world.dir("log")).unwrap();
+    let [segment] = view.segments() else { panic!("{:?}", view.segments()) };
+    assert!(segment.first_lsn() > seawall::Lsn::ZERO);
+    let mut bytes = std::fs::read(segment.path()).unwrap();
+    bytes[8192 + lsns[2].distance_from(segment.first_lsn()).unwrap() as usize + 100] ^= 1;
+    std::fs::write(segment.path(), bytes).unwrap();
+    let disk = seawall::open_log(&world.dir("log")).unwrap();
+    seawall::repair::Plan::of(&disk, seawall::repair::Choice::Cut).unwrap().apply(None).unwrap();
+
+    let wal = world.open("log");
+    world.run(&wal, &mut world.archiver(&wal), 5000..5002);
+    assert_eq!(status(&*world.store).unwrap().gaps, []);
+    let restored = seawall_archive::Plan::on_timeline(&*world.store, 2, Moment::Latest).unwrap();
+    restored.for_state(&StateAge::Empty).unwrap().restore(world.dir("new"), |_| {}).unwrap();
+    assert_eq!(replayed(&world.open("new")), all((1..38).chain(5000..5002)));
+}

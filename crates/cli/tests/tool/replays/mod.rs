@@ -488,3 +488,23 @@ fn an_undo_brings_back_the_records_and_the_checkpoint() {
         world.start(world.history.newest());
     }
 }
+
+#[test]
+fn a_segment_that_ends_with_the_checkpoint_is_not_needed() {
+    for loses_superblock in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = seawall::Options::new().segment_size(32 << 10).threads(false);
+        let wal = options.open(dir.path()).unwrap();
+        // Each segment takes one of these, and leaves LSNs unused.
+        let all: Vec<Lsn> = (0..3).map(|_| wal.append([7; 15_000]).unwrap()).collect();
+        wal.checkpoint(all[0]).unwrap();
+        drop(wal);
+        std::fs::remove_file(&segments(dir.path())[0]).unwrap();
+        if loses_superblock {
+            std::fs::remove_file(dir.path().join("superblock")).unwrap();
+        }
+        assert!(seawall(&["repair", dir.path().to_str().unwrap(), "--yes"]).status.success());
+        let replay = options.open(dir.path()).unwrap().replay().unwrap();
+        assert_eq!(replay.map(|record| record.unwrap().lsn()).collect::<Vec<_>>(), all[1..]);
+    }
+}
