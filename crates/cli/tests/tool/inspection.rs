@@ -318,7 +318,7 @@ fn a_tail_that_falls_behind_a_release_fails() {
     use std::io::{BufRead as _, Read as _};
     let dir = tempfile::tempdir().unwrap();
     let wal = Options::new().segment_size(64 << 10).open(dir.path()).unwrap();
-    let fill = || (0..50).map(|_| wal.append([7; 9000]).unwrap()).last().unwrap();
+    let fill = || (0..50).map(|_| wal.append([7; 9000]).unwrap()).max().unwrap();
     fill();
     let mut tail = Command::new(env!("CARGO_BIN_EXE_seawall"))
         .args(["tail", "--hex", "--from", "0", "--count", "51", dir.path().to_str().unwrap()])

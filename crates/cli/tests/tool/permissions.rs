@@ -57,11 +57,11 @@ fn create_everything(dir: &dyn Fn(&str) -> PathBuf) {
     Archiver::new(&raft, store.clone()).save().unwrap();
     raft.close().unwrap();
     drop(raft);
-    seawall_archive::restore(&*store, &dir("restored"), Moment::Latest).unwrap();
+    seawall_archive::restore(&*store, dir("restored"), Moment::Latest).unwrap();
     run(&["archive", "restore"], &[&archive, &dir("restored by the CLI")]);
 
     let wal = Options::new().segment_size(64 << 10).standby(dir("standby")).open(dir("primary")).unwrap();
-    let last = (0..20).map(|_| wal.append([7; 9000]).unwrap()).last().unwrap();
+    let last = (0..20).map(|_| wal.append([7; 9000]).unwrap()).max().unwrap();
     wal.checkpoint(last).unwrap();
     wal.disk().subdir("state").unwrap().create("file").unwrap();
     wal.close().unwrap();
@@ -119,7 +119,7 @@ fn new_records_never_go_into_a_readable_file_of_an_older_release() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new().segment_size(64 << 10).spare_segments(32).threads(false);
     let wal = options.open(dir.path()).unwrap();
-    let last = (0..40).map(|_| wal.append([7; 9000]).unwrap()).last().unwrap();
+    let last = (0..40).map(|_| wal.append([7; 9000]).unwrap()).max().unwrap();
     wal.close().unwrap();
     set_mode(dir.path(), 0o755);
     for file in tree(dir.path()) {
