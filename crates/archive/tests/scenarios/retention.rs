@@ -30,7 +30,7 @@ fn open(world: &World, disk: &SimDisk) -> Wal {
 
 /// Writes a record at each second, and then sets a checkpoint at the last one.
 fn checkpoint_after(world: &World, wal: &Wal, seconds: std::ops::Range<i64>) {
-    let last = seconds.map(|second| world.write(wal, second)).last().unwrap();
+    let last = seconds.map(|second| world.write(wal, second)).max().unwrap();
     wal.checkpoint(last).unwrap();
 }
 
@@ -441,7 +441,7 @@ fn close_deletes_the_file_of_an_abandoned_oversized_batch() {
     world.write(&wal, 1);
     let used = || space - disk.free_space().unwrap();
     let mut batch = wal.batch();
-    batch.push(&vec![0; VOLUME as usize]);
+    batch.push(vec![0; VOLUME as usize]);
     // An ordinary segment that is being prepared delays the request.
     while used() < VOLUME {
         if wal.try_submit(&batch).is_ok() {
