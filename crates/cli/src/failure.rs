@@ -61,7 +61,7 @@ pub(crate) fn without_rust_names(e: &Error) -> String {
             dir.display(),
             standby.display()
         ),
-        Error::RecordTooLarge { size, max } | Error::BatchTooLarge { size, max } => {
+        Error::RecordTooLarge { size, max } => {
             format!("{size} bytes exceed the log's limit of {max}. Nothing was written")
         }
         other => other.to_string(),
@@ -163,7 +163,6 @@ mod tests {
             Error::UnknownCodec { file: file.clone(), lsn, id: id(300) },
             Error::MissingKey { file, key: None, given: Vec::new() },
             Error::RecordTooLarge { size: 9, max: 8 },
-            Error::BatchTooLarge { size: 9, max: 8 },
         ];
         for error in all {
             assert!(names_a_function(&error.to_string()), "worded anew for nothing: {error}");

@@ -205,6 +205,8 @@ fn rotate_and_archive(site: &Site) -> [String; 2] {
     let log = site.open(1, "log-1");
     log.reencrypt().unwrap();
     archive(&log);
+    // The log has retained its old segments for that run, so the manual's steps repeat the call.
+    log.reencrypt().unwrap();
     [old, site.key_id(1)]
 }
 
