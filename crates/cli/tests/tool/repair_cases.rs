@@ -134,7 +134,8 @@ fn padding_and_the_head_of_a_footer_are_repaired_without_a_source() {
     let footer = 8192 + usize::try_from(oldest.end_lsn().distance_from(oldest.first_lsn()).unwrap()).unwrap();
     drop(log);
     for (at, step) in [(footer - 1, "zero the padding"), (footer + 2, "footer to be rewritten")] {
-        edit(&site.segments()[0], |bytes| bytes[at] ^= 1);
+        // The footer's checksum is random, and a byte that becomes zero looks like a torn write.
+        edit(&site.segments()[0], |bytes| bytes[at] ^= if bytes[at] == 1 { 2 } else { 1 });
         site.says(1, "verify ours", &["seawall repair ours"]);
         site.says(0, "repair ours --yes", &[step]);
         site.run(0, "verify ours");
