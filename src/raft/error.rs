@@ -372,10 +372,11 @@ pub enum Error {
         index: u64,
     },
 
-    /// An applied index is beyond the commit index. Raft would refuse to start with it.
+    /// An applied index, or the index of a checkpoint, is beyond the stored commit index.
     #[error(
-        "group {group}: applied {index} is beyond commit {commit}: store the HardState first or in the \
-         same batch"
+        "group {group}: applied {index} is beyond the stored commit index {commit}. If raft has committed that \
+         entry, store the commit index first: stage the HardState, `WriteBatch::light_ready` or \
+         `WriteBatch::set_commit`. Otherwise pass the index that the state machine has applied"
     )]
     AppliedBeyondCommit {
         /// The group.

@@ -309,7 +309,9 @@ fn invalid_applied_and_conf_states() -> Vec<Met> {
     vec![
         met(
             refused(|b| b.set_applied(7, 26, 3)),
-            "group 7: applied 26 is beyond commit 25: store the HardState first or in the same batch",
+            "group 7: applied 26 is beyond the stored commit index 25. If raft has committed that entry, store the commit \
+             index first: stage the HardState, `WriteBatch::light_ready` or `WriteBatch::set_commit`. Otherwise pass the \
+             index that the state machine has applied",
         ),
         met(
             refused(|b| b.snapshots_on_demand(7, 20, 2).and_then(|()| b.set_durably_applied(7, 19, 2))),

@@ -208,3 +208,24 @@ fn snapshot_at_commit_index_is_installed_unless_entries_follow() {
         assert_eq!(recovered.snapshot, Some((40, 3)));
     });
 }
+
+/// Entries 2 and 3 may yet be replaced by another leader's.
+#[test]
+fn no_call_takes_an_entry_beyond_the_stored_commit_index_for_applied() {
+    let node = behind();
+    let storage = node.group(7);
+    let before = storage.recovered();
+    let members = storage.conf_state();
+    let refused = storage.checkpoint(3, &members, b"state", 0).unwrap_err();
+    assert!(matches!(refused, Error::AppliedBeyondCommit { group: 7, index: 3, commit: 1 }), "{refused}");
+    storage.save_snapshot(3, members.clone(), b"state").unwrap_err();
+    storage.snapshot_sink(3, &members).unwrap_err();
+    node.log().batch().set_applied(7, 3, 1).unwrap_err();
+    node.log().batch().set_conf_state(7, 3, &members).unwrap_err();
+    assert_eq!(storage.recovered(), before);
+
+    // What the error advises a loop that has left a `LightReady`'s commit index unstored.
+    node.commit(|batch| batch.set_commit(7, 3));
+    storage.checkpoint(3, &members, b"state", 0).unwrap();
+    assert_eq!(storage.recovered().snapshot, Some((3, 1)));
+}

@@ -309,6 +309,7 @@ fn many_checkpoints(kind: &str) -> Result<(), Failed> {
         entry.data = vec![7; 200].into();
         let mut batch = log.batch();
         (0..GROUPS).try_for_each(|group| batch.append(group, std::slice::from_ref(&entry)))?;
+        (0..GROUPS).try_for_each(|group| batch.set_commit(group, index))?;
         log.commit(batch)
     };
     let last = (1..).take_while(|index| append(*index).is_ok()).last().ok_or("no space")?;

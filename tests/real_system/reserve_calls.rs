@@ -39,6 +39,7 @@ pub fn run_child(job: &str) -> ! {
             let mut entry = entry(index, 1);
             entry.data = vec![7; 100_000].into();
             batch.append(0, &[entry])?;
+            batch.set_commit(0, index)?;
         }
         log.commit(batch)
     };

@@ -198,8 +198,8 @@ impl WriteBatch {
     }
 
     /// Stages the commit index of a LightReady, if it has one. Raft does not require it to be
-    /// stored, but storing it lets committed entries be applied sooner after a restart. It needs no
-    /// fsync of its own: stage it with the next batch.
+    /// stored, but the log takes no applied index and no checkpoint above the stored one. It needs
+    /// no fsync of its own: submit it with [`Flush::WithNext`](crate::Flush).
     ///
     /// # Errors
     /// As [`WriteBatch::set_commit`].

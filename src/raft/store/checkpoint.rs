@@ -60,7 +60,8 @@ struct Written<'a> {
 }
 
 /// Saves checkpoints of any number of groups of one log, which share their syncs. One that fails
-/// does not stop the others. Returns the first error.
+/// does not stop the others. Returns the first error. The caller must know that each index is
+/// committed.
 pub(in crate::raft) fn save_all(checkpoints: &[Checkpoint<'_>]) -> Result<()> {
     match save_each(checkpoints).into_iter().next() {
         Some(failure) => Err(failure.error),
@@ -167,18 +168,17 @@ impl GroupStorage {
     /// ignored, and the call only compacts. At index 0 it does nothing. Call it on the thread that
     /// drives raft.
     ///
-    /// `index` is the state machine's position, never just the log's last entry. The call stores it
-    /// as applied and committed, because raft lets a loop leave its commit index unstored. Only
-    /// while a [`ReadyLoop`](crate::raft::ReadyLoop) or a [`Node`](crate::raft::Node) drives the
-    /// group can the log check that.
+    /// `index` is the state machine's position, and must be committed. A loop of your own must
+    /// therefore store the commit index first ([`WriteBatch::light_ready`]), which needs no sync.
     ///
     /// The next [purge](crate::raft::RaftLog::purge) frees the disk space of the compacted entries.
     /// With a [`ReadyLoop`](crate::raft::ReadyLoop), use its own `checkpoint`, which knows the
     /// members. On a full disk, a small snapshot's file gets its space from the log's reserve.
     ///
     /// # Errors
-    /// [`Error::SnapshotBeyondApplied`] for an index that the log does not have yet, or that the
-    /// group's `ReadyLoop` or `Node` does not know to be committed;
+    /// [`Error::AppliedBeyondCommit`] for an index above the stored commit index, or
+    /// [`Error::SnapshotBeyondApplied`] if a `ReadyLoop` or `Node` drives the group and has not
+    /// handed that entry out either;
     /// [`Error::EmptyConfState`], [`Error::SnapshotsOnDemand`], [`Error::NoSuchGroup`];
     /// [`Error::Log`] when it cannot be written.
     pub fn checkpoint(
@@ -189,15 +189,27 @@ impl GroupStorage {
         keep: u64,
     ) -> Result<()> {
         self.shared().check_opener()?;
-        // Under backpressure, a loop hands out entries before it has stored their commit index.
-        if let Some(handed_out) = self.shared().handed_out(self.id())
-            && index > handed_out.max(state_fields::commit_of(self.read()?.state()))
-        {
-            let applied = handed_out.max(self.applied().0);
-            return Err(Error::SnapshotBeyondApplied { group: self.id(), index, applied });
-        }
+        self.check_committed(index)?;
         let compact_to = index.saturating_sub(keep);
         save_all(&[Checkpoint { storage: self, index, members: conf_state, data: data.as_ref(), compact_to }])
+    }
+
+    /// A checkpoint stores its index as committed, so the caller's word is not enough: an entry
+    /// that another leader replaces would stay in the snapshot.
+    fn check_committed(&self, index: u64) -> Result<()> {
+        let group = self.id();
+        let commit = state_fields::commit_of(self.read()?.state());
+        if index <= commit {
+            return Ok(());
+        }
+        // Under backpressure, a driver hands out entries before it has stored their commit index.
+        match self.shared().handed_out(group) {
+            Some(handed_out) if index <= handed_out => Ok(()),
+            Some(handed_out) => {
+                Err(Error::SnapshotBeyondApplied { group, index, applied: handed_out.max(self.applied().0) })
+            }
+            None => Err(Error::AppliedBeyondCommit { group, index, commit }),
+        }
     }
 
     /// The index of the group's newest checkpoint; 0 without one.

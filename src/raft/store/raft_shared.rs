@@ -393,8 +393,8 @@ pub(super) fn purpose_of_checkpoint(group: &Group, index: u64, compact_to: u64) 
     // A group that was removed meanwhile fails at that commit.
     let Ok(now) = group.read() else { return Purpose::Repeats };
     let last = last(&now).index;
-    // An application need not store its commit index, so the log may not know that end of a group.
-    // But only a few checkpoints in a row can each drop most of the entries.
+    // A driver may not have stored its commit index yet, so the log may not know that end of a
+    // group. But only a few checkpoints in a row can each drop most of the entries.
     let dropped = compact_to.saturating_add(1).saturating_sub(now.first_index());
     if dropped > last.saturating_sub(compact_to) {
         return Purpose::Final;

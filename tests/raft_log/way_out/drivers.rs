@@ -14,7 +14,7 @@ use seawall::raft::{
     CheckpointBatch, Error, GroupStorage, Node, NodeConfig, NodeError, Provided, RaftLog, RaftOptions,
     ReadyLoop, Recovered, SafeStorage, SnapshotPolicy, SnapshotProvider, SnapshotRequest, Space,
 };
-use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::raft::{conf, entry, hard, store_commit};
 use seawall_test_support::search::seeds;
 use seawall_test_support::way_out::{Append, Application, Refused, drop_one_by_one, pick, refused, run_seed};
 
@@ -276,6 +276,7 @@ impl Members {
         match self.driver {
             Driver::None => {
                 let storage = self.log.group(group).unwrap();
+                store_commit(&storage, index).map_err(of_store)?;
                 storage.checkpoint(index, &conf(&VOTERS), state, keep).map_err(of_store)?;
             }
             Driver::ReadyLoopByManual if end == self.recovered(group).commit => {

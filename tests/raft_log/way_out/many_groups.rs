@@ -11,7 +11,7 @@ use seawall::io::sim::SimDisk;
 use seawall::raft::{
     CheckpointBatch, Node, NodeConfig, RaftLog, RaftOptions, ReadyLoop, Result, SafeStorage, SnapshotPolicy,
 };
-use seawall_test_support::raft::{conf, entry, hard};
+use seawall_test_support::raft::{conf, entry, hard, store_commit};
 use seawall_test_support::way_out::{Append, Application as _};
 
 use super::drivers::{Commit, Driver, Habits, Members};
@@ -55,7 +55,9 @@ fn full_log(groups: u64, space: u64, lag: u64) -> RaftLog {
 }
 
 fn checkpoint(log: &RaftLog, group: u64, index: u64) -> Result<()> {
-    log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), [1; 100], 0)
+    let storage = log.group(group).unwrap();
+    store_commit(&storage, index)?;
+    storage.checkpoint(index, &conf(&[1, 2]), [1; 100], 0)
 }
 
 fn start(log: &RaftLog, group: u64) -> (RawNode<SafeStorage>, ReadyLoop) {

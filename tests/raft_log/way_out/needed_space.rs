@@ -65,6 +65,7 @@ fn a_snapshot_needs_the_space_for_its_file() {
     let group = log.create_group(1, conf(&[1])).unwrap();
     let mut batch = log.batch();
     batch.append(1, &[entry(1, 1)]).unwrap();
+    batch.set_commit(1, 1).unwrap();
     log.commit(batch).unwrap();
     let needed = needed_for(&disk, || group.checkpoint(1, &conf(&[1]), vec![1; STATE], 0));
     assert!((STATE as u64..STATE as u64 + (1 << 20)).contains(&needed), "{needed}");

@@ -10,7 +10,7 @@ use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{RaftLog, RaftOptions, Result};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
-use seawall_test_support::raft::{conf, entries, entry, hard};
+use seawall_test_support::raft::{conf, entries, entry, hard, store_commit};
 
 const LARGE: u64 = u64::MAX / 2;
 
@@ -60,7 +60,9 @@ fn skewed_log(groups: u64, lag: u64) -> (SimDisk, RaftLog) {
 }
 
 fn checkpoint(log: &RaftLog, group: u64, index: u64, size: usize) -> Result<()> {
-    log.group(group).unwrap().checkpoint(index, &conf(&[1, 2]), vec![1; size], 0)
+    let storage = log.group(group).unwrap();
+    store_commit(&storage, index)?;
+    storage.checkpoint(index, &conf(&[1, 2]), vec![1; size], 0)
 }
 
 /// Repeats checkpoints and purges until neither makes progress, and then appends.

@@ -240,3 +240,11 @@ pub fn check_recount(log: &RaftLog) {
     assert!(space.groups == recounted.groups && live(&space) == live(&recounted), "recounted, it differs");
     assert_eq!(space.live_bytes, space.groups.iter().map(|g| g.live_bytes).sum::<u64>());
 }
+
+/// Raises the stored commit index to `index`, in the way that works on a full disk.
+pub fn store_commit(storage: &seawall::raft::GroupStorage, index: u64) -> seawall::raft::Result<()> {
+    if index > storage.hard_state().commit {
+        storage.start_from(index, ::raft::Storage::term(storage, index).unwrap())?;
+    }
+    Ok(())
+}
