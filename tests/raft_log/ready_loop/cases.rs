@@ -675,7 +675,7 @@ fn group_of_30(disk: &SimDisk) -> GroupStorage {
     let storage = log.create_group(GROUP, conf(&[1, 2, 3])).unwrap();
     let mut batch = log.batch();
     batch.append(GROUP, &(1..=30).map(|index| entry(index, 1)).collect::<Vec<_>>()).unwrap();
-    batch.set_hard_state(GROUP, &hard(1, 1, 10)).unwrap();
+    batch.set_hard_state(GROUP, &hard(1, 1, 30)).unwrap();
     log.commit(batch).unwrap();
     storage
 }
@@ -688,7 +688,7 @@ fn a_checkpoint_can_be_repeated() {
     storage.checkpoint(0, &members, b"nothing", 0).unwrap();
     storage.checkpoint(20, &members, b"first", 5).unwrap();
     let once = storage.recovered();
-    assert_eq!((once.first_index, once.applied, once.commit, &once.conf_state), (16, 20, 20, &members));
+    assert_eq!((once.first_index, once.applied, once.commit, &once.conf_state), (16, 20, 30, &members));
     storage.checkpoint(20, &members, b"second", 5).unwrap();
     storage.checkpoint(18, &conf(&[1, 2, 3]), b"older", 5).unwrap();
     storage.checkpoint(3, &conf(&[1, 2, 3]), b"compacted", 0).unwrap();
@@ -696,7 +696,7 @@ fn a_checkpoint_can_be_repeated() {
     assert_eq!(&storage.snapshot_data().unwrap().unwrap().data[..], b"first");
 
     let beyond = storage.checkpoint(31, &members, b"", 0).unwrap_err();
-    assert!(matches!(beyond, Error::SnapshotBeyondApplied { index: 31, .. }), "{beyond}");
+    assert!(matches!(beyond, Error::AppliedBeyondCommit { index: 31, .. }), "{beyond}");
     storage.checkpoint(30, &members, b"last", 0).unwrap();
     assert_eq!(disk.files().iter().filter(|name| name.starts_with("snapshots/")).count(), 1);
 }
