@@ -11,9 +11,10 @@ use seawall::Options;
 use seawall::io::Disk as _;
 use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall::raft::migration::{MigrationError, OldGroup, Record};
-use seawall::raft::{Error, RaftLog, RaftOptions, ReadyLoop, Work};
+use seawall::raft::{
+    Error, Provided, RaftLog, RaftOptions, ReadyLoop, SnapshotProvider, SnapshotRequest, Work,
+};
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
-use seawall_test_support::search::sized;
 
 /// A whole group, a compacted one, and one that waits for its first snapshot.
 struct Old {
@@ -208,7 +209,7 @@ fn a_failed_copy_is_not_recorded() {
     );
     // After a compaction, `MemStorage` no longer knows the term of the applied entry.
     old.stores[0].wl().compact(221).unwrap();
-    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::OldStore { group: 7, .. })));
+    assert!(matches!(old.migrate(&new, &old_dir), Err(MigrationError::UnknownTerm { group: 7, .. })));
     assert!(old_dir.list().unwrap().is_empty());
 }
 
@@ -420,65 +421,6 @@ fn a_later_call_copies_no_snapshot_once_the_node_has_applied_more() {
     assert_eq!(migrate(&readable, 90).group(7).unwrap().recovered().snapshot, None);
 }
 
-/// Without the snapshot's term, the first call has to leave out entry 91.
-#[test]
-fn passing_snapshot_errors_of_a_store_that_forgets_terms_lose_nothing() {
-    for failures in 0..8 {
-        let old = WithSnapshot::forgetful(100, failures);
-        let (new, old_dir) = (SimDisk::new(), SimDisk::new());
-        let log = old.migrate_forgetful(&new, &old_dir).unwrap();
-        let mut batch = log.batch();
-        batch.put(7, b"key", b"value").unwrap();
-        log.commit(batch).unwrap();
-        drop(log);
-        for _ in 0..failures {
-            drop(old.migrate_forgetful(&new, &old_dir).unwrap());
-        }
-        let left: Arc<dyn seawall::io::Disk> = Arc::new(new.crash(CrashStyle::LoseAll));
-        assert!(seawall::raft::verify_on(&left, &options(), |_| {}).unwrap().problems.is_empty());
-        let log = options().open_on(left).unwrap();
-        assert_eq!(log.get(7, b"key").unwrap().unwrap(), b"value");
-        old.assert_restores_from(&log);
-    }
-}
-
-#[test]
-fn one_snapshot_error_does_not_matter_to_a_log_of_many_segments() {
-    let old = WithSnapshot::forgetful(5000, 1);
-    let log = old.migrate_forgetful(&SimDisk::new(), &SimDisk::new()).unwrap();
-    assert!(log.wal().stats().segments > 1);
-    old.assert_restores_from(&log);
-}
-
-/// A node whose state machine is durable needs neither the snapshot nor the first entry.
-#[test]
-fn a_log_that_is_too_large_to_rewrite_still_opens() {
-    let old = WithSnapshot::forgetful(5000, u32::MAX);
-    let (new, old_dir) = (SimDisk::new(), SimDisk::new());
-    let before = old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered();
-    assert_eq!((before.first_index, before.last_index), (92, 5000));
-    old.failures.set(0);
-    assert_eq!(old.migrate_forgetful(&new, &old_dir).unwrap().group(7).unwrap().recovered(), before);
-}
-
-#[test]
-fn a_crash_while_the_first_entry_is_restored_loses_nothing() {
-    let old = WithSnapshot::forgetful(100, u32::MAX);
-    let (migrated, old_dir) = (SimDisk::new(), SimDisk::new());
-    drop(old.migrate_forgetful(&migrated, &old_dir).unwrap());
-    old.failures.set(0);
-    let whole = migrated.crash(CrashStyle::KeepAll);
-    let _log = old.migrate_forgetful(&whole, &old_dir).unwrap();
-    for call in (0..whole.calls()).step_by(sized(5, 1)) {
-        let new = migrated.crash(CrashStyle::KeepAll);
-        new.plan(FaultPlan::power_off_at(call));
-        let _interrupted = old.migrate_forgetful(&new, &old_dir);
-        for style in [CrashStyle::LoseAll, CrashStyle::KeepAll, CrashStyle::Chaos(call)] {
-            old.assert_restores_from(&old.migrate_forgetful(&new.crash(style), &old_dir).unwrap());
-        }
-    }
-}
-
 #[test]
 fn a_new_node_is_told_to_open_its_log() {
     let top = tempfile::tempdir().unwrap();
@@ -508,18 +450,6 @@ fn without_groups_and_without_a_record_no_log_is_created() {
     assert!(!mount_point.path().join("superblock").exists());
     options().open(&mount_point).unwrap().create_group(7, conf(&[1])).unwrap();
     assert_eq!(migrate().unwrap().groups(), [7]);
-}
-
-/// Release 4c428eef left the snapshot behind, and told applications to save one.
-#[test]
-fn an_application_can_still_save_its_own_snapshot_after_a_migration() {
-    for index in [90, 85] {
-        let new = WithSnapshot::at(90).migrate(&SimDisk::new(), 90).unwrap().group(7).unwrap();
-        new.save_snapshot(index, conf(&[1]), b"own").unwrap();
-        assert_eq!(&new.snapshot_data().unwrap().unwrap().data[..], b"own");
-        let again = new.save_snapshot(index, conf(&[1]), b"again").unwrap_err();
-        assert!(matches!(again, Error::SnapshotNotNewer { .. }), "{again}");
-    }
 }
 
 #[test]
@@ -564,10 +494,52 @@ fn a_compacted_mem_storage_is_migrated() {
     let new = migrate(15).unwrap().group(7).unwrap().recovered();
     assert_eq!((new.first_index, new.applied, new.last_index), (11, 15, 20));
     let refused = migrate(9).unwrap_err().to_string();
-    assert!(refused.contains("the term of entry 9, which precedes the first"), "{refused}");
+    assert!(refused.contains("the term of entry 9, which precedes its first"), "{refused}");
 
     let old = WithSnapshot::at(90);
     old.entries.wl().compact(91).unwrap();
     let new = old.migrate(&SimDisk::new(), 90).unwrap().group(7).unwrap().recovered();
     assert_eq!((new.first_index, new.snapshot), (91, Some((90, 2))));
+}
+
+/// A copy without entry 91 could never be continued from the snapshot at 90.
+#[test]
+fn a_store_with_neither_a_snapshot_nor_its_compacted_term_is_refused_until_it_answers() {
+    for (last, failures) in [(5000, 4), (5000, 1), (100, 4)] {
+        let old = WithSnapshot::forgetful(last, failures);
+        let (new, old_dir) = (SimDisk::new(), SimDisk::new());
+        for _ in 0..failures {
+            let refused = old.migrate_forgetful(&new, &old_dir).unwrap_err();
+            assert!(matches!(refused, MigrationError::UnknownTerm { group: 7, index: 90 }), "{refused}");
+            assert!(old_dir.list().unwrap().is_empty());
+            let opened = options().open_on(Arc::new(new.clone()));
+            assert!(matches!(opened, Err(Error::MigrationUnfinished { .. })));
+        }
+        old.assert_restores_from(&old.migrate_forgetful(&new, &old_dir).unwrap());
+    }
+}
+
+/// A store may return an empty or an outdated snapshot while it makes the real one.
+#[test]
+fn a_snapshot_that_does_not_reach_the_first_entry_is_no_answer() {
+    for early in [raft::eraftpb::Snapshot::default(), snapshot(89, 2, &[1])] {
+        let old = WithSnapshot { snapshot: Some(early), ..WithSnapshot::forgetful(100, 0) };
+        let refused = old.migrate(&SimDisk::new(), 95).unwrap_err();
+        assert!(matches!(refused, MigrationError::UnknownTerm { group: 7, index: 90 }), "{refused}");
+    }
+}
+
+#[test]
+fn a_database_needs_neither_the_snapshot_nor_the_compacted_term() {
+    struct Never;
+    impl SnapshotProvider for Never {
+        fn provide(&self, _: &SnapshotRequest) -> Provided {
+            Provided::BeingMade
+        }
+    }
+    let old = WithSnapshot::forgetful(100, u32::MAX);
+    let groups = [OldGroup { id: 7, storage: &old, applied: 95 }];
+    let options = options().snapshots_on_demand(Arc::new(Never));
+    let log = options.migrate_on(Arc::new(SimDisk::new()), &SimDisk::new(), &groups).unwrap();
+    assert_eq!(log.group(7).unwrap().start_from(95, 3).unwrap().applied, 95);
 }

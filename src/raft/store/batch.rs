@@ -463,18 +463,6 @@ impl WriteBatch {
         Ok(true)
     }
 
-    /// Stages a replacement of the group's whole log by `entries`, which follow the entry `before`.
-    /// The group keeps its state and its keys, so `entries` must end with the present log. The
-    /// batch must have no other change of this group.
-    pub(crate) fn rewrite_log(&mut self, group: u64, before: Position, entries: &[Entry]) -> Result<()> {
-        let nth = self.groups.existing(group)?;
-        debug_assert!(self.cached_view(nth).is_none());
-        Extent::of(group, Some(before), None).append(&|_| None, before.index, entries)?;
-        let state = self.groups.staged_state(nth)?;
-        self.groups.reset(group, Some(before), state)?;
-        self.stage_entries(nth, entries)
-    }
-
     /// Stages what follows from a state machine that has applied the entry `at`: the entry is
     /// committed and applied, and the group had these members there. No stored index decreases.
     pub(crate) fn note_applied(&mut self, group: u64, at: Position, members: &ConfState) -> Result<()> {

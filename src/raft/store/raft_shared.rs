@@ -46,8 +46,6 @@ struct Files {
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
     providers: Providers,
     drop_marks: Mutex<DropMarks>,
-    /// The snapshots that a migration has copied since the log was opened, by group.
-    migrated: Mutex<HashMap<u64, SnapshotRef>>,
 }
 
 /// The snapshot that a new file may replace.
@@ -144,7 +142,6 @@ impl RaftShared {
             driven,
             providers: options.providers(),
             drop_marks: Mutex::new(DropMarks::read(log.wal().disk())?),
-            migrated: Mutex::default(),
         };
         let snapshot_thread = Arc::new(SnapshotThread::new(log.wal().opener().clone()));
         Ok(RaftShared { fetcher, snapshot_thread, log, files: Arc::new(files) })
@@ -220,20 +217,6 @@ impl RaftShared {
 
     pub(crate) fn providers(&self) -> &Providers {
         &self.files.providers
-    }
-
-    pub(crate) fn note_migrated_snapshot(&self, group: u64, file: SnapshotRef) {
-        self.files.migrated.lock().insert(group, file);
-    }
-
-    /// Whether the group's snapshot may be replaced by one that is not newer: because it is
-    /// corrupt, or because a migration has just copied it. Applications that were written when
-    /// migrations left the snapshot behind save their own next.
-    pub(crate) fn is_snapshot_replaceable(&self, group: &Group) -> bool {
-        let migrated = self.files.migrated.lock().get(&group.id()).copied();
-        let is_current =
-            |file| group.read().is_ok_and(|now| state_fields::fixed_of(now.state()).snapshot() == Some(file));
-        group.corrupt_file().is_some() || migrated.is_some_and(is_current)
     }
 
     /// Takes the lock that a batch holds while it changes a group's snapshot, until the batch is
@@ -348,13 +331,13 @@ impl RaftShared {
             batch.set(id, state_fields::SNAPSHOT, value.at, &value.bytes)?;
             // A newer snapshot may have been installed or saved while the file was being written.
             // If that happens from here on, the batch is refused and this check is repeated.
-            let is_replaceable = self.is_snapshot_replaceable(group);
+            let is_corrupt = group.corrupt_file().is_some();
             let now = group.read()?;
             let fixed = state_fields::fixed_of(now.state());
             let old = fixed.snapshot();
             match replaces {
                 Replaces::Older(conf) => {
-                    validate_batch::save_snapshot(id, &now, file.at.index, conf, is_replaceable)?;
+                    validate_batch::save_snapshot(id, &now, file.at.index, conf, is_corrupt)?;
                 }
                 Replaces::Original(original) if old == Some(original) => {}
                 Replaces::Original(_) => {

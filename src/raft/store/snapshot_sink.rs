@@ -49,15 +49,15 @@ impl fmt::Debug for SnapshotSink {
 }
 
 /// The metadata of a snapshot at `index`, if the group can take one there.
-fn checked_meta<'a>(shared: &RaftShared, group: &Group, index: u64, conf: &'a ConfState) -> Result<Meta<'a>> {
-    let is_replaceable = shared.is_snapshot_replaceable(group);
-    let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf, is_replaceable)?;
+fn checked_meta<'a>(group: &Group, index: u64, conf: &'a ConfState) -> Result<Meta<'a>> {
+    let is_corrupt = group.corrupt_file().is_some();
+    let at = validate_batch::save_snapshot(group.id(), &*group.read()?, index, conf, is_corrupt)?;
     Ok(Meta { group: group.id(), at, conf })
 }
 
 impl SnapshotSink {
     pub(crate) fn begin(shared: &RaftShared, group: &Group, index: u64, conf: &ConfState) -> Result<Self> {
-        let writer = FileWriter::create(shared.snapshots(), &checked_meta(shared, group, index, conf)?)?;
+        let writer = FileWriter::create(shared.snapshots(), &checked_meta(group, index, conf)?)?;
         Ok(SnapshotSink {
             writer,
             group: group.clone(),
@@ -124,7 +124,7 @@ impl GroupStorage {
         shared.check_opener()?;
         let group = self.as_group();
         let data = data.as_ref();
-        let meta = checked_meta(shared, group, index, &conf_state)?;
+        let meta = checked_meta(group, index, &conf_state)?;
         let file = shared
             .write_snapshot_file(group, index, 0, data.len(), || shared.snapshots().write(&meta, data))?;
         shared.commit_snapshot(group, Replaces::Older(&conf_state), file)

@@ -347,14 +347,14 @@ pub(crate) fn check_start_after(id: u64, at: Position, conf: &ConfState) -> Resu
 }
 
 /// Checks that the application may save a snapshot at `index`. Returns the position of that entry.
-/// If the newest snapshot `is_replaceable`, its replacement may have the same or a lower index,
+/// If the newest snapshot `is_corrupt`, its replacement may have the same or a lower index,
 /// down to the compaction point.
 pub(crate) fn save_snapshot(
     id: u64,
     contents: &GroupContents,
     index: u64,
     conf: &ConfState,
-    is_replaceable: bool,
+    is_corrupt: bool,
 ) -> Result<Position> {
     let Fixed { applied, snapshots, .. } = state_fields::fixed_of(contents.state());
     let current = match snapshots {
@@ -367,7 +367,7 @@ pub(crate) fn save_snapshot(
     if index > applied.index {
         return Err(Error::SnapshotBeyondApplied { group: id, index, applied: applied.index });
     }
-    if index <= current && (!is_replaceable || index == 0) {
+    if index <= current && (!is_corrupt || index == 0) {
         return Err(Error::SnapshotNotNewer { group: id, index, current });
     }
     // Below the first index there is no term: the group began after `index` and has no snapshot

@@ -9,7 +9,7 @@ use ::raft::{GetEntriesContext, Storage, StorageError};
 use super::{MigrationError, Progress, Result};
 use crate::groups::Position;
 use crate::raft::store::snapshot::Meta;
-use crate::raft::{Error, GroupStorage, RaftLog, Recovered, SnapshotPolicy};
+use crate::raft::{Error, GroupStorage, RaftLog, SnapshotPolicy};
 use crate::util::trace::event;
 
 /// The maximum bytes of entries that are read at once.
@@ -83,46 +83,41 @@ impl<S: Storage> OldGroup<'_, S> {
     }
 
     /// The position after which the new log begins. Raft needs the term of the entry before the
-    /// first, but `MemStorage` and stores like it forget that term when they compact. The snapshot
-    /// may have it; otherwise the first entry itself is left out, if it is applied. A snapshot
-    /// that the old store returns later then needs [`OldGroup::restore_first_entry`].
+    /// first, but `MemStorage` and stores like it forget that term when they compact.
+    ///
+    /// The snapshot may have the term. Otherwise the first entry itself is left out, but only if no
+    /// state machine can need it, because a log cannot grow at its start later.
     fn start(&self, first: u64, log: &RaftLog) -> Result<Position> {
         let index = first.saturating_sub(1);
         if index == 0 {
             return Ok(Position::default());
         }
-        let term = self.storage.term(index);
-        let mut snapshot = None;
-        if term.is_err() {
-            // Ask twice, because only a log that fits in one batch can get its first entry back.
-            snapshot = self.snapshot(log).or_else(|| self.snapshot(log));
+        match self.storage.term(index) {
+            Err(::raft::Error::Store(StorageError::Compacted | StorageError::Unavailable)) => {}
+            term => return Ok(Position { index, term: self.read(|_| term)? }),
         }
-        let of_snapshot =
-            snapshot.as_ref().map(Snapshot::get_metadata).filter(|metadata| metadata.index == index);
-        self.read(|old| match (term, of_snapshot) {
-            (Ok(term), _) => Ok(Position { index, term }),
-            (Err(_), Some(metadata)) => Ok(Position { index, term: metadata.term }),
-            (Err(::raft::Error::Store(StorageError::Compacted)), None) if first <= self.applied => {
-                Ok(Position { index: first, term: old.term(first)? })
+        let unknown = MigrationError::UnknownTerm { group: self.id, index };
+        if keeps_snapshots(log) {
+            let Some(snapshot) = self.snapshot() else { return Err(unknown) };
+            let metadata = snapshot.get_metadata();
+            if metadata.index < index || metadata.term == 0 {
+                return Err(unknown);
             }
-            (Err(e), None) => {
-                let why = format!("the term of entry {index}, which precedes the first, is needed: {e}");
-                Err(StorageError::Other(why.into()).into())
+            if metadata.index == index {
+                return Ok(Position { index, term: metadata.term });
             }
-        })
+        }
+        if self.applied < first {
+            return Err(unknown);
+        }
+        Ok(Position { index: first, term: self.read(|old| old.term(first))? })
     }
 
-    /// The snapshot that the old store would send to a lagging member. One without data does not
-    /// count: `MemStorage` makes one up at the commit index, whatever the state machine holds.
-    ///
-    /// A store that never had to send a snapshot may fail or panic when it is asked for one. Its
-    /// state machine has applied the compacted entries durably, so the node can run without.
-    fn snapshot(&self, log: &RaftLog) -> Option<Snapshot> {
-        if log.shared().providers().policy() == SnapshotPolicy::OnDemand {
-            return None;
-        }
+    /// The snapshot that the old store would send to a lagging member. A store that never had to
+    /// send one may fail or panic when it is asked.
+    fn snapshot(&self) -> Option<Snapshot> {
         let error = match catch_unwind(AssertUnwindSafe(|| self.storage.snapshot(0, 0))) {
-            Ok(Ok(snapshot)) => return (!snapshot.data.is_empty()).then_some(snapshot),
+            Ok(Ok(snapshot)) => return Some(snapshot),
             Ok(Err(e)) => e.to_string(),
             Err(_) => "`Storage::snapshot` has panicked".to_owned(),
         };
@@ -136,20 +131,17 @@ impl<S: Storage> OldGroup<'_, S> {
         let group = self.id;
         let new = log.group(group).ok_or(Error::NoSuchGroup { group })?;
         // A log that begins at entry 1 rebuilds the state without a snapshot.
-        if new.recovered().first_index == 1 {
+        if new.recovered().first_index == 1 || !keeps_snapshots(log) {
             return Ok(());
         }
-        let Some(snapshot) = self.snapshot(log) else { return Ok(()) };
+        let Some(snapshot) = self.snapshot() else { return Ok(()) };
         let metadata = snapshot.get_metadata();
         let at = Position { index: metadata.index, term: metadata.term };
         let conf = metadata.get_conf_state();
         let recovered = new.recovered();
-        if conf.voters.is_empty() {
+        // `MemStorage` makes up a snapshot without data, whatever the state machine holds.
+        if snapshot.data.is_empty() || conf.voters.is_empty() {
             return Ok(());
-        }
-        let old_first = self.read(S::first_index)?;
-        if at.index.checked_add(1) == Some(old_first) && recovered.first_index - 1 == old_first {
-            self.restore_first_entry(&new, at)?;
         }
         if new.applied_position(at.index).ok().flatten() != Some(at) {
             // No member could continue from it with these entries.
@@ -161,45 +153,6 @@ impl<S: Storage> OldGroup<'_, S> {
         batch.set_commit(group, recovered.commit.max(at.index))?;
         batch.refer_to_file(group, file)?;
         log.commit(batch)?;
-        new.shared().note_migrated_snapshot(group, file);
-        Ok(())
-    }
-
-    /// Puts back the entry that [`OldGroup::start`] left out, now that a snapshot has the term of
-    /// the entry `before` it.
-    ///
-    /// A log cannot grow at its start, so this rewrites all entries. The migration may be recorded
-    /// already, and nothing would resume an interrupted rewrite, so it must be one atomic batch.
-    fn restore_first_entry(&self, new: &GroupStorage, before: Position) -> Result<()> {
-        let log = new.log();
-        let blocking = || GetEntriesContext::empty(false);
-        let Recovered { first_index: first, last_index: last, .. } = new.recovered();
-        let mut entries = self.read(|old| old.entries(first - 1, first, None, blocking()))?;
-        let differs = MigrationError::Differs { group: self.id, index: first - 1 };
-        let [left_out] = entries.as_slice() else { return Err(differs) };
-        if new.applied_position(first - 1)? != Some(Position { index: left_out.index, term: left_out.term }) {
-            return Err(differs);
-        }
-        if before.term > left_out.term {
-            // The snapshot does not belong to this log.
-            return Ok(());
-        }
-        let limit = log.wal().max_batch_size();
-        if first <= last {
-            let unreadable = |_| MigrationError::Differs { group: self.id, index: first };
-            entries.extend(new.entries(first, last + 1, limit, blocking()).map_err(unreadable)?);
-        }
-        if entries.last().is_some_and(|entry| entry.index == last) {
-            let mut batch = log.batch();
-            batch.rewrite_log(self.id, before, &entries)?;
-            match log.commit(batch) {
-                Ok(_) => return Ok(()),
-                Err(Error::Log(crate::Error::BatchTooLarge { .. })) => {}
-                Err(e) => return Err(e.into()),
-            }
-        }
-        let error = "the entries after the snapshot exceed one segment";
-        event!(warn, target: "seawall::raft", group = self.id, error = error, "no snapshot was migrated");
         Ok(())
     }
 
@@ -223,6 +176,10 @@ impl<S: Storage> OldGroup<'_, S> {
             _ => Err(differs),
         }
     }
+}
+
+fn keeps_snapshots(log: &RaftLog) -> bool {
+    log.shared().providers().policy() == SnapshotPolicy::Kept
 }
 
 /// Every field but the deprecated `sync_log`.

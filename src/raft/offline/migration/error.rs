@@ -53,6 +53,20 @@ pub enum MigrationError {
         source: Arc<::raft::Error>,
     },
 
+    /// The old store has neither the term of its last compacted entry nor a snapshot that covers
+    /// that entry. The migration was not recorded, so the old store is still the current one.
+    #[error(
+        "group {group}: the old store has neither the term of entry {index}, which precedes its first, nor a snapshot \
+         at that entry. Migrate again once `Storage::term` or `Storage::snapshot` returns it. A state machine with its \
+         own database needs neither, if it has applied the first entry and you set `RaftOptions::snapshots_on_demand`"
+    )]
+    UnknownTerm {
+        /// The group.
+        group: u64,
+        /// The index of the last compacted entry.
+        index: u64,
+    },
+
     /// The old store returned other entries than it was asked for, or the copy differs from them.
     #[error(
         "group {group}: the copy differs from the old store from entry {index} on. Stop all writers of the old store, and \

@@ -53,7 +53,8 @@ impl RaftOptions {
     /// # Errors
     /// [`MigrationError::AlreadyMigrated`] if `dir` does not hold the log that received the copy,
     /// typically because its volume is not mounted; [`MigrationError::SourceChanged`] if the old
-    /// store was used again; the other variants if the copy fails.
+    /// store was used again; [`MigrationError::UnknownTerm`] if it can return neither a snapshot
+    /// nor the term of its last compacted entry; the other variants if the copy fails.
     pub fn migrate<S: Storage>(
         self,
         dir: impl AsRef<Path>,

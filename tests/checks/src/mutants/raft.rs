@@ -29,9 +29,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         &[at("raft_log", &["storage_contract::hard_state_conf"]), SIMULATOR], &[
         edit("src/raft/store/batch.rs", "let value = state_fields::hard(&«hard»", "Hard { vote: 0, ..hard }"),
     ]),
-    mutant("MigrationFirstEntry", "a snapshot that a later call of `migrate` gets lacks its next entry",
-        &[at("raft_log", &["migration::passing_snapshot_errors"])], &[
-        edit("src/raft/offline/migration/copy.rs", "recovered.first_index - 1 == old_first", "false"),
+    mutant("MigrationFirstEntry", "`migrate` leaves out an entry that the old store's snapshot may need",
+        &[at("raft_log", &["migration::a_store_with_neither"])], &[
+        edit("src/raft/offline/migration/copy.rs", "if «keeps_snapshots(log)» { let Some", "false"),
     ]),
     mutant("VoteCheck", "a vote may change within a term", &[at("raft_log", &["validation::"])], &[
         edit("src/raft/store/validate_batch.rs", "hard.vote != now.vote", "false"),
