@@ -95,7 +95,7 @@ impl Node {
             )));
         }
         if let Some((newest, _)) = recovered.snapshot.filter(|(newest, _)| *newest >= index)
-            && !self.storage.shared().is_snapshot_replaceable(self.storage.as_group())
+            && self.storage.as_group().corrupt_file().is_none()
         {
             return Err(refuse(format!(
                 "the newest snapshot is at {newest}; keep that one, or choose an index above it"
