@@ -268,6 +268,12 @@ pub enum Error {
         /// differ.
         batch: Option<NonZeroU16>,
     },
+    /// An append, a release or a checkpoint on the `Wal` below groups, streams or Raft.
+    #[error(
+        "this `Wal` holds groups or streams, which alone write and free its records, so nothing was changed. Store \
+         your own data in keys (`WriteBatch::put`), a group or another log, and free space with `purge`"
+    )]
+    OwnedByGroups,
     /// A batch exceeds the log's size limit.
     #[error(
         "a batch of {size} bytes exceeds the limit of {max}, and nothing was submitted. A plain log takes 1 GiB. \
@@ -467,9 +473,10 @@ impl Error {
             Error::Corruption(_) | Error::NotAuthentic { .. } | Error::Undecodable { .. } => {
                 io::ErrorKind::InvalidData
             }
-            Error::RecordTooLarge { .. } | Error::BatchTooLarge { .. } | Error::InvalidOptions { .. } => {
-                io::ErrorKind::InvalidInput
-            }
+            Error::RecordTooLarge { .. }
+            | Error::BatchTooLarge { .. }
+            | Error::InvalidOptions { .. }
+            | Error::OwnedByGroups => io::ErrorKind::InvalidInput,
             Error::Released { .. } | Error::NotFound { .. } => io::ErrorKind::NotFound,
             // Not `NotFound`, which an application may take for "there is no log yet".
             Error::Replay { .. } => io::ErrorKind::InvalidData,

@@ -52,18 +52,12 @@ impl Wal {
     ///
     /// # Errors
     /// [`Error::NotFound`] if no record begins at `lsn`, and [`Error::Released`] if it is gone;
-    /// [`Error::InvalidOptions`] for the log of groups or streams, which release their own records;
-    /// [`Error::Closed`], [`Error::Poisoned`]. After [`Error::Io`] the log stays usable, and has
-    /// either the old checkpoint or the new one.
+    /// [`Error::OwnedByGroups`], [`Error::Closed`], [`Error::Poisoned`]. After [`Error::Io`] the
+    /// log stays usable, and has either the old checkpoint or the new one.
     pub fn checkpoint(&self, lsn: Lsn) -> Result<()> {
         self.log.pipeline.check_usable()?;
         if self.log.segments.has_higher_layer() {
-            let dir = self.disk().path().display();
-            let what = format!(
-                "the log in {dir} belongs to groups or streams, so it cannot keep a checkpoint. Store the LSN with your \
-                 state, and use `Wal::hold` and `Wal::replay_after`"
-            );
-            return Err(Error::InvalidOptions { what });
+            return Err(Error::OwnedByGroups);
         }
         if lsn == Lsn::ZERO {
             // The `last` of an empty batch in an empty log covers nothing.

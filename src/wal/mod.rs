@@ -134,7 +134,7 @@ impl Wal {
     /// # Errors
     /// [`Error::RecordTooLarge`]; [`Error::Poisoned`] when this or an earlier write failed;
     /// [`Error::Closed`]; [`Error::Io`] when the next segment cannot be created, in which case
-    /// nothing was written and the call may be retried.
+    /// nothing was written and the call may be retried; [`Error::OwnedByGroups`].
     pub fn append(&self, payload: impl AsRef<[u8]>) -> Result<Lsn> {
         self.batch().with_scratch(|batch| {
             batch.push(payload);
@@ -149,7 +149,9 @@ impl Wal {
     /// As [`Wal::append`]; [`Error::BatchTooLarge`]; [`Error::CodecMismatch`] when the log has a
     /// codec and the batch was not created by [`Wal::batch`].
     pub fn commit(&self, batch: impl AsRef<Batch>) -> Result<BatchLsns> {
-        self.log.pipeline.commit(batch.as_ref())
+        let batch = batch.as_ref();
+        self.log.pipeline.check_direct(batch)?;
+        self.log.pipeline.commit(batch)
     }
 
     /// Appends a batch without waiting for the sync. On return its records have their LSNs and can
@@ -225,8 +227,7 @@ impl Wal {
     /// # Errors
     /// [`TrySubmitError::WouldBlock`]; otherwise as [`Wal::commit`].
     pub fn try_submit<B: AsRef<Batch>>(&self, batch: B) -> Result<Ticket, TrySubmitError<B>> {
-        let outcome =
-            self.submit_waiting(batch.as_ref(), SubmitOptions::new(), Wait::Never, || Ok(()), |_| {});
+        let outcome = self.log.pipeline.submit_direct(batch.as_ref(), SubmitOptions::new(), Wait::Never);
         TrySubmitError::or_batch(outcome, batch)
     }
 
@@ -419,8 +420,21 @@ impl Wal {
     /// [`Wal::checkpoint`]. Only a checkpoint frees those.
     ///
     /// # Errors
-    /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`].
+    /// [`Error::Io`]: the log stays usable. [`Error::Closed`], [`Error::Poisoned`],
+    /// [`Error::OwnedByGroups`].
     pub fn release(&self, lsn: Lsn) -> Result<()> {
+        if self.log.segments.has_higher_layer() {
+            return Err(Error::OwnedByGroups);
+        }
+        self.release_for_layer(lsn)
+    }
+
+    /// Like [`Wal::release`], for the layer above the log, which knows what is still needed.
+    ///
+    /// # Errors
+    /// As [`Wal::release`].
+    #[doc(hidden)]
+    pub fn release_for_layer(&self, lsn: Lsn) -> Result<()> {
         self.log.pipeline.check_usable()?;
         let _at_work = self.log.pipeline.begin_work();
         let held = self.log.holds.lowest();

@@ -547,6 +547,7 @@ mod raft {
     use super::*;
     use ::raft::eraftpb::{ConfState, Entry, Message, MessageType};
     use seawall::raft::{Node, NodeConfig, RaftLog, RaftOptions, drive_all_async};
+    use seawall_test_support::raw_records;
 
     fn open(disk: Arc<HangingDisk>) -> RaftLog {
         let log = RaftOptions::new().node_id(1).wal(options()).open_on(disk).unwrap();
@@ -559,9 +560,9 @@ mod raft {
 
     /// Fills the staging buffer with unrelated records.
     fn fill_with_records(log: &RaftLog) {
-        drop(log.wal().submit(one(0)).unwrap());
+        drop(raw_records::submit(log.wal(), &one(0)).unwrap());
         until(|| log.wal().stats().staged_bytes == 0);
-        drop(fill(log.wal(), &mut 1));
+        while raw_records::try_submit(log.wal(), &one(1)).unwrap().is_some() {}
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use seawall::{Error, Options, Wal, verify};
 use seawall_test_support::process::{Limit, address_space, alone, ignore_file_size_signal, interrupt_every};
+use seawall_test_support::raw_records;
 
 fn options() -> Options {
     Options::new().segment_size(1 << 20).spare_segments(1)
@@ -171,7 +172,7 @@ fn oversized_input_is_rejected_without_being_copied() {
 
     let has_size =
         |error: &dyn std::fmt::Display, size: &str| assert!(error.to_string().contains(size), "{error}");
-    has_size(&wal.append(&huge).unwrap_err(), "209715200");
+    has_size(&raw_records::append(wal, &huge).unwrap_err(), "209715200");
     has_size(&group.append(&[&huge]).unwrap_err(), "209715200");
     has_size(&stream.append(&huge).unwrap_err(), "209715200");
     has_size(&group.append(&pieces).unwrap_err(), "300120000");
@@ -193,13 +194,19 @@ fn oversized_input_is_rejected_without_being_copied() {
     // A batch from `Batch::new` knows no limit, so it grows until an allocation fails.
     for mut batch in [wal.batch(), seawall::Batch::new()] {
         pieces.iter().for_each(|piece| _ = batch.push(piece));
-        assert!(matches!(wal.commit(&batch), Err(Error::BatchTooLarge { size: 300_048_000, .. })));
+        assert!(matches!(
+            raw_records::commit(wal, &batch),
+            Err(Error::BatchTooLarge { size: 300_048_000, .. })
+        ));
         batch.clear();
         batch.push(&huge);
-        assert!(matches!(wal.commit(&batch), Err(Error::RecordTooLarge { size: 209_715_200, .. })));
+        assert!(matches!(
+            raw_records::commit(wal, &batch),
+            Err(Error::RecordTooLarge { size: 209_715_200, .. })
+        ));
         batch.clear();
         batch.push(b"small");
-        wal.commit(&batch).unwrap();
+        raw_records::commit(wal, &batch).unwrap();
     }
     assert_eq!(stream.append("small").unwrap(), 0);
 }

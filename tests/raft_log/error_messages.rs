@@ -13,6 +13,7 @@ use seawall_test_support::codec::xor;
 use seawall_test_support::encryption::with_keys;
 use seawall_test_support::errors::{Met, check, met, met_in, variants, words};
 use seawall_test_support::raft::*;
+use seawall_test_support::raw_records;
 
 const SITUATIONS: &[fn() -> Vec<Met>] = &[
     invalid_entries,
@@ -502,7 +503,7 @@ fn wrong_directory() -> Vec<Met> {
             plain.path(),
             RaftOptions::new().open(plain.path()).unwrap_err(),
             "DIR holds a log with records and no group: it is another program's; open it with `Wal`, or choose another \
-             directory. If it is yours and is to have groups as well, see `allow_other_records`",
+             directory",
         ),
         met_in(
             &dir,
@@ -658,7 +659,7 @@ fn opened_with(records: impl FnOnce(&mut Batch)) -> (Error, Lsn) {
     node.create(7);
     let mut batch = node.log().wal().batch();
     records(&mut batch);
-    let lsn = node.log().wal().commit(&batch).unwrap().first;
+    let lsn = raw_records::commit(node.log().wal(), &batch).unwrap().first;
     node.close();
     (options().open(node.dir.path()).unwrap_err(), lsn)
 }

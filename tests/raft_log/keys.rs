@@ -92,3 +92,41 @@ fn a_merge_moves_the_snapshot_file() {
     log.purge().unwrap();
     assert_eq!(log.group(7).unwrap().snapshot_data().unwrap(), Some(installed));
 }
+
+/// A purge would free such records, and a release would free the entries of the groups.
+#[test]
+fn the_wal_below_groups_refuses_appends_releases_and_checkpoints() {
+    use seawall::{Error, TrySubmitError};
+
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let raft = seawall::raft::RaftOptions::new().open(&dirs[0]).unwrap();
+    raft.create_group(1, seawall_test_support::raft::conf(&[1])).unwrap();
+    // Streams and openraft's store expose the `Wal` through their `GroupLog`.
+    let groups = seawall::groups::GroupLog::open(&dirs[1]).unwrap();
+    groups.create_group(1, None).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    for wal in [raft.wal().clone(), groups.wal().clone()] {
+        let records = wal.iter().count();
+        let mut batch = wal.batch();
+        batch.push(b"the application's own");
+        let refusals = [
+            wal.append(b"the application's own").unwrap_err(),
+            wal.commit(&batch).unwrap_err(),
+            wal.submit(&batch).unwrap_err(),
+            wal.write(&batch).unwrap_err(),
+            wal.submit_from_reserve(&batch).unwrap_err(),
+            runtime.block_on(wal.submit_async(&batch)).unwrap_err(),
+            match wal.try_submit(&batch) {
+                Err(TrySubmitError::Failed { error, .. }) => error,
+                other => panic!("{other:?}"),
+            },
+            wal.release(wal.durable_lsn()).unwrap_err(),
+            wal.checkpoint(wal.iter().next().unwrap().unwrap().lsn()).unwrap_err(),
+        ];
+        for refused in refusals {
+            assert!(matches!(refused, Error::OwnedByGroups), "{refused}");
+        }
+        wal.sync().unwrap();
+        assert_eq!(wal.iter().count(), records);
+    }
+}

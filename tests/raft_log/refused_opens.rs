@@ -53,7 +53,7 @@ fn plain_log_is_unchanged() {
     assert!(matches!(refused, Error::NotGroups { .. }), "{refused}");
     unchanged(&before, &disk);
     // The control: an open that succeeds changes it.
-    GroupOptions::new().allow_other_records(true).open_on(shared(&disk)).unwrap().close().unwrap();
+    Options::new().open_on(shared(&disk)).unwrap().close().unwrap();
     assert!(files(&disk) != before);
 }
 

@@ -208,7 +208,7 @@ fn the_log_of_groups_keeps_no_checkpoint() {
     let log = GroupLog::open(dir.path()).unwrap();
     log.create_group(1, None).unwrap();
     let first = lsns(log.wal().replay_after(None))[0];
-    assert!(matches!(log.wal().checkpoint(first), Err(Error::InvalidOptions { .. })));
+    assert!(matches!(log.wal().checkpoint(first), Err(Error::OwnedByGroups)));
 }
 
 #[test]
@@ -567,10 +567,12 @@ fn an_empty_batch_after_a_restart_keeps_the_states_lsn() {
 #[test]
 fn groups_free_a_log_that_once_had_a_checkpoint() {
     let disk = SimDisk::new();
+    let open_groups = |disk: &SimDisk| GroupOptions::new().wal(options()).open_on(on(disk)).unwrap();
+    open_groups(&disk).create_group(1, None).unwrap();
     let wal = open(&disk);
-    wal.checkpoint(append(&wal, 2)[0]).unwrap();
-    let log = GroupOptions::new().wal(options()).allow_other_records(true).open_on(on(&disk.kill())).unwrap();
-    let group = log.create_group(1, None).unwrap();
+    wal.checkpoint(lsns(wal.replay())[0]).unwrap();
+    let log = open_groups(&disk.kill());
+    let group = log.group(1).unwrap();
     (0..20).for_each(|_| group.append(&[[7; 1000]]).unwrap().1.wait().map(drop).unwrap());
     log.remove_group(1).unwrap();
     assert!(log.purge().unwrap().segments_freed > 3);

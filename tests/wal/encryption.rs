@@ -15,6 +15,7 @@ use seawall::{Error, LogView, Options, Verdict, Wal, open_log};
 use seawall_test_support::codec;
 use seawall_test_support::encryption::{KeyService, files_with, ids, key, with_keys};
 use seawall_test_support::golden::{copy_of, files_in, put};
+use seawall_test_support::raw_records;
 
 const MARKER: &[u8] = b"nobody's business";
 
@@ -125,10 +126,10 @@ fn the_largest_record_fits_and_a_plain_batch_is_refused() {
     let wal = log.wal();
     let mut batch = wal.batch();
     batch.push_labelled(seawall::Label::default(), &[&vec![7; wal.max_record_size() as usize]]);
-    wal.commit(batch).unwrap();
+    raw_records::commit(wal, &batch).unwrap();
     let mut batch = seawall::Batch::new();
     batch.push(MARKER);
-    assert!(matches!(wal.commit(batch), Err(Error::CodecMismatch { .. })));
+    assert!(matches!(raw_records::commit(wal, &batch), Err(Error::CodecMismatch { .. })));
 }
 
 /// Key 2 occurs only in the middle of the first segment, with or without a footer.

@@ -15,6 +15,7 @@ use seawall::io::{Disk, Failover, Pair, write_all_at};
 use seawall::{Compression, Hold, LogView, Options};
 use seawall_test_support::codec;
 use seawall_test_support::encryption::{ids, key, with_keys};
+use seawall_test_support::raw_records;
 use seawall_test_support::search::sized;
 
 const OLD: &str = "old-and-secret";
@@ -255,9 +256,9 @@ fn drop_entries(log: &GroupLog) {
 /// Fails single writes, until the log is on its standby. The last block before has `text`.
 fn fail_over(machine: &SimDisk, log: &GroupLog, text: &str) {
     while log.wal().health().on_standby.is_none() {
-        log.wal().append(text).unwrap();
+        raw_records::append(log.wal(), text).unwrap();
         machine.plan(FaultPlan::none().with(Trigger::Nth(Call::Write, 0), Fault::Os(5)));
-        log.wal().append("after the error").unwrap();
+        raw_records::append(log.wal(), "after the error").unwrap();
     }
     machine.plan(FaultPlan::none());
 }

@@ -11,6 +11,7 @@ use seawall::io::sim::{Call, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::{Batch, Error, Lsn, Options, SegmentId, Wal, verify};
 use seawall_test_support::errors::{placed, variants, words};
 use seawall_test_support::process::{alone, drop_privileges, in_forked_child, set_mode};
+use seawall_test_support::raw_records;
 
 /// Every error is explained in the guide.
 #[test]
@@ -490,7 +491,7 @@ fn refusals_of_open_log() {
     let groups =
         seawall::groups::GroupOptions::new().wal(options()).open_on(Arc::new(SimDisk::new())).unwrap();
     assert_eq!(
-        message(&groups.wal().append([0; 60_000]).unwrap_err()),
+        message(&raw_records::append(groups.wal(), [0; 60_000]).unwrap_err()),
         "a record of 60000 bytes exceeds the limit of 57264 (`Options::max_record_size`). Nothing was submitted: \
          split the record, or raise a limit that is below 1 GiB"
     );
@@ -499,7 +500,7 @@ fn refusals_of_open_log() {
         batch.push([0; 30_000]);
     }
     assert_eq!(
-        message(&groups.wal().commit(&batch).unwrap_err()),
+        message(&raw_records::commit(groups.wal(), &batch).unwrap_err()),
         "a batch of 90048 bytes exceeds the limit of 57304, and nothing was submitted. A plain log takes 1 GiB. \
          Groups, streams and Raft take what fits into one segment: split it, or use larger segments"
     );

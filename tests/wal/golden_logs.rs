@@ -13,6 +13,7 @@ use seawall::repair::{Choice, Plan, undo};
 use seawall::{Compression, Label, Options, Verdict, Wal, verify};
 use seawall_test_support::codec;
 use seawall_test_support::golden::{self as golden, Files, files_in, quote};
+use seawall_test_support::raw_records;
 
 /// Old logs must open without special options, apart from their codecs.
 fn options() -> Options {
@@ -72,7 +73,7 @@ fn open_and_dump_log(dir: &Path, mmap: bool) -> (Wal, String) {
 
 fn open_and_dump_groups(dir: &Path) -> (GroupLog, String) {
     let verdict = seawall::groups::verify(dir).unwrap().verdict();
-    let log = GroupOptions::new().allow_other_records(true).wal(options()).open(dir).unwrap();
+    let log = GroupOptions::new().wal(options()).open(dir).unwrap();
     let found = format!("{verdict:?}\n{}", groups(&log));
     (log, found)
 }
@@ -440,7 +441,7 @@ fn fill(log: &GroupLog) {
     log.commit(batch).unwrap();
     log.create_group(6, None).unwrap();
     log.remove_group(6).unwrap();
-    log.wal().append(b"not of a group").unwrap();
+    raw_records::append(log.wal(), b"not of a group").unwrap();
     // These purges relocate the live records of the groups above.
     log.create_group(7, None).unwrap();
     for n in 0..30 {
@@ -456,7 +457,7 @@ fn closed_groups() -> Files {
     in_a_directory(|dir| {
         let wal = Options::new().segment_size(32 << 10).block_align(512).spare_segments(1);
         let wal = wal.codec(codec::xor(0x5a));
-        let log = GroupOptions::new().allow_other_records(true).wal(wal).open(dir).unwrap();
+        let log = GroupOptions::new().wal(wal).open(dir).unwrap();
         fill(&log);
         log.close().unwrap();
     })
@@ -539,7 +540,7 @@ fn killed_groups() -> Files {
     let disk = SimDisk::new();
     disk.keep_history();
     let wal = on_one_thread().block_align(64);
-    let log = GroupOptions::new().allow_other_records(true).wal(wal).open_on(Arc::new(disk.clone())).unwrap();
+    let log = GroupOptions::new().wal(wal).open_on(Arc::new(disk.clone())).unwrap();
     fill(&log);
     last_state(&disk, |_| true)
 }

@@ -15,6 +15,7 @@ use seawall::{Flush, LogView, Options, Verdict};
 use seawall_test_support::damage::files_of;
 use seawall_test_support::encryption::{KeyService, files_with, ids};
 use seawall_test_support::gated_disk::HangingDisk;
+use seawall_test_support::raw_records;
 use seawall_test_support::search::sized;
 
 const SEGMENT: u64 = 256 << 10;
@@ -368,7 +369,7 @@ fn held_segments_and_records_of_other_users_stay() {
     log.purge().unwrap();
     assert_eq!(shrunk_files(&log), [""; 0]);
     drop(hold);
-    let other = log.wal().append("of another user").unwrap();
+    let other = raw_records::append(log.wal(), "of another user").unwrap();
     write_mixed(&log, 30);
     expire(&log);
     log.purge().unwrap();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seawall::{Options, Result, SegmentId, SegmentReader, Summarizer, Summary, Wal};
+use seawall_test_support::raw_records;
 
 /// A summarizer whose summaries encode the segment id.
 struct IdSummarizer;
@@ -22,7 +23,7 @@ impl Summarizer for IdSummarizer {
 
 fn fill(wal: &Wal, rounds: usize) {
     for _ in 0..rounds {
-        wal.append([7u8; 9000]).unwrap();
+        raw_records::append(wal, [7u8; 9000]).unwrap();
     }
 }
 
@@ -47,7 +48,7 @@ fn summary_survives_recycling() {
         await_footers(&wal);
         let sealed = wal.segments().into_iter().filter(|s| s.sealed);
         held.extend(sealed.filter_map(|s| wal.summary(s.id).unwrap().map(|summary| (s.id, summary.body))));
-        wal.release(wal.durable_lsn()).unwrap();
+        wal.release_for_layer(wal.durable_lsn()).unwrap();
     }
     assert!(held.len() > 10, "{} summaries were held", held.len());
     for (id, body) in &held {
@@ -57,7 +58,7 @@ fn summary_survives_recycling() {
     drop(held);
     for _ in 0..10 {
         fill(&wal, 6);
-        wal.release(wal.durable_lsn()).unwrap();
+        wal.release_for_layer(wal.durable_lsn()).unwrap();
     }
     assert!(wal.stats().segments_recycled > 0, "{:?}", wal.stats());
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use seawall::groups::{self, GroupLog, GroupOptions, Position};
 use seawall::{Batch, Error, Flush, Label, Lsn, Options, SubmitOptions, Wal};
 use seawall_test_support::common::idle::until_undisturbed;
+use seawall_test_support::raw_records;
 
 fn options() -> Options {
     Options::new().segment_size(64 << 10).block_align(512).idle_marker(Duration::from_secs(3600))
@@ -217,8 +218,8 @@ fn hold_prevents_release() {
     assert!(wal.segments().len() < segments);
 }
 
-/// Another layer's records, labelled or not, share the log with groups and survive purges while
-/// they are held.
+/// Older releases let an application append records beside groups. Such a log opens, and the
+/// records survive purges while they are held.
 #[test]
 fn purge_keeps_held_foreign_records() {
     let dir = tempfile::tempdir().unwrap();
@@ -232,7 +233,7 @@ fn purge_keeps_held_foreign_records() {
         let label = Label { kind: (round % 128) as u8, stream: 1, sequence: round, extra: 9 };
         batch.push_labelled(label, &[&round.to_le_bytes()]);
         batch.push(b"without a label");
-        theirs.insert(log.wal().commit(&batch).unwrap().first, round);
+        theirs.insert(raw_records::commit(log.wal(), &batch).unwrap().first, round);
     }
     let held = log.wal().hold(*theirs.keys().next().unwrap()).unwrap();
     let purge = |log: &GroupLog| {
@@ -275,18 +276,13 @@ fn group_log_refuses_plain_log() {
     let dir = tempfile::tempdir().unwrap();
     let records = plain_log(dir.path());
     let groups = GroupOptions::new().wal(options().owner(3)).purge_in_background(64 << 10);
-    let refused = groups.clone().open(dir.path()).unwrap_err();
+    let refused = groups.open(dir.path()).unwrap_err();
     assert!(matches!(refused, groups::Error::NotGroups { .. }), "{refused}");
 
     let wal = options().open(dir.path()).unwrap();
     assert_eq!(wal.owner(), None);
     assert_eq!(wal.iter().map(|record| record.unwrap().lsn()).collect::<Vec<_>>(), records);
     wal.close().unwrap();
-
-    // Control: `allow_other_records` adds groups to an existing log.
-    let log = groups.allow_other_records(true).open(dir.path()).unwrap();
-    assert_eq!(log.wal().owner(), Some(3));
-    assert!(log.purge().unwrap().segments_freed > 0);
 }
 
 #[test]
@@ -295,7 +291,7 @@ fn log_opens_after_last_group_is_removed() {
     let open = || GroupOptions::new().wal(options()).open(dir.path()).unwrap();
     let log = open();
     log.create_group(1, None).unwrap();
-    log.wal().append(b"beside it").unwrap();
+    raw_records::append(log.wal(), b"beside it").unwrap();
     log.remove_group(1).unwrap();
     log.close().unwrap();
     assert!(open().groups().is_empty());

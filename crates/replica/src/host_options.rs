@@ -262,7 +262,7 @@ impl HostOptions {
 
     /// Limits the total size of the corrupt logs that [`HostOptions::start_in`] sets aside. The
     /// default is 64 GiB. With 0 the host rebuilds nothing, and refuses to start instead; choose
-    /// that if the application keeps records of its own in the log.
+    /// that if the application keeps keys or groups of its own in the log.
     pub fn max_set_aside(mut self, bytes: u64) -> Self {
         self.settings.max_set_aside = bytes;
         self

@@ -457,10 +457,8 @@ impl GroupLog {
         written
     }
 
-    /// The underlying WAL. The application may append its own records to it, without a label or
-    /// with a kind below 0x80. [`GroupLog::purge`] releases everything that no group needs, so such
-    /// records must be retained with [`Wal::hold`].
-    /// A hold is not stored, so take it again after each open, before anything purges the log.
+    /// The underlying WAL, for its health, statistics and archive. It refuses appends, releases and
+    /// checkpoints with [`OwnedByGroups`](crate::Error::OwnedByGroups).
     #[must_use]
     pub fn wal(&self) -> &Wal {
         &self.shared.store().wal

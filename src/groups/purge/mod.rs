@@ -116,7 +116,7 @@ pub struct PurgeReport {
     /// Up to 100 groups that pin the oldest remaining segment, ordered by their live bytes in it.
     /// Empty if that segment is the active one.
     pub pinned_by: Vec<Pin>,
-    /// The lowest LSN held by another user of the log ([`Wal::hold`](crate::Wal::hold)), or
+    /// The lowest LSN held by a reader of the log ([`Wal::hold`](crate::Wal::hold)), or
     /// retained until it is archived.
     pub held_from: Option<Lsn>,
     /// The groups whose estimated size exceeds
@@ -299,7 +299,7 @@ fn release(store: &Store) -> Result<Lsn> {
     // The state in memory may not be durable yet. An empty batch's ticket resolves when all earlier
     // batches are durable.
     store.wal.submit(Batch::new())?.wait()?;
-    store.wal.release(to)?;
+    store.wal.release_for_layer(to)?;
     unneeded.into_iter().try_for_each(|id| store.wal.end_quarantine(id))?;
     store.wal.refill_reserve_if_full();
     Ok(to)

@@ -27,8 +27,7 @@ pub enum Error {
 
     /// The directory holds a log that another application wrote without groups.
     #[error(
-        "{dir} holds a log with records and no group: it is another program's; open it with `Wal`, or choose another directory. \
-         If it is yours and is to have groups as well, see `allow_other_records`"
+        "{dir} holds a log with records and no group: it is another program's; open it with `Wal`, or choose another directory"
     )]
     NotGroups {
         /// The directory.

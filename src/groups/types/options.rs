@@ -16,8 +16,7 @@ pub(in crate::groups) struct PurgeLimits {
     pub(in crate::groups) group: u64,
     /// The background thread purges each time this many bytes have been appended.
     pub(in crate::groups) every: Option<u64>,
-    /// Whether to open a log that has records but never had a group. A purge frees those records
-    /// unless the application retains them with `Wal::hold`.
+    /// Whether to open a log that has records but never had a group. A purge frees those records.
     pub(in crate::groups) free_others: bool,
 }
 
@@ -134,12 +133,9 @@ impl GroupOptions {
         self.scrub
     }
 
-    /// Whether to open a log that has records but no group records. By default such a log is
-    /// assumed to belong to another application and is rejected, because a purge frees every record
-    /// that no group needs and that is not held ([`Wal::hold`](crate::Wal::hold)). Enable this to
-    /// add groups to a log that you wrote with [`Wal`](crate::Wal).
-    #[must_use]
-    pub fn allow_other_records(mut self, yes: bool) -> Self {
+    /// Whether to open a log that has records but no group records. A repair leaves such a log if
+    /// it drops all groups, and an older release has let the application append records of its own.
+    pub(in crate::groups) fn allow_other_records(mut self, yes: bool) -> Self {
         self.purge.free_others = yes;
         self
     }

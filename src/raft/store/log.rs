@@ -372,11 +372,8 @@ impl RaftLog {
         Ok(declared)
     }
 
-    /// The underlying write-ahead log.
-    ///
-    /// Other users may append to it: records without a label, or with kinds below 0x80, are theirs.
-    /// [`RaftLog::purge`] releases what no group needs, so other users must hold what they need
-    /// with [`Wal::hold`].
+    /// The underlying WAL, for its health and statistics. It refuses appends, releases and
+    /// checkpoints with [`OwnedByGroups`](crate::Error::OwnedByGroups).
     #[must_use]
     pub fn wal(&self) -> &Wal {
         self.shared.wal()

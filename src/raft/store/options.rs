@@ -137,14 +137,6 @@ impl RaftOptions {
         self
     }
 
-    /// Whether a log that has records, none of which belongs to a group, may be opened: see
-    /// [`GroupOptions::allow_other_records`].
-    #[must_use]
-    pub fn allow_other_records(mut self, yes: bool) -> Self {
-        self.groups = self.groups.allow_other_records(yes);
-        self
-    }
-
     /// Whether a log may be created in a directory that holds raft-engine's files. By default that
     /// is refused, because the new log would lack the node's votes and entries. Set this if you
     /// copy them yourself; [`RaftOptions::migrate`] does not need it.

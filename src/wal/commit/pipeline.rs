@@ -247,6 +247,16 @@ impl Pipeline {
         self.state.lock().retire_segment(id);
     }
 
+    /// Rejects records that bypass the layer above the log, whose next purge would free them. An
+    /// empty batch only asks for a sync.
+    #[inline(always)]
+    pub(crate) fn check_direct(&self, batch: &Batch) -> Result<()> {
+        if self.options.kind == LogKind::Layered && !batch.is_empty() {
+            return Err(Error::OwnedByGroups);
+        }
+        Ok(())
+    }
+
     /// Rejects a batch that this log can never accept.
     #[inline(always)]
     pub(super) fn check(&self, batch: &Batch) -> Result<()> {

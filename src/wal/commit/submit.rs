@@ -126,7 +126,18 @@ impl Pipeline {
     /// A blocking submit without the `admit` and `on_assigned` hooks of
     /// [`Pipeline::submit_waiting`].
     pub(crate) fn submit(self: &Arc<Self>, batch: &Batch, how: SubmitOptions) -> Result<Ticket> {
-        Wait::block(|wait| self.submit_waiting(batch, how, wait, || Ok(()), |_| {}))
+        Wait::block(|wait| self.submit_direct(batch, how, wait))
+    }
+
+    /// Submits a batch of the application, as opposed to one of a layer above the log.
+    pub(crate) fn submit_direct(
+        self: &Arc<Self>,
+        batch: &Batch,
+        how: SubmitOptions,
+        wait: Wait<'_, '_>,
+    ) -> Result<Option<Ticket>> {
+        self.check_direct(batch)?;
+        self.submit_waiting(batch, how, wait, || Ok(()), |_| {})
     }
 
     /// Assigns a batch its LSNs and makes it readable: see
@@ -276,9 +287,7 @@ impl<B: AsRef<Batch>> Future for Submitting<B> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let pipeline = Arc::clone(self.submitter.pipeline());
-        self.poll_with(cx, |batch, wait| {
-            pipeline.submit_waiting(batch.as_ref(), SubmitOptions::new(), wait, || Ok(()), |_| {})
-        })
+        self.poll_with(cx, |batch, wait| pipeline.submit_direct(batch.as_ref(), SubmitOptions::new(), wait))
     }
 }
 

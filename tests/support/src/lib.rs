@@ -40,6 +40,7 @@ pub mod node;
 pub mod process;
 #[cfg(feature = "raft")]
 pub mod raft;
+pub mod raw_records;
 pub mod search;
 #[cfg(feature = "raft")]
 pub mod soak;

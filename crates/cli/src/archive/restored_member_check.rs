@@ -65,7 +65,11 @@ fn prepare_groups(_: &Path, _: Option<u64>) -> Result<Replicas, Failure> {
 #[cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
 fn prepare_groups(dir: &Path, cluster: Option<u64>) -> Result<Replicas, Failure> {
     let options = open_log_view::options_to_open(&open_log_view::open_damaged(dir)?);
-    let log = RaftOptions::new().wal(options).allow_other_records(true).open(dir)?;
+    let log = match RaftOptions::new().wal(options).open(dir) {
+        // An older release has let the application append records before its first group.
+        Err(seawall::raft::Error::NotGroups { .. }) => return Ok(Replicas::default()),
+        opened => opened?,
+    };
     let groups: Vec<GroupStorage> = log.groups().into_iter().filter_map(|id| log.group(id)).collect();
     let lacking = groups.iter().filter(|group| group.snapshot_source().is_err());
     let lacking_snapshots = lacking.map(GroupStorage::id).collect();

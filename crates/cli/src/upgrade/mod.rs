@@ -84,9 +84,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Result<Health, Failure> {
 
 fn rewrite_groups(at: &Path, node: Option<u64>, groups: &Groups<'_>, plan: &Plan) -> Result<(), Failure> {
     let options = plan.options(node);
-    groups.write_others(at, &options)?;
     write(at, &options, groups, &plan.groups)?;
     compare(at, &options, groups, &plan.groups)?;
+    // These come last, because a log with records and no group does not open as a Raft log.
+    groups.write_others(at, &options)?;
     groups.compare_others(at)
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use raft::eraftpb::{ConfState, Entry};
 use seawall::io::Disk;
 use seawall::raft::RaftOptions;
-use seawall::{Label, LogView, Lsn, Record, Ticket};
+use seawall::{Label, LogView, Lsn, Record, SubmitOptions, Ticket};
 
 use super::legacy_raft_records::{Change, SavedSnapshot, State, change, entry, has_payload};
 use super::legacy_snapshot::LegacySnapshot;
@@ -45,7 +45,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Options for this node's log that allow its largest record.
     pub(super) fn options(&self, node: Option<u64>) -> RaftOptions {
-        options(node, self.largest).allow_other_records(true)
+        options(node, self.largest)
     }
 }
 
@@ -150,7 +150,8 @@ impl<'a> Groups<'a> {
         for lsn in &self.others {
             let mut batch = log.wal().batch();
             batch.push(self.record(*lsn)?.payload());
-            last = Some(log.wal().submit(batch)?);
+            let admit = || Ok::<_, seawall::Error>(());
+            last = Some(log.wal().submit_with(batch, SubmitOptions::new(), admit, |_| {})?);
         }
         if let Some(last) = last {
             last.wait()?;

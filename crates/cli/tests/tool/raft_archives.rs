@@ -13,6 +13,7 @@ use seawall::raft::{NodeError, RaftOptions};
 use seawall_archive::{Archiver, Directory, Error, Moment, Plan, restore};
 use seawall_test_support::codec::xor;
 use seawall_test_support::node::{GROUP, Group, Member};
+use seawall_test_support::raw_records;
 use tempfile::TempDir;
 
 const NODES: [u64; 3] = [1, 2, 3];
@@ -194,7 +195,7 @@ fn the_last_surviving_member_continues_alone() {
 /// A log with a group of three voters, after one record of the application's own.
 fn member_with_own_record(options: &RaftOptions, dir: &Path, archive: &Path) {
     let log = options.clone().open(dir).unwrap();
-    log.wal().append(b"the application's own").unwrap();
+    raw_records::append(log.wal(), b"the application's own").unwrap();
     let mut members = ConfState::default();
     members.voters = NODES.to_vec();
     log.create_group(GROUP, members).unwrap();

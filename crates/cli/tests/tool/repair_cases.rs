@@ -6,6 +6,7 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use seawall::groups::{EntryKind, GroupOptions, Position};
 use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{LogView, Options};
+use seawall_test_support::raw_records;
 use tempfile::TempDir;
 
 use crate::tool_support::{damage_an_entry, edit, raft_log, seawall, segments, text};
@@ -174,7 +175,7 @@ fn the_applications_own_records_move_only_with_consent() {
     let site = Site::new();
     let _peer = raft_log(&site.path("peer"));
     let log = site.open();
-    log.wal().append(b"the application's own").unwrap();
+    raw_records::append(log.wal(), b"the application's own").unwrap();
     log.close().unwrap();
     drop(log);
     damage_an_entry(&site.path("ours"), 0);

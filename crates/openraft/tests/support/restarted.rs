@@ -46,10 +46,10 @@ impl<C: RaftTypeConfig> Machine<C> {
         self.store.as_mut().unwrap()
     }
 
-    /// Makes unsynced writes durable, by syncing an unrelated record after them.
+    /// Makes unsynced writes durable.
     pub async fn cover(&mut self) {
         let below = self.log.group_log().clone();
-        tokio::task::spawn_blocking(move || below.wal().append(b"something else").unwrap()).await.unwrap();
+        tokio::task::spawn_blocking(move || below.sync().unwrap()).await.unwrap();
     }
 }
 

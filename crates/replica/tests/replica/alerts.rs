@@ -11,6 +11,7 @@ use seawall::Options;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
 use seawall::raft::RaftOptions;
 use seawall_replica::HostOptions;
+use seawall_test_support::raw_records;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -166,7 +167,7 @@ async fn a_log_that_is_stuck_or_poisoned_alerts() {
     let _host = options.start(log.clone(), [(1, address(1))]).await.unwrap();
     let mut batch = seawall::Batch::new();
     batch.push(b"never synced");
-    let ticket = log.wal().submit(batch).unwrap();
+    let ticket = raw_records::submit(log.wal(), &batch).unwrap();
     sleep(Duration::from_millis(6500)).await;
     assert_firing(&recorder, &["Stuck"]);
     disk.plan(FaultPlan::none().with(Trigger::From(Call::Sync, 0), Fault::Error(ErrorKind::Other)));

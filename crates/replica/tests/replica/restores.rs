@@ -11,6 +11,7 @@ use seawall_replica::admin::cluster::{self, AnsweringHost};
 use seawall_replica::admin::health::{Summary, Verdict, summarize};
 use seawall_replica::admin::{AdminCall, AdminClient, call_directly};
 use seawall_replica::{Error, FailureReason, Host, HostOptions, Partitions, Replica, TroubleReason};
+use seawall_test_support::raw_records;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{
@@ -538,7 +539,7 @@ async fn a_host_with_an_archive_purges_nothing_until_it_is_archived() {
     while log.wal().segments().len() < 4 {
         let mut batch = seawall::Batch::new();
         batch.push(vec![1; 100_000]);
-        log.wal().commit(batch).unwrap();
+        raw_records::commit(log.wal(), &batch).unwrap();
     }
     let options = HostOptions::new().transport(cluster.mesh.listen(&cluster.addresses[0].1));
     let host = options.start(log.clone(), cluster.addresses.clone()).await.unwrap();

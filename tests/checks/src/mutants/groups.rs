@@ -65,7 +65,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     ]),
     mutant("RelocationOrder", "segments are deleted before their relocated records are durable", &[GROUPS], &[
         edit("src/groups/purge/mod.rs",
-            "«store.wal.submit(Batch::new())?.wait()?»; store.wal.release(to)?;",
+            "«store.wal.submit(Batch::new())?.wait()?»; store.wal.release_for_layer(to)?;",
             "store.wal.submit(Batch::new())?.lsn()"),
     ]),
     mutant("DeleteUnsummarized", "a footer omits the delete of a key from an older segment", &[KEYS], &[

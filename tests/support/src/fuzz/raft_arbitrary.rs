@@ -94,7 +94,7 @@ fn records(input: &mut Cursor<'_>, wal: &Wal) -> Result<()> {
         };
         batch.push_labelled(label, &[&if is_key { key_payload(input) } else { payload(input) }]);
     }
-    wal.commit(&batch).map(|_| ())
+    crate::raw_records::commit(wal, &batch).map(|_| ())
 }
 
 fn number(input: &mut Cursor<'_>) -> u64 {
