@@ -12,6 +12,7 @@ use seawall::raft::{RaftLog, RaftOptions, ReadyLoop};
 use seawall::{Batch, Options};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
 use seawall_test_support::raft::{conf, entry};
+use seawall_test_support::raw_records;
 
 use super::member::{Member, Wakes, append_after, exchange};
 use super::{GROUP, SEGMENT, options};
@@ -23,10 +24,10 @@ fn stall_with_a_full_buffer(log: &RaftLog, gate: &Gate) {
         batch.push(vec![0; bytes]);
         batch
     };
-    drop(log.wal().submit(filler(1)).unwrap());
+    drop(raw_records::submit(log.wal(), &filler(1)).unwrap());
     gate.await_hanging(1);
     for bytes in [1000, 1] {
-        while log.wal().try_submit(filler(bytes)).is_ok() {}
+        while raw_records::try_submit(log.wal(), &filler(bytes)).unwrap().is_some() {}
     }
 }
 

@@ -9,6 +9,7 @@ use seawall::io::sim::{FaultPlan, SimDisk};
 use seawall::raft::{Error, GroupStorage, SafeStorage, Work};
 use seawall_test_support::gated_disk::HangingDisk;
 use seawall_test_support::raft::{conf, entry, hard, snapshot};
+use seawall_test_support::raw_records;
 
 use super::member::{Member, append_after, from_leader, settle, voter_and_learner};
 use super::{GROUP, options};
@@ -172,7 +173,7 @@ fn an_idle_loop_notices_that_another_write_has_poisoned_the_log() {
     let mut member = Member::on(1, &log, &conf(&[1]));
     member.lead();
     disk.plan(FaultPlan::power_off_at(disk.calls()));
-    while log.wal().append(b"record").is_ok() {}
+    while raw_records::append(log.wal(), b"record").is_ok() {}
     assert!(log.wal().poisoned().is_some());
     assert!(matches!(member.ready_loop.try_next(&mut member.raw), Err(Error::Log(_))));
 }

@@ -8,6 +8,7 @@ use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{CheckpointBatch, Error, RaftLog, RaftOptions, ReadyLoop, Work};
 use seawall_test_support::raft::{conf, snapshot};
+use seawall_test_support::raw_records;
 
 use super::member::{Member, from_leader};
 
@@ -93,7 +94,7 @@ fn creation_elections_changes_and_checkpoints_take_few_syncs() {
     let disk = SimDisk::new();
     let log = open(&disk);
     // A new log creates its reserve and its next segment once it has grown a little.
-    log.wal().append(vec![0; 600 << 10]).unwrap();
+    raw_records::append(log.wal(), vec![0; 600 << 10]).unwrap();
     log.create_group(0, conf(&[1])).unwrap();
     let mut members = Vec::new();
     assert_syncs(&disk, 1, || members = create_all(&log, 1, &conf(&[1])));

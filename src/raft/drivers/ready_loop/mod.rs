@@ -82,8 +82,7 @@ pub use self::work::Work;
 /// The loop stores entries, HardState, members and snapshots with one fsync for each Ready that
 /// needs one, and holds each message back until its writes are durable. It asks for checkpoints,
 /// and starts the log's [purge thread](crate::raft::RaftOptions::purge_in_background), so the log
-/// does not grow forever. Records that you append to the [`Wal`](crate::Wal) yourself need a
-/// [hold](crate::Wal::hold).
+/// does not grow forever.
 ///
 /// An error from [`ReadyLoop::next`] or its variants is final: the loop releases nothing more, and
 /// returns that error from then on. Drop it with its `RawNode`, remove the cause, and start both

@@ -100,7 +100,7 @@ impl Cluster {
         for bytes in [1000, 1] {
             let mut filler = Batch::new();
             filler.push(vec![0; bytes]);
-            while wal.try_submit(filler.clone()).is_ok() {}
+            while matches!(crate::raw_records::try_submit(wal, &filler), Ok(Some(_))) {}
         }
     }
 
