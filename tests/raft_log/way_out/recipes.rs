@@ -170,10 +170,12 @@ fn a_filling_disk_leaves_the_reserve_for_a_snapshot_of_two_megabytes() {
     let log = RaftOptions::new().wal(Options::new().threads(false)).open_on(Arc::new(disk)).unwrap();
     let group = log.create_group(1, conf(&[1])).unwrap();
     let append = |size| {
-        let mut entry = entry(group.recovered().last_index + 1, 1);
+        let index = group.recovered().last_index + 1;
+        let mut entry = entry(index, 1);
         entry.data = vec![7; size].into();
         let mut batch = log.batch();
         batch.append(1, &[entry]).unwrap();
+        batch.set_commit(1, index).unwrap();
         log.commit(batch).is_ok()
     };
     // This entry needs a segment of 8 MiB, however slowly the test runs.
