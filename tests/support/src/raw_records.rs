@@ -1,5 +1,5 @@
 //! Appends records to the `Wal` below groups, which its public methods refuse. Tests use this to
-//! forge records, to fill the log's buffer, and to write what older releases let applications write.
+//! forge records, to fill the log's buffer, and to write the logs of older releases.
 
 use seawall::{Batch, BatchLsns, Flush, Lsn, Result, SubmitOptions, Ticket, Wait, Wal};
 
