@@ -46,10 +46,11 @@ impl<C: RaftTypeConfig> Machine<C> {
         self.store.as_mut().unwrap()
     }
 
-    /// Makes unsynced writes durable.
+    /// Makes unsynced writes durable, by syncing an unrelated record after them.
     pub async fn cover(&mut self) {
         let below = self.log.group_log().clone();
-        tokio::task::spawn_blocking(move || below.sync().unwrap()).await.unwrap();
+        let append = move || seawall_test_support::raw_records::append(below.wal(), b"something else");
+        tokio::task::spawn_blocking(append).await.unwrap().unwrap();
     }
 }
 
