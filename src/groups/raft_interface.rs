@@ -20,7 +20,6 @@
 pub(crate) use super::codec::Kind;
 pub(crate) use super::handles::scrub::ScrubFiles;
 pub(crate) use super::handles::shared::AfterPurge;
-pub(crate) use super::index::terms::Terms;
 pub(crate) use super::offline::verify::{Verified, verify_for};
 pub(crate) use super::open::field_positions::field_positions;
 pub(crate) use super::purge::replace_corrupt_entry::Rewrite;
@@ -33,7 +32,7 @@ pub(crate) use super::store::Accept;
 pub(crate) use super::store::read::is_unreadable;
 pub(crate) use super::table::GroupTable;
 pub(crate) use super::table::known_corruption::FileReference;
-pub(crate) use super::table::shared_group::{Bounds, GroupContents, Versions};
+pub(crate) use super::table::shared_group::{Bounds, GroupContents};
 pub(crate) use super::types::error::{content, incomplete, not_reencrypted};
 pub(crate) use super::types::options::ScrubSchedule;
 pub(crate) use super::types::primitives::{Cursor, Put};

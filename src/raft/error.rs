@@ -483,11 +483,11 @@ pub enum Error {
         group: u64,
     },
 
-    /// The application has passed the message of a streamed snapshot to `RawNode::step`, without
-    /// its data. Nothing was installed.
+    /// The application has passed a snapshot without data to `RawNode::step`. Only the loop's own
+    /// `step` can tell an empty state from a streamed one. Nothing was installed.
     #[error(
-        "group {group} streams its snapshots, but raft was given the one at {index} without its data: receive the data \
-         with `snapshot_receiver`, and pass the message to `ReadyLoop::step_snapshot` instead of `RawNode::step`"
+        "group {group}: `RawNode::step` was given the snapshot at {index}, which has no data. Pass messages to \
+         `ReadyLoop::step`, and that of a streamed snapshot to `ReadyLoop::step_snapshot`"
     )]
     SnapshotNotReceived {
         /// The group.
@@ -496,18 +496,17 @@ pub enum Error {
         index: u64,
     },
 
-    /// For an election timeout, a leader's messages to a [`ReadyLoop`](super::ReadyLoop) have shown
-    /// that this member's directory was emptied, swapped or restored. The loop has stopped, and has
-    /// marked the group so that it does not start again.
+    /// [`GroupHandler::handle`](super::GroupHandler::handle) has failed to apply entries or to
+    /// restore a snapshot. The loop has stopped, because the state machine is incomplete.
     #[error(
-        "group {group}: node {from} has proof that this member has lost entries or votes that it had acknowledged, so \
-         it must not vote. Find out what happened to its directory, and replace the member"
+        "group {group}: the handler has failed to apply the work up to index {index}, so its state machine is \
+         incomplete. Fix the cause, and start the member again"
     )]
-    LostData {
+    NotApplied {
         /// The group.
         group: u64,
-        /// The node whose message proves the loss.
-        from: u64,
+        /// The index of the work's last entry, or of its snapshot.
+        index: u64,
     },
 
     /// A [`ReadyLoop`](super::ReadyLoop) was given the `RawNode` of another group.

@@ -63,7 +63,7 @@
 //! | folder | job |
 //! |---|---|
 //! | `store` | [`RaftLog`], [`GroupStorage`] and [`WriteBatch`]: each group's entries, state and snapshots |
-//! | `drivers` | [`ReadyLoop`] and [`Node`], and the rules that they share |
+//! | `drivers` | [`ReadyLoop`], and [`Node`] on top of it |
 //! | `offline` | inspection, repair, a lost quorum and migration, while no driver runs |
 //!
 //! `drivers` and `offline` import only `store` and `error`.
@@ -87,8 +87,9 @@ pub use ::slog;
 pub use crate::groups::{
     GroupSpace, KeyLimit, KeyScope, KeyValue, Pin, PurgeReport, ScanOrder, ScrubReport, SegmentSpace, Space,
 };
-pub use drivers::Refusal;
-pub use drivers::ready_loop::{ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Work};
+pub use drivers::ready_loop::{
+    ChangeOutcome, CheckpointBatch, GroupFailure, GroupHandler, ReadyLoop, Refusal, Work,
+};
 pub use error::{ContentProblem, Error, Missing, Result, StartProblem};
 #[doc(inline)]
 pub use node::{

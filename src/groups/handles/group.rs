@@ -12,7 +12,7 @@ use parking_lot::RwLockReadGuard;
 use super::shared::Shared;
 use crate::groups::store::batch::WriteBatch;
 use crate::groups::store::read::{Entries, ReadEntry};
-use crate::groups::table::shared_group::{Bounds, GroupContents, SharedGroup, Versions};
+use crate::groups::table::shared_group::{Bounds, GroupContents, SharedGroup};
 use crate::groups::types::error::{Error, Result};
 use crate::groups::types::position::Position;
 use crate::groups::types::state::{EntryKind, State};
@@ -350,13 +350,6 @@ impl Group {
             return None;
         }
         Some(self.group.bounds()).filter(|bounds| !bounds.is_gone)
-    }
-
-    /// Whether [`Group::read`] would succeed and find these versions. Takes no lock.
-    #[inline]
-    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(crate) fn is_unchanged_since(&self, versions: Versions) -> bool {
-        self.shared.store().wal.opener().is_here() && self.group.is_unchanged_since(versions)
     }
 
     /// Calls `read` until no truncation has run concurrently. Otherwise its result could mix

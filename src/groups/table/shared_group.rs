@@ -41,8 +41,6 @@ pub(in crate::groups) struct SharedGroup {
     first_index: AtomicU64,
     end_index: AtomicU64,
     is_gone: AtomicBool,
-    /// A copy of [`Versions::total`], which changes with the bounds.
-    total_version: AtomicU64,
     /// Whether the group is known to be a stream: its state has a stream tag, or it has no tag and
     /// the application has used it as one. Appends must then follow the rules of streams.
     is_stream: AtomicBool,
@@ -83,16 +81,6 @@ impl SharedGroup {
         // The end comes first, so that a batch which raises both never shows it below the start.
         self.end_index.store(end_index, Ordering::Release);
         self.first_index.store(first_index, Ordering::Release);
-        self.total_version.store(contents.versions.total(), Ordering::Release);
-    }
-
-    /// Whether the group still has these versions. Takes no lock.
-    #[inline]
-    #[cfg_attr(not(feature = "raft"), allow(dead_code))] // only the Raft layer needs it
-    pub(in crate::groups) fn is_unchanged_since(&self, versions: Versions) -> bool {
-        let load = || self.total_version.load(Ordering::Acquire);
-        debug_assert!(self.contents.try_read().is_none_or(|contents| load() == contents.versions.total()));
-        load() == versions.total()
     }
 
     #[inline]
@@ -173,18 +161,13 @@ impl ConflictSet {
 /// A version per conflict set, incremented when the set changes. Creating, resetting and removing a
 /// group increment all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Versions([u64; 3]);
+pub(in crate::groups) struct Versions([u64; 3]);
 
 impl Versions {
     pub(in crate::groups) fn raise(&mut self, touched: Touched) {
         for (version, touched) in self.0.iter_mut().zip(touched.0) {
             *version += u64::from(touched);
         }
-    }
-
-    /// A number that rises with each change, because no version falls.
-    fn total(self) -> u64 {
-        self.0.iter().sum()
     }
 
     /// These versions, with those of the sets `touched` taken from `other`.
@@ -448,19 +431,6 @@ impl GroupContents {
         } else {
             self.terms.drop_below(first);
         }
-    }
-
-    /// The group's version counters, which change with every modification. Data cached about the
-    /// group is valid while they are unchanged.
-    #[must_use]
-    pub(crate) fn versions(&self) -> Versions {
-        self.versions
-    }
-
-    /// The terms of the entries.
-    #[must_use]
-    pub(crate) fn terms(&self) -> &Terms {
-        &self.terms
     }
 
     /// Whether the group was removed; there may still be handles on it.

@@ -2,12 +2,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `driving` | the rules that both drivers share |
-//! | `ready_loop` | `ReadyLoop`, which handles the Readys of the application's `RawNode` |
-//! | `node` | `Node`, which owns a `RawNode` |
+//! | `ready_loop` | `ReadyLoop`, the core, which has every rule for driving a `RawNode` |
+//! | `node` | `Node`, a face on the core that owns the `RawNode`, and never takes a Ready |
 
-mod driving;
 pub mod node;
 pub(super) mod ready_loop;
-
-pub use driving::refusal::Refusal;

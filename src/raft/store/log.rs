@@ -191,6 +191,8 @@ impl RaftLog {
     /// # Errors
     /// [`Error::Log`] as for [`Wal::sync`].
     pub fn sync(&self) -> Result<()> {
+        self.shared.check_opener()?;
+        self.shared.postponed_keys().submit(self)?;
         Ok(self.wal().sync()?)
     }
 

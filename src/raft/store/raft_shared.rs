@@ -19,6 +19,7 @@ use super::snapshot_thread::SnapshotThread;
 use super::state::SnapshotRef;
 use super::storage::last;
 use super::validate_batch;
+use super::waiting_keys::PostponedKeys;
 use crate::groups::raft_interface::{Accept, AfterPurge, GroupTable, SMALL_SNAPSHOT, snapshot_file_bytes};
 use crate::groups::{self, Group, GroupLog, Purpose};
 use crate::raft::error::{Error, Result};
@@ -41,9 +42,10 @@ pub(crate) struct RaftShared {
 struct Files {
     snapshots: Arc<SnapshotDir>,
     references: References,
-    /// The groups that currently have a `Node` or a `ReadyLoop`. A loop shares the index of the
+    /// The groups that currently have a driver. Once it has started, it shares the index of the
     /// last entry that it has handed out.
     driven: Mutex<HashMap<u64, Option<Arc<AtomicU64>>>>,
+    postponed_keys: PostponedKeys,
     providers: Providers,
     drop_marks: Mutex<DropMarks>,
 }
@@ -140,6 +142,7 @@ impl RaftShared {
             snapshots,
             references,
             driven,
+            postponed_keys: PostponedKeys::default(),
             providers: options.providers(),
             drop_marks: Mutex::new(DropMarks::read(log.wal().disk())?),
         };
@@ -200,8 +203,7 @@ impl RaftShared {
         Some(Drive { shared: self.clone(), group, streams_snapshots: false })
     }
 
-    /// The index of the last entry that the group's `ReadyLoop` has handed out; `None` without a
-    /// driver. It is 0 for a `Node`, which stores its commit index before it hands out an entry.
+    /// The index of the last entry that the group's driver has handed out; `None` without a driver.
     pub(crate) fn handed_out(&self, group: u64) -> Option<u64> {
         let driven = self.files.driven.lock();
         match driven.get(&group)? {
@@ -213,6 +215,10 @@ impl RaftShared {
     /// Whether more than one group has a driver.
     pub(crate) fn drives_many(&self) -> bool {
         self.files.driven.lock().len() > 1
+    }
+
+    pub(super) fn postponed_keys(&self) -> &PostponedKeys {
+        &self.files.postponed_keys
     }
 
     pub(crate) fn providers(&self) -> &Providers {

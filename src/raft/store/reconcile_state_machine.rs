@@ -111,7 +111,7 @@ impl GroupStorage {
     }
 
     /// The configuration changes among the entries from `first` to `last`, both ends included.
-    fn conf_changes(&self, first: u64, last: u64) -> Result<Vec<Entry>> {
+    pub(super) fn conf_changes(&self, first: u64, last: u64) -> Result<Vec<Entry>> {
         let mut changes = Vec::new();
         let mut next = first;
         let end = last.saturating_add(1);

@@ -15,18 +15,25 @@
 //! uses any of raft's output.
 
 use std::io::Write as _;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Wake, Waker};
 
-use ::raft::eraftpb::{Entry, EntryType, Snapshot};
-use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use ::raft::eraftpb::{Entry, Snapshot};
+use ::raft::{GetEntriesContext, RaftState, RawNode, Ready, Storage, StorageError};
 use parking_lot::RwLockReadGuard;
 
 use super::async_fetch::Fetcher;
+use super::intact_reads::possible_change;
 use super::storage::{GroupStorage, last, term_in};
 use super::written_entries::WrittenEntries;
 use crate::groups::raft_interface::GroupContents;
 use crate::raft::error::{Error, Result};
+use crate::util::size_conversions::in_memory;
+
+/// The most entries that one of a driver's reads returns. Raft limits a read by the entries'
+/// encoded size, and a small entry takes ten times as much memory.
+const MAX_ENTRIES: u64 = 1 << 16;
 
 /// A `Storage` for one group whose errors do not make raft panic. For applications that drive
 /// `RawNode` themselves.
@@ -66,6 +73,22 @@ pub struct SafeStorage {
     /// Lives as long as the `ReadyLoop` that keeps `written` current. The application may drop
     /// that, and write its Readys by hand.
     ready_loop: Weak<()>,
+    /// Set while the driver takes a Ready.
+    committed_reads: Option<CommittedReads>,
+    /// Whether reads stop before a corrupt entry, which the driver repairs from its peers.
+    stops_at_corruption: bool,
+    /// Set while raft repeats a read that has failed in the background, so that the read on this
+    /// thread finds the corrupt entry.
+    is_repeating_fetch: bool,
+}
+
+/// The committed entries that a driver lets raft put into a Ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::raft) enum CommittedReads {
+    None,
+    /// Only those that are still in memory since their write.
+    FromMemory,
+    FromLog,
 }
 
 /// The log holds a waker weakly. The waker may own the log, which would otherwise never close.
@@ -81,7 +104,7 @@ impl Wake for WeakWaker {
 
 /// Why raft reads entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::raft) enum Purpose {
+enum Purpose {
     Send,
     Apply,
     /// It looks for a configuration change that is committed and not applied.
@@ -89,7 +112,7 @@ pub(in crate::raft) enum Purpose {
 }
 
 impl Purpose {
-    pub(in crate::raft) fn of(context: &GetEntriesContext) -> Purpose {
+    fn of(context: &GetEntriesContext) -> Purpose {
         if context.can_async() {
             return Purpose::Send;
         }
@@ -103,12 +126,7 @@ impl Purpose {
     /// The entries that replace unreadable ones. The search of raft's master branch panics if it
     /// gets none.
     fn stand_in(self) -> Vec<Entry> {
-        if self != Purpose::FindChange {
-            return Vec::new();
-        }
-        let mut change = Entry::default();
-        change.set_entry_type(EntryType::EntryConfChangeV2);
-        vec![change]
+        if self == Purpose::FindChange { vec![possible_change()] } else { Vec::new() }
     }
 }
 
@@ -122,6 +140,9 @@ impl SafeStorage {
             waker: None,
             written: WrittenEntries::default(),
             ready_loop: Weak::new(),
+            committed_reads: None,
+            stops_at_corruption: false,
+            is_repeating_fetch: false,
         }
     }
 
@@ -145,6 +166,9 @@ impl SafeStorage {
     /// pass the result of [`SafeStorage::take_fetched`] to raft. A log without threads keeps
     /// reading synchronously.
     pub fn fetch_in_background(&mut self, waker: &Waker) {
+        if self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+            return;
+        }
         let shared = self.group.shared();
         if let Some(fetcher) = shared.fetcher().filter(|_| shared.is_here()) {
             let waker = Arc::new(waker.clone());
@@ -172,8 +196,99 @@ impl SafeStorage {
         answers.into_iter().map(|(context, outcome)| outcome.map(|()| context)).collect()
     }
 
-    pub(in crate::raft) fn written(&self) -> &WrittenEntries {
-        &self.written
+    /// Passes the finished background reads to raft.
+    pub(in crate::raft) fn deliver_fetched(raw: &mut RawNode<SafeStorage>) -> Result<()> {
+        let group = &raw.store().group;
+        let Some(fetcher) = group.shared().fetcher() else { return Ok(()) };
+        for (context, outcome) in fetcher.answers(group.id()) {
+            match outcome {
+                Err(e) if !raw.store().stops_at_corruption => return Err(e),
+                _ => raw.mut_store().is_repeating_fetch = outcome.is_err(),
+            }
+            raw.on_entries_fetched(context);
+            raw.mut_store().is_repeating_fetch = false;
+        }
+        Ok(())
+    }
+
+    /// Takes raft's Ready, with only these committed entries.
+    #[inline]
+    pub(in crate::raft) fn take_ready(raw: &mut RawNode<SafeStorage>, reads: CommittedReads) -> Ready {
+        raw.mut_store().committed_reads = Some(reads);
+        let ready = raw.ready();
+        raw.mut_store().committed_reads = None;
+        ready
+    }
+
+    pub(in crate::raft) fn stop_at_corruption(&mut self) {
+        self.stops_at_corruption = true;
+    }
+
+    #[inline]
+    pub(in crate::raft) fn stops_at_corruption(&self) -> bool {
+        self.stops_at_corruption
+    }
+
+    /// Whether reads stop before the entry at `index`.
+    pub(in crate::raft) fn stops_at(&self, index: u64) -> bool {
+        self.stops_at_corruption && !self.group.as_group().known_corrupt(index..index + 1, 1).is_empty()
+    }
+
+    /// The configuration changes among these stored entries, which are read in small pieces. A
+    /// change with index 0 stands for a corrupt entry that may be one.
+    pub(in crate::raft) fn changes_among(&self, range: Range<u64>) -> Result<Vec<Entry>> {
+        if self.stops_at_corruption {
+            return self.group.possible_changes(range);
+        }
+        self.group.conf_changes(range.start, range.end.saturating_sub(1))
+    }
+
+    /// Answers raft's search for a change among the unapplied entries, which looks only at their
+    /// types. Without a change, their number must be right, or raft would ignore the unwritten
+    /// entries after them. A member whose backlog is too long for that first has to apply it.
+    fn stand_ins(&self, range: Range<u64>) -> Result<Option<Vec<Entry>>> {
+        let count = range.end.saturating_sub(range.start);
+        if count > MAX_ENTRIES || !self.changes_among(range)?.is_empty() {
+            return Ok(Some(vec![possible_change()]));
+        }
+        Ok(Some(vec![Entry::default(); in_memory(count)]))
+    }
+
+    fn read_entries(
+        &self,
+        range: Range<u64>,
+        max_size: Option<u64>,
+        context: GetEntriesContext,
+    ) -> Result<Option<Vec<Entry>>> {
+        if !self.stops_at_corruption {
+            return self.group.entries_for(range, max_size, context);
+        }
+        let is_for_member = context.can_async();
+        let context = if self.is_repeating_fetch { GetEntriesContext::empty(false) } else { context };
+        let found = self.group.intact_prefix(range, max_size, context)?;
+        Ok(found.filter(|entries| !is_for_member || !entries.is_empty()))
+    }
+
+    /// Answers raft while the driver takes a Ready.
+    #[inline]
+    fn committed(
+        &self,
+        range: Range<u64>,
+        max_size: u64,
+        reads: CommittedReads,
+    ) -> ::raft::Result<Vec<Entry>> {
+        if reads != CommittedReads::None
+            && self.is_current(range.start)
+            && let Some(entries) = self.written.take(range.clone(), max_size)
+        {
+            return Ok(entries);
+        }
+        if reads != CommittedReads::FromLog {
+            return Ok(Vec::new());
+        }
+        let range = range.start..range.end.min(range.start + MAX_ENTRIES);
+        let read = self.read_entries(range, Some(max_size), GetEntriesContext::empty(false));
+        self.answer_entries(read, Purpose::Apply)
     }
 
     /// Answers raft from the written entries until the result is dropped.
@@ -210,7 +325,7 @@ impl SafeStorage {
     }
 
     /// The answer to raft for this result of reading entries.
-    pub(in crate::raft) fn answer_entries(
+    fn answer_entries(
         &self,
         read: Result<Option<Vec<Entry>>>,
         purpose: Purpose,
@@ -229,10 +344,7 @@ impl SafeStorage {
     }
 
     /// The answer to raft for this result of reading a snapshot.
-    pub(in crate::raft) fn answer_snapshot(
-        &self,
-        read: Result<Option<Snapshot>>,
-    ) -> ::raft::Result<Snapshot> {
+    fn answer_snapshot(&self, read: Result<Option<Snapshot>>) -> ::raft::Result<Snapshot> {
         let later = || Err(StorageError::SnapshotTemporarilyUnavailable.into());
         match read {
             Ok(Some(snapshot)) => Ok(snapshot),
@@ -289,14 +401,15 @@ impl Storage for SafeStorage {
     ) -> ::raft::Result<Vec<Entry>> {
         let max_size = max_size.into();
         if context.can_async() {
-            return self.answer_entries(self.group.entries_for(low..high, max_size, context), Purpose::Send);
+            return self.answer_entries(self.read_entries(low..high, max_size, context), Purpose::Send);
         }
-        if self.is_current(low)
-            && let Some(entries) = self.written.take(low..high, max_size.unwrap_or(::raft::NO_LIMIT))
-        {
-            return Ok(entries);
+        if let Some(reads) = self.committed_reads {
+            return self.committed(low..high, max_size.unwrap_or(::raft::NO_LIMIT), reads);
         }
-        match self.group.entries_for(low..high, max_size, GetEntriesContext::empty(false)) {
+        if self.group.has_driver() && Purpose::of(&context) == Purpose::FindChange {
+            return self.answer_entries(self.stand_ins(low..high), Purpose::FindChange);
+        }
+        match self.read_entries(low..high, max_size, GetEntriesContext::empty(false)) {
             Ok(Some(entries)) => Ok(entries),
             // Only a failure needs the purpose, which is slow to find.
             read => self.answer_entries(read, Purpose::of(&context)),
@@ -328,7 +441,7 @@ impl Storage for SafeStorage {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> ::raft::Result<Snapshot> {
-        self.answer_snapshot(match self.group.has_ready_loop() {
+        self.answer_snapshot(match self.group.has_driver() {
             true => self.group.intact_snapshot_for(request_index, to),
             false => self.group.snapshot_for(request_index, to),
         })

@@ -62,7 +62,7 @@ impl GroupStorage {
         match snapshots {
             Snapshots::Kept(Some(newest)) if newest.at.index >= request_index => {
                 drop(group);
-                let may_predate_member = self.has_ready_loop() && newest.at.index < conf_index;
+                let may_predate_member = self.has_driver() && newest.at.index < conf_index;
                 match self.kept(to, may_predate_member) {
                     // File descriptors can run out when many members lag at once. Raft asks again.
                     Err(Error::Log(e)) if e.is_shortage() => {
@@ -137,7 +137,7 @@ impl GroupStorage {
             to,
             // The stored ConfState is valid from its own index up to the applied index.
             at_least: request_index.max(conf_index).max(compacted(group).index).max(1),
-            at_most: if self.has_ready_loop() { hard.commit } else { durable.applied.index },
+            at_most: if self.stores_members_first() { hard.commit } else { durable.applied.index },
             conf_state: state_fields::checked_conf_of(group.state()),
         }
     }

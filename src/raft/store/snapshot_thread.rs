@@ -205,8 +205,8 @@ fn complete(mut slots: Vec<MutexGuard<'_, Slot>>) {
             Slot::Queued(Job::Receive(storage, snapshot)) => {
                 received.push((slot, ReceivedSnapshot::write(&storage, &snapshot, &mut files)));
             }
-            // The job was cancelled.
-            Slot::Done(_) | Slot::Empty => {}
+            // The job was cancelled, or its driver has done it.
+            finished @ (Slot::Done(_) | Slot::Empty) => **slot = finished,
         }
     }
 
@@ -239,6 +239,14 @@ impl PendingFile {
                 *slot = queued;
                 Poll::Pending
             }
+        }
+    }
+
+    /// Waits for the job. If the thread has not begun it, does it on the caller's thread.
+    pub(in crate::raft) fn finish_here(&self) {
+        let slot = self.slot.lock();
+        if matches!(*slot, Slot::Queued(_)) {
+            complete(vec![slot]);
         }
     }
 

@@ -16,7 +16,7 @@ use super::raft_shared::RaftShared;
 use super::snapshot::SnapshotSource;
 use super::state::{Fixed, ForcedConf, Forgotten, SnapshotPolicy, SnapshotRef, Snapshots};
 use super::validate_batch::compacted;
-use crate::groups::raft_interface::{Bounds, GroupContents, Versions};
+use crate::groups::raft_interface::{Bounds, GroupContents};
 use crate::groups::{Group, Position};
 use crate::raft::error::{Error, Missing, Result};
 
@@ -30,10 +30,8 @@ pub struct Recovered {
     /// The last index that was stored as applied. The state machine may be at another index: one in
     /// memory restarts from its snapshot, and a durable one may be ahead.
     ///
-    /// **Do not pass this to `raft::Config::applied`.** Raft would not deliver the entries up to it
-    /// again, so an in-memory state machine would lose those after its snapshot. Pass the state
-    /// machine's own position to [`GroupStorage::start_from`], or to
-    /// [`NodeConfig::applied`](crate::raft::NodeConfig::applied).
+    /// It is not the value for `raft::Config::applied`: raft would not deliver the entries up to it
+    /// again. Pass the state machine's own position to [`GroupStorage::start_from`].
     pub applied: u64,
     /// Its term.
     pub applied_term: u64,
@@ -108,6 +106,17 @@ impl Recovered {
     }
 }
 
+/// The type through which the application drives a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::raft) enum Face {
+    /// The application has the `RawNode`, and may tick it at any time. An entry counts as applied
+    /// when it is handed out, and the loop asks for checkpoints and frees their space.
+    ReadyLoop,
+    /// The node guards the ticks. The application reports what it has applied, and decides when to
+    /// save, compact and purge.
+    Node,
+}
+
 /// A group of a [`RaftLog`](crate::raft::RaftLog); raft's `Storage`.
 ///
 /// A clone is another handle on the same group. Once the group is removed, its handles return
@@ -120,15 +129,15 @@ pub struct GroupStorage {
     /// Whether entries may be fetched asynchronously. The caller must then call
     /// `RawNode::on_entries_fetched`.
     fetches: bool,
-    /// Whether this handle serves the `RawNode` of a `ReadyLoop`.
-    has_ready_loop: bool,
+    /// The driver whose `RawNode` this handle serves.
+    driver: Option<Face>,
     /// Whether snapshots are offered at the start of the log, because its entries are the data.
     retains_entries: bool,
 }
 
 impl GroupStorage {
     pub(crate) fn new(shared: RaftShared, group: Group) -> Self {
-        GroupStorage { shared, group, fetches: false, has_ready_loop: false, retains_entries: false }
+        GroupStorage { shared, group, fetches: false, driver: None, retains_entries: false }
     }
 
     /// A handle for a `Node`, which fetches cold (not recently written) entries asynchronously.
@@ -141,14 +150,19 @@ impl GroupStorage {
         self.fetches
     }
 
-    /// A handle for the `RawNode` of a `ReadyLoop`. That loop stores a ConfState before the state
-    /// machine can apply its entry, and replaces a corrupt snapshot by a checkpoint.
-    pub(in crate::raft) fn for_ready_loop(&self) -> GroupStorage {
-        GroupStorage { has_ready_loop: true, ..self.clone() }
+    /// A handle for the `RawNode` of a driver, which asks the application for a new snapshot if the
+    /// stored one is corrupt, or does not list its receiver.
+    pub(in crate::raft) fn driven_by(&self, face: Face) -> GroupStorage {
+        GroupStorage { driver: Some(face), ..self.clone() }
     }
 
-    pub(super) fn has_ready_loop(&self) -> bool {
-        self.has_ready_loop
+    pub(super) fn has_driver(&self) -> bool {
+        self.driver.is_some()
+    }
+
+    /// Whether the ConfState is stored before the state machine can apply its entry.
+    pub(super) fn stores_members_first(&self) -> bool {
+        self.driver == Some(Face::ReadyLoop)
     }
 
     /// A handle for a `Node` with `NodeConfig::retain_entries`.
@@ -318,12 +332,6 @@ impl GroupStorage {
         self.group.bounds()
     }
 
-    /// Whether the group still has these versions. Takes no lock.
-    #[inline]
-    pub(in crate::raft) fn is_unchanged_since(&self, versions: Versions) -> bool {
-        self.group.is_unchanged_since(versions)
-    }
-
     /// Answers raft if there are no [`GroupStorage::bounds`].
     #[cold]
     fn index_under_lock(&self, index: fn(&GroupContents) -> u64) -> ::raft::Result<u64> {
@@ -356,7 +364,7 @@ impl GroupStorage {
     ) -> Result<Option<Vec<Entry>>> {
         let group = self.read()?;
         let id = self.id();
-        let first = if context.can_async() { self.first_to_send_of(&group) } else { group.first_index() };
+        let first = group.first_index();
         let end = group.end_index();
         if range.start < first {
             return Err(Error::BelowFirst { group: id, index: range.start, first });
@@ -371,21 +379,6 @@ impl GroupStorage {
             return self.fetch(wanted, context);
         }
         self.collect(range, max_size).map(Some)
-    }
-
-    /// The first entry that raft may send to a member. One that lacks an earlier entry gets a
-    /// snapshot.
-    pub(in crate::raft) fn first_to_send(&self) -> u64 {
-        self.try_read().map_or(1, |group| self.first_to_send_of(&group))
-    }
-
-    fn first_to_send_of(&self, group: &GroupContents) -> u64 {
-        if group.first_index() > 1 || !self.has_ready_loop {
-            return group.first_index();
-        }
-        // No entry lists the initial members, so a member that joins must begin with a snapshot.
-        let fixed = state_fields::fixed_of(group.state());
-        if (1..=fixed.checkpoint_index()).contains(&fixed.conf_index) { 2 } else { 1 }
     }
 
     /// Returns entries from the fetch thread, or `None` while they are still being read.
@@ -405,7 +398,7 @@ impl GroupStorage {
 }
 
 /// The HardState and ConfState that raft starts with.
-pub(in crate::raft) fn initial_state_of(group: &GroupContents) -> RaftState {
+fn initial_state_of(group: &GroupContents) -> RaftState {
     let hard = state_fields::fixed_of(group.state()).hard;
     RaftState::new(hard.to_raft(), state_fields::checked_conf_of(group.state()))
 }

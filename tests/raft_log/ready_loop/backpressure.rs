@@ -134,7 +134,9 @@ fn a_postponed_commit_index_is_stored_no_later_than_the_next_entry() {
     gate.open();
     while follower.storage().recovered().last_index < 2 {
         log.sync().unwrap();
-        ReadyLoop::submit_all([(&mut follower.ready_loop, &mut follower.raw)]);
+        if let Some(work) = follower.ready_loop.try_next(&mut follower.raw).unwrap() {
+            follower.handle(work);
+        }
     }
     log.sync().unwrap();
 

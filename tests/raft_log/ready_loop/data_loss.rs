@@ -1,11 +1,9 @@
-//! A member that has lost data never votes once a message shows that, and a stray message that only
-//! looks the same costs no member.
+//! A member that has lost data never votes once a message shows that, and catches up by itself.
 
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, StateRole};
-use seawall::groups::ScanOrder;
 use seawall::io::Disk;
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::lost_quorum::{NewMembers, Survey};
@@ -85,77 +83,41 @@ fn assert_commits(members: &mut [Member], case: &str) {
     assert!(members.iter().all(|member| member.state.last() == Some(&command)), "{case}");
 }
 
-/// The sender led the group that had the id before, and may or may not be a member of the new one.
+/// A transport has delivered the heartbeats of another group to one member.
 #[test]
-fn late_heartbeats_of_an_earlier_group_cost_no_member() {
-    for first_leader in [None, Some(0), Some(1)] {
-        for (from, term) in [(1, 1), (1, 7), (9, 1), (9, 7)] {
-            let case = format!("leader {first_leader:?}, heartbeats of {from} in term {term}");
-            let mut members = three_members();
-            if let Some(position) = first_leader {
-                members[position].lead();
-                pass(&mut members, 1);
-            }
-            // A connection that was stalled delivers many at once.
-            for to in [2, 3].repeat(30) {
-                members[to as usize - 1].step(heartbeat(from, to, term)).unwrap_err();
-            }
-            assert_commits(&mut members, &case);
-            assert!(members.iter().all(|member| member.storage().recovered().forgotten.is_none()), "{case}");
-
-            // The other two still have their votes.
-            let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader);
-            members.swap(0, leader.unwrap());
-            assert_commits(&mut members[1..], &case);
-        }
-    }
-}
-
-/// The sender is a healthy follower, whose log later grows beyond the index that it has claimed.
-#[test]
-fn one_stray_heartbeat_costs_no_vote_after_the_leader_has_died() {
-    for term in [1, 2, 7] {
-        for receiver in [0, 1] {
-            let case = format!("a heartbeat in term {term} for member {}", receiver + 1);
-            let mut members = three_members();
-            members[0].lead();
-            pass(&mut members, 1);
-            members[receiver].step(heartbeat(3, receiver as u64 + 1, term)).unwrap_err();
-            assert_commits(&mut members, &case);
-
-            let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader);
-            members.swap(0, leader.unwrap());
-            for _ in 0..60 {
-                members[0].propose(b"", b"x").unwrap();
-            }
-            pass(&mut members, 1);
-            assert_commits(&mut members[1..], &case);
-        }
-    }
-}
-
-/// The leader steps down at the heartbeat, and needs no word from its sender to be elected again.
-#[test]
-fn a_late_heartbeat_of_a_member_that_is_down_costs_no_quorum_in_the_leaders_term() {
-    for receiver in [0, 1] {
+fn misrouted_heartbeats_cost_one_vote_until_the_member_has_caught_up() {
+    for (from, term) in [(1, 1), (1, 7), (9, 1), (9, 7)] {
+        let case = format!("heartbeats of {from} in term {term}");
         let mut members = three_members();
         members[0].lead();
         pass(&mut members, 1);
-        members[receiver].step(heartbeat(3, receiver as u64 + 1, 1)).unwrap_err();
-        assert_commits(&mut members[..2], "with the sender down");
-        pass(&mut members[..2], TIMEOUT);
-        members[receiver].campaign().unwrap();
+        for _ in 0..30 {
+            members[1].step(heartbeat(from, 2, term)).unwrap_err();
+        }
+        assert_commits(&mut members, &case);
+        let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader).unwrap();
+        for _ in 0..50 {
+            members[leader].propose(b"", b"x").unwrap();
+        }
+        assert_commits(&mut members, &case);
+        members.swap(0, leader);
+        assert_commits(&mut members[1..], &case);
     }
 }
 
-#[test]
-fn stray_heartbeats_that_are_far_apart_confirm_nothing() {
-    let mut member = on(&SimDisk::new(), 2, &[1, 2, 3]);
-    for _ in 0..5 {
-        member.step(heartbeat(1, 2, 1)).unwrap_err();
-        pass(std::slice::from_mut(&mut member), TIMEOUT + 1);
-    }
-    member.run();
+fn is_marked(member: &Member) -> bool {
+    member.storage().recovered().forgotten.is_some()
+}
+
+/// Lets member 1 bring member 2 up to date, which can then replace it together with member 3.
+#[track_caller]
+fn assert_catches_up(members: &mut [Member; 3]) {
+    assert_commits(members, "with all members");
+    assert!(!is_marked(&members[1]));
+    assert!(members.iter().all(|member| member.state.starts_with(b"x")));
+    let leader = members.iter().position(|member| member.raw.raft.state == StateRole::Leader).unwrap();
+    members.swap(0, leader);
+    assert_commits(&mut members[1..], "without the leader");
 }
 
 /// Members 1 and 2 have committed an entry without member 3, and then the directory of 2 is
@@ -172,17 +134,14 @@ fn after_a_wipe(disk: &SimDisk) -> [Member; 3] {
 }
 
 #[test]
-fn a_member_that_was_emptied_stops_and_does_not_start_again() {
-    let disk = SimDisk::new();
-    let mut members = after_a_wipe(&disk);
-    let sent = pass(&mut members[..2], TIMEOUT + 5);
-    assert!(sent.iter().all(|message| message.from != 2), "{sent:?}");
-    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
-    assert!(matches!(members[1].campaign(), Err(Refusal::Stopped(_))));
-
-    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
-    let started = ReadyLoop::start(&Config::new(2), left.group(GROUP).unwrap(), &logger());
-    assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+fn a_member_that_was_emptied_catches_up_and_votes_again() {
+    let mut members = after_a_wipe(&SimDisk::new());
+    let proof = next_heartbeat(&mut members[0]);
+    assert!(matches!(members[1].step(proof), Err(Refusal::MayHaveLostData { group: GROUP, from: 1 })));
+    members[1].run();
+    assert!(is_marked(&members[1]));
+    assert!(matches!(members[1].campaign(), Err(Refusal::MayHaveLostData { .. })));
+    assert_catches_up(&mut members);
 }
 
 /// Together, members 2 and 3 would elect a leader that lacks the committed entry.
@@ -219,69 +178,47 @@ fn restarted(disk: &SimDisk) -> Member {
 fn a_restart_does_not_let_an_emptied_member_vote() {
     let disk = SimDisk::new();
     let mut members = after_a_wipe(&disk);
-    let claim = next_heartbeat(&mut members[0]);
-    members[1].step(claim).unwrap_err();
+    let proof = next_heartbeat(&mut members[0]);
+    members[1].step(proof).unwrap_err();
+    members[1].run();
     members[1] = restarted(&disk);
-    let log = members[1].storage().log();
-    assert_eq!(log.scan(GROUP, .., ScanOrder::Ascending, 10).unwrap(), []);
 
     let sent = pass(&mut members[1..], 20 * TIMEOUT);
     assert!(!sent.iter().any(|message| is_vote_of(2, message)));
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
-    pass(&mut members[..2], TIMEOUT + 5);
-    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
-}
-
-#[test]
-fn a_restart_does_not_keep_a_stray_claim_open_or_bring_it_back() {
-    for restarts_as_suspect in [true, false] {
-        let disk = SimDisk::new();
-        let mut members = three_members();
-        members[1] = on(&disk, 2, &[1, 2, 3]);
-        members[0].lead();
-        pass(&mut members, 1);
-        members[1].step(heartbeat(1, 2, 7)).unwrap_err();
-        if !restarts_as_suspect {
-            assert_commits(&mut members, "before the restart");
-        }
-        members[1] = restarted(&disk);
-        if restarts_as_suspect {
-            assert_commits(&mut members, "after the restart");
-        }
-        assert_commits(&mut members[1..], "without the sender");
-    }
+    assert_catches_up(&mut members);
 }
 
 /// The member was restored from a copy, and is the only survivor.
 #[test]
-fn a_recovery_from_a_lost_quorum_settles_the_claims() {
-    for is_confirmed in [true, false] {
-        let disk = SimDisk::new();
-        let log = options(false).node_id(2).open_on(Arc::new(disk.clone())).unwrap();
-        let mut members = three_members();
-        members[1] = Member::on(2, &log, &conf(&[1, 2, 3]));
-        members[0].lead();
-        pass(&mut members, 1);
-        let copy = disk.kill();
-        members[0].commit(b"x");
-        pass(&mut members, 1);
-        members[1] = on(&copy, 2, &[1, 2, 3]);
-        pass(&mut members[..2], if is_confirmed { TIMEOUT + 5 } else { 4 });
-        assert_eq!(members[1].storage().recovered().forgotten.is_some(), is_confirmed);
-        members[1].campaign().unwrap_err();
+fn a_recovery_from_a_lost_quorum_ends_the_mark() {
+    let disk = SimDisk::new();
+    let log = options(false).node_id(2).open_on(Arc::new(disk.clone())).unwrap();
+    let mut members = three_members();
+    members[1] = Member::on(2, &log, &conf(&[1, 2, 3]));
+    members[0].lead();
+    pass(&mut members, 1);
+    let copy = disk.kill();
+    members[0].commit(b"x");
+    pass(&mut members, 1);
+    members[1] = on(&copy, 2, &[1, 2, 3]);
+    let proof = next_heartbeat(&mut members[0]);
+    members[1].step(proof).unwrap_err();
+    members[1].run();
+    assert!(is_marked(&members[1]));
+    members[1].campaign().unwrap_err();
 
-        let left = copy.kill();
-        let survey = Survey::of(&(Arc::new(left.clone()) as Arc<dyn Disk>), &options(false)).unwrap();
-        let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([2])).unwrap();
-        survey.apply(&[recovery], None).unwrap();
-        let mut survivor = on(&left, 2, &[2]);
-        // The first call does nothing, because the forced change is not applied yet.
-        for _ in 0..2 {
-            survivor.campaign().unwrap();
-            survivor.run();
-        }
-        assert_eq!(survivor.raw.raft.state, StateRole::Leader);
+    let left = copy.kill();
+    let survey = Survey::of(&(Arc::new(left.clone()) as Arc<dyn Disk>), &options(false)).unwrap();
+    let recovery = survey.replica(GROUP).unwrap().recovery(&NewMembers::voters([2])).unwrap();
+    survey.apply(&[recovery], None).unwrap();
+    let mut survivor = on(&left, 2, &[2]);
+    // The first call does nothing, because the forced change is not applied yet.
+    for _ in 0..2 {
+        survivor.campaign().unwrap();
+        survivor.run();
     }
+    assert_eq!(survivor.raw.raft.state, StateRole::Leader);
 }
 
 /// Member 3 does not know that it is deposed, and reaches only member 2, which has forgotten that.
@@ -308,35 +245,32 @@ fn next_heartbeat(leader: &mut Member) -> Message {
 }
 
 #[test]
-fn a_suspect_does_not_help_a_deposed_leader_to_commit() {
+fn a_marked_member_does_not_help_a_deposed_leader_to_commit() {
     let mut members = with_a_deposed_leader();
     members[2].propose(b"", b"y").unwrap();
     for _ in 0..TIMEOUT {
         pass(&mut members[..2], 2);
         pass(&mut members[1..], 2);
-        assert_eq!(members[2].state, b"");
+        assert!(!members[2].state.contains(&b'y'));
     }
-    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
 }
 
-/// The deposed leader's heartbeat arrives after the claim, or so shortly before it that the answer
+/// The deposed leader's heartbeat arrives after the proof, or so shortly before it that the answer
 /// has not been sent.
 #[test]
-fn a_suspect_does_not_confirm_a_read_of_a_deposed_leader() {
-    for is_claim_first in [true, false] {
+fn a_marked_member_does_not_confirm_a_read_of_a_deposed_leader() {
+    for is_proof_first in [true, false] {
         let mut members = with_a_deposed_leader();
-        let claim = next_heartbeat(&mut members[0]);
+        let proof = next_heartbeat(&mut members[0]);
         members[2].raw.read_index(b"read".to_vec());
-        // With a commit index, this heartbeat would be a claim too.
+        // With a commit index, this heartbeat would be a proof too.
         let request = Message { commit: 0, ..next_heartbeat(&mut members[2]) };
         assert!(!request.context.is_empty());
-        let messages = if is_claim_first { [claim, request] } else { [request, claim] };
+        let messages = if is_proof_first { [proof, request] } else { [request, proof] };
         for message in messages {
             drop(members[1].step(message));
         }
         members[1].run();
-        // An answer without the context keeps a healthy leader with `check_quorum` in office.
-        assert_eq!(members[1].outbox.len(), usize::from(is_claim_first));
         assert!(members[1].outbox.iter().all(|answer| answer.context.is_empty()));
     }
 }
@@ -346,26 +280,15 @@ fn a_suspect_does_not_confirm_a_read_of_a_deposed_leader() {
 fn a_reordered_heartbeat_does_not_let_an_emptied_member_vote() {
     let mut members = after_a_wipe(&SimDisk::new());
     for _ in 0..3 {
-        let claim = next_heartbeat(&mut members[0]);
-        let older = Message { commit: 0, ..claim.clone() };
-        members[1].step(claim).unwrap_err();
+        let proof = next_heartbeat(&mut members[0]);
+        let older = Message { commit: 0, ..proof.clone() };
+        members[1].step(proof).unwrap_err();
         drop(members[1].step(older));
         members[2].lead();
         let sent = pass(&mut members[1..], TIMEOUT / 2);
         assert!(!sent.iter().any(|message| is_vote_of(2, message)));
     }
-    pass(&mut members[..2], TIMEOUT + 5);
-    assert!(matches!(members[1].try_run(), Err(Error::LostData { group: GROUP, from: 1 })));
-}
-
-/// Node 1 led term 1, was replaced by node 3 in term 2, and leads again in term 3.
-#[test]
-fn a_reordered_claim_does_not_replace_that_of_a_later_term() {
-    let mut member = on(&SimDisk::new(), 2, &[1, 2, 3]);
-    member.step(heartbeat(1, 2, 3)).unwrap_err();
-    member.step(heartbeat(1, 2, 1)).unwrap_err();
-    let append = Message { from: 3, term: 2, ..from_leader(MessageType::MsgAppend) };
-    assert!(matches!(member.step(append), Err(Refusal::MayHaveLostData { from: 1, .. })));
+    assert_catches_up(&mut members);
 }
 
 /// The member was started like a new one, so it cannot know that the sender is a voter.
@@ -373,7 +296,8 @@ fn a_reordered_claim_does_not_replace_that_of_a_later_term() {
 fn an_emptied_member_without_members_does_not_vote_if_its_leader_dies() {
     let mut members = after_a_wipe(&SimDisk::new());
     members[1] = on(&SimDisk::new(), 2, &[]);
-    pass(&mut members[..2], 4);
+    let proof = next_heartbeat(&mut members[0]);
+    members[1].step(proof).unwrap_err();
     let sent = pass(&mut members[1..], 20 * TIMEOUT);
     assert!(!sent.iter().any(|message| is_vote_of(2, message)));
     assert!(sent.iter().filter(|message| is_vote_of(3, message)).count() > 5);
@@ -386,13 +310,13 @@ fn a_leader_that_the_member_does_not_know_also_proves_lost_data() {
         let mut member = on(&SimDisk::new(), 2, voters);
         for _ in 0..=TIMEOUT {
             member.step(heartbeat(1, 2, 1)).unwrap_err();
-            assert!(pass(std::slice::from_mut(&mut member), 1).is_empty());
+            assert!(!pass(std::slice::from_mut(&mut member), 1).iter().any(|message| is_vote_of(2, message)));
             assert_eq!(member.raw.raft.state, StateRole::Follower);
         }
-        assert!(matches!(member.try_run(), Err(Error::LostData { .. })));
         let storage = member.storage();
         drop(member);
         let started = ReadyLoop::start(&Config::new(2), storage, &logger());
-        assert!(matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. })));
+        let is_refused = matches!(started, Err(Error::CannotStart { problem: StartProblem::LostData, .. }));
+        assert_eq!(is_refused, voters == [2]);
     }
 }

@@ -277,7 +277,6 @@ proptest! {
         let mut member = Member::start(&config, storage.clone());
         let outcome = steps.into_iter().try_for_each(|step| take(&mut member, step));
         match outcome.and_then(|()| member.try_run()) {
-            Err(Error::LostData { .. }) => return Ok(()),
             outcome => outcome.unwrap(),
         }
         let before = member.raw.raft.hard_state();

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use raft::Config;
 use raft::eraftpb::{ConfChangeType, ConfState, MessageType};
+use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{CheckpointBatch, Error, RaftLog, RaftOptions, ReadyLoop, Work};
+use seawall::raft::{
+    CheckpointBatch, Error, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work,
+};
 use seawall_test_support::raft::{conf, snapshot};
 use seawall_test_support::raw_records;
 
@@ -39,33 +41,41 @@ fn create_all(log: &RaftLog, id: u64, members: &ConfState) -> Vec<Member> {
     (1..=GROUPS).map(|group| Member::start(&Config::new(id), log.group(group).unwrap())).collect()
 }
 
-/// A loop for many groups on `submit_all`. Returns the number of checkpoints.
-fn run_all(members: &mut [Member]) -> usize {
-    let mut checkpoints = CheckpointBatch::new();
-    let mut count = 0;
-    let mut handle = |member: &mut Member, work| match work {
-        Work::Checkpoint(index) => {
-            count += 1;
-            member.ready_loop.checkpoint_in(&mut checkpoints, index, member.state.clone(), 0).unwrap();
-        }
-        work => member.handle(work),
-    };
-    loop {
-        ReadyLoop::submit_all(members.iter_mut().map(|member| (&mut member.ready_loop, &mut member.raw)));
-        for member in members.iter_mut() {
-            while let Some(work) = member.ready_loop.try_next(&mut member.raw).unwrap() {
-                handle(member, work);
-            }
-        }
-        let Some(member) = members.iter_mut().find(|member| !member.ready_loop.is_idle(&member.raw)) else {
-            break;
-        };
-        if let Some(work) = member.ready_loop.next(&mut member.raw).unwrap() {
-            handle(member, work);
-        }
+/// Collects the checkpoints of all groups in one batch.
+#[derive(Default)]
+struct Batching {
+    checkpoints: CheckpointBatch,
+    count: usize,
+}
+
+impl GroupHandler for Batching {
+    type Member = Member;
+    type Error = Error;
+
+    fn parts(member: &mut Member) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (&mut member.ready_loop, &mut member.raw)
     }
-    checkpoints.commit().unwrap();
-    count
+
+    fn handle(&mut self, member: &mut Member, work: Work) -> Result<(), Error> {
+        let Work::Checkpoint(index) = work else {
+            member.handle(work);
+            return Ok(());
+        };
+        self.count += 1;
+        member.ready_loop.checkpoint_in(&mut self.checkpoints, index, member.state.clone(), 0)
+    }
+
+    fn snapshot(&mut self, _: &mut Member) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+/// Returns the number of checkpoints.
+fn run_all(members: &mut [Member]) -> usize {
+    let mut handler = Batching::default();
+    assert!(ReadyLoop::run_all(&mut handler, members, 0).is_empty());
+    handler.checkpoints.commit().unwrap();
+    handler.count
 }
 
 #[test]
@@ -78,7 +88,7 @@ fn many_groups_share_one_sync() {
     members.iter_mut().for_each(|member| member.raw.propose(vec![], b"x".to_vec()).unwrap());
     log.remove_group(25).unwrap();
     let before = log.wal().stats().syncs;
-    ReadyLoop::submit_all(members.iter_mut().map(|member| (&mut member.ready_loop, &mut member.raw)));
+    assert_eq!(ReadyLoop::run_all(&mut Batching::default(), &mut members, 0).len(), 1);
     for (member, group) in members.iter_mut().zip(1..) {
         match member.try_run() {
             Ok(()) => assert_eq!(member.state, b"x"),

@@ -1,22 +1,10 @@
-//! Tracks committed entries until the state machine has applied them.
-//!
-//! ```text
-//!             handed out as Apply           Node::report_applied
-//! committed ─────────────────────> state machine ──────────> applied ──> stored with a later batch
-//!                               (caller's thread)     │
-//!                                                     └── configuration changes take effect in
-//!                                                         raft; the next batch has the ConfState
-//! ```
+//! The work that a node hands to its state machine.
 
 use std::collections::VecDeque;
 
 use ::raft::eraftpb::{Entry, EntryType};
 
-use super::Node;
-use super::error::{NodeError, NodeResult};
 use super::snapshot::incoming::IncomingSnapshot;
-use crate::raft::SnapshotPolicy;
-use crate::raft::drivers::driving::guards::may_advance_apply;
 
 /// Work for the state machine. Apply it in order, then call
 /// [`Node::report_applied`](super::Node::report_applied).
@@ -60,109 +48,42 @@ impl Apply {
     }
 }
 
-/// Work that was handed to the state machine and is not yet reported as applied.
-#[derive(Debug)]
-pub(super) struct Applying {
-    /// The last index reported as applied.
-    pub(super) applied: u64,
-    /// The last index handed to the state machine.
-    pub(super) handed_out: u64,
-    /// The last index reported as durably applied. `None` under `SnapshotPolicy::Kept`.
-    pub(super) durable: Option<u64>,
+/// The work that was handed to the state machine, and is not yet reported as applied.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
     outstanding: VecDeque<Outstanding>,
-    unapplied_bytes: u64,
-    /// The configuration changes among the outstanding entries.
-    changes: VecDeque<Entry>,
+    bytes: u64,
 }
 
-/// The last index and the size of an [`Apply`] that was handed out and is not applied yet.
+/// The last index and the size of an [`Apply`].
 #[derive(Debug)]
 struct Outstanding {
     last: u64,
     bytes: u64,
 }
 
-impl Applying {
-    pub(super) fn new(applied: u64, policy: SnapshotPolicy) -> Self {
-        Applying {
-            applied,
-            handed_out: applied,
-            durable: (policy == SnapshotPolicy::OnDemand).then_some(applied),
-            outstanding: VecDeque::new(),
-            unapplied_bytes: 0,
-            changes: VecDeque::new(),
+impl Backlog {
+    pub(super) fn push(&mut self, apply: &Apply) {
+        let bytes = match apply {
+            Apply::Entries(entries) => entries.iter().map(|e| e.data.len() as u64).sum(),
+            Apply::Snapshot(snapshot) => snapshot.in_memory(),
+        };
+        self.bytes += bytes;
+        self.outstanding.push_back(Outstanding { last: apply.last().0, bytes });
+    }
+
+    pub(super) fn report(&mut self, index: u64) {
+        while let Some(done) = self.outstanding.front().filter(|oldest| oldest.last <= index) {
+            self.bytes -= done.bytes;
+            self.outstanding.pop_front();
         }
     }
 
-    pub(super) fn hand_out(&mut self, apply: &Apply) {
-        let (last, _) = apply.last();
-        let bytes = match apply {
-            Apply::Entries(entries) => {
-                let changes = entries.iter().filter(|e| e.get_entry_type() != EntryType::EntryNormal);
-                self.changes.extend(changes.cloned());
-                entries.iter().map(|e| e.data.len() as u64).sum()
-            }
-            Apply::Snapshot(snapshot) => snapshot.in_memory(),
-        };
-        self.handed_out = self.handed_out.max(last);
-        self.unapplied_bytes += bytes;
-        self.outstanding.push_back(Outstanding { last, bytes });
-    }
-
-    /// Counts the entries up to `index` as applied, because the state machine had them at startup.
-    pub(super) fn skip_to(&mut self, index: u64) {
-        self.handed_out = index;
-        self.durable = self.durable.map(|durable| durable.max(index));
-        self.report(index);
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub(super) fn shrink_to_fit(&mut self) {
         self.outstanding.shrink_to_fit();
-        self.changes.shrink_to_fit();
-    }
-
-    pub(super) fn unapplied_bytes(&self) -> u64 {
-        self.unapplied_bytes
-    }
-
-    /// Removes and returns the oldest unapplied configuration change, if it is at or below `index`.
-    pub(super) fn next_change(&mut self, index: u64) -> Option<Entry> {
-        if self.changes.front()?.index <= index { self.changes.pop_front() } else { None }
-    }
-
-    pub(super) fn report(&mut self, index: u64) {
-        self.applied = index;
-        while let Some(done) = self.outstanding.front().filter(|oldest| oldest.last <= index) {
-            self.unapplied_bytes = self.unapplied_bytes.saturating_sub(done.bytes);
-            self.outstanding.pop_front();
-        }
-    }
-}
-
-impl Node {
-    /// Reports that the state machine has applied everything up to `index`. Proposals up to there
-    /// complete, and configuration changes among the entries take effect.
-    ///
-    /// # Errors
-    /// [`NodeError::AppliedOutOfOrder`] for an index below the last report or beyond what was
-    /// handed out.
-    pub fn report_applied(&mut self, index: u64) -> NodeResult<()> {
-        self.alive()?;
-        let Applying { applied, handed_out, .. } = self.applying;
-        if index > handed_out && index <= self.healing.already_applied {
-            return Ok(());
-        }
-        if index < applied || index > handed_out {
-            return Err(NodeError::AppliedOutOfOrder { group: self.group, index, applied, handed_out });
-        }
-        while let Some(entry) = self.applying.next_change(index) {
-            self.change_configuration(&entry)?;
-        }
-        self.applying.report(index);
-        if may_advance_apply(&self.raft, index) {
-            self.with_raft(|raft| raft.advance_apply_to(index))?;
-        }
-        self.proposals.applied(index);
-        Ok(())
     }
 }

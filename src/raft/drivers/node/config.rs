@@ -1,15 +1,18 @@
 //! Configuration of a [`Node`](super::Node), and its validation.
 
+use std::fmt;
 use std::ops::Range;
 
+use ::raft::Config;
 use ::raft::eraftpb::ConfState;
-use ::raft::{Config, ReadOnlyOption};
 
 use super::error::{NodeError, NodeResult};
 use crate::Wal;
 use crate::groups::Position;
-use crate::raft::drivers::driving::guards::MAX_INFLIGHT;
-use crate::raft::drivers::driving::transfers::HoldLimits;
+use crate::raft::ReadyLoop;
+use crate::raft::drivers::ready_loop::snapshots::outgoing::TransferLimits;
+use crate::raft::drivers::ready_loop::snapshots::transfers::HoldLimits;
+use crate::raft::drivers::ready_loop::start::{MAX_APPLY_SIZE, MAX_INFLIGHT};
 
 /// The space that a node's largest entry leaves in a batch: for the entry's record header, and the
 /// records for a HardState, an applied index and a ConfState with a hundred members.
@@ -22,39 +25,19 @@ const CONTEXT_LENGTH: u64 = 4;
 ///
 /// Times are in ticks; the interval between calls of [`Node::tick`](super::Node::tick) defines the
 /// length of a tick. All members of a group should have the same values.
-///
-/// # Raft's master branch
-///
-/// That branch adds two fields to raft's `Config`. An application that drives `RawNode` sets them
-/// itself. `Node` needs neither:
-///
-/// * `disable_proposal_forwarding`: a `Node` that is not the leader rejects proposals.
-/// * `max_apply_unpersisted_log_limit`: a `Node` delivers only entries that are durable in its log.
-///   With a limit above 0, a durable state machine can be ahead of its log after a crash, which
-///   `start_from` rejects.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[must_use]
 pub struct NodeConfig {
-    pub(super) id: u64,
+    pub(super) raft: Config,
     pub(super) applied: Option<Position>,
     /// The configuration stored in the state machine, if it stores one.
     pub(super) conf_state: Option<Box<ConfState>>,
-    pub(super) snapshots: SnapshotLimits,
+    pub(super) transfers: TransferLimits,
     pub(super) is_restored: bool,
     pub(super) repairs: bool,
     pub(super) syncs_on_request: bool,
     pub(super) retains_entries: bool,
-    election_tick: usize,
     stuck_tick: Option<usize>,
-    election_timeout: Range<usize>,
-    heartbeat_tick: usize,
-    pre_vote: bool,
-    check_quorum: bool,
-    priority: i64,
-    pub(super) max_message_size: u64,
-    max_inflight_messages: usize,
-    max_uncommitted_size: u64,
-    pub(super) max_apply_size: u64,
     pub(super) max_entry_size: u64,
     pub(super) max_unwritten_size: u64,
     pub(super) max_unapplied_size: u64,
@@ -62,17 +45,17 @@ pub struct NodeConfig {
     pub(super) max_unwritten_encoded: u64,
 }
 
-/// Timeouts and retention limits for outgoing snapshots.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SnapshotLimits {
-    /// Ticks without progress after which a transfer counts as failed.
-    pub(super) deadline: u64,
-    pub(super) hold: HoldLimits,
+impl fmt::Debug for NodeConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeConfig")
+            .field("id", &self.raft.id)
+            .field("applied", &self.applied)
+            .finish_non_exhaustive()
+    }
 }
 
 impl NodeConfig {
-    /// The configuration of the node with this id, which must be the one that the log's directory
-    /// is pinned to.
+    /// The configuration of the node with this id.
     ///
     /// Defaults: elections after 10 to 20 ticks, a heartbeat each tick, pre-vote and check-quorum
     /// on.
@@ -81,25 +64,20 @@ impl NodeConfig {
     #[inline(never)]
     pub fn new(id: u64) -> Self {
         NodeConfig {
-            id,
+            raft: Config {
+                election_tick: 10,
+                heartbeat_tick: 1,
+                max_committed_size_per_ready: MAX_APPLY_SIZE,
+                ..ReadyLoop::config(id)
+            },
             applied: None,
             conf_state: None,
-            snapshots: SnapshotLimits { deadline: 100, hold: HoldLimits { ticks: 1000, bytes: 1 << 30 } },
+            transfers: TransferLimits { deadline: 100, hold: HoldLimits { ticks: 1000, bytes: 1 << 30 } },
             is_restored: false,
             repairs: false,
             syncs_on_request: false,
             retains_entries: false,
-            election_tick: 10,
             stuck_tick: None,
-            election_timeout: 0..0,
-            heartbeat_tick: 1,
-            pre_vote: true,
-            check_quorum: true,
-            priority: 0,
-            max_message_size: 1 << 20,
-            max_inflight_messages: 256,
-            max_uncommitted_size: 256 << 20,
-            max_apply_size: 16 << 20,
             max_entry_size: 8 << 20,
             max_unwritten_size: 32 << 20,
             max_unapplied_size: 64 << 20,
@@ -107,36 +85,11 @@ impl NodeConfig {
         }
     }
 
-    /// The index and term of the last entry in the state machine: committed entries above it are
-    /// handed out.
+    /// The index and term of the last entry that the state machine already contains. By default it
+    /// is empty, as one in memory is at each start.
     ///
-    /// An in-memory state machine starts from the newest snapshot and passes the snapshot's index
-    /// and term. Without this option, the node continues from the last index that was reported by
-    /// [`Node::report_applied`](super::Node::report_applied) and stored; as the report is stored
-    /// with a later batch, the state machine may receive entries again after a crash.
-    ///
-    /// # Example
-    ///
-    /// The start of a state machine in memory.
-    ///
-    /// ```
-    /// # use raft::eraftpb::ConfState;
-    /// use seawall::raft::{Node, NodeConfig, RaftOptions};
-    ///
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
-    /// # let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
-    /// let mut count = 0u64;                                     // the state machine counts commands
-    /// let mut at = (0, 0);
-    /// if let Some(snapshot) = storage.snapshot_data()? {
-    ///     let meta = snapshot.get_metadata();
-    ///     at = (meta.index, meta.term);
-    ///     count = u64::from_le_bytes(snapshot.data[..].try_into()?);
-    /// }
-    /// let node = Node::new(NodeConfig::new(1).applied(at.0, at.1), storage)?;
-    /// # drop((node, count));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// If the group has a newer snapshot, the node first hands that out. The committed entries
+    /// after it follow.
     pub fn applied(mut self, index: u64, term: u64) -> Self {
         self.applied = Some(Position { index, term });
         self
@@ -157,10 +110,10 @@ impl NodeConfig {
     }
 
     /// Ticks after which an outgoing snapshot counts as failed if no more of its data was read and
-    /// no outcome was reported. Default: 100. Raft then sends another snapshot; without this
-    /// timeout it would wait forever.
+    /// no outcome was reported. Default: 100. Raft then sends another snapshot. A large snapshot
+    /// gets an election timeout more for each 4 MiB, and each repetition gets twice as long.
     pub fn snapshot_deadline(mut self, ticks: u64) -> Self {
-        self.snapshots.deadline = ticks;
+        self.transfers.deadline = ticks;
         self
     }
 
@@ -169,41 +122,18 @@ impl NodeConfig {
     /// after the transfer's last progress, or once `bytes` bytes of entries were written. Default:
     /// 1000 ticks and 1 GiB.
     pub fn hold_for_snapshots(mut self, ticks: u64, bytes: u64) -> Self {
-        self.snapshots.hold.ticks = ticks;
-        self.snapshots.hold.bytes = bytes;
+        self.transfers.hold.ticks = ticks;
+        self.transfers.hold.bytes = bytes;
         self
     }
 
-    /// Declares that this node's directory was restored from a backup, or recreated under the same
-    /// id, while the rest of the group kept running.
+    /// Declares that this node's directory is an older copy that Seawall has not written, such as a
+    /// disk image, while the rest of the group kept running.
     ///
-    /// The node may have lost acknowledged entries and votes. It replicates as a follower, but
-    /// neither votes nor campaigns until it has caught up to the commit index that the leader had
-    /// at first contact. This state is stored durably and clears itself, so set the option for the
-    /// first start only; otherwise the node waits again after every restart. Do not set it if all
-    /// replicas of the group were restored: no leader could be elected.
-    ///
-    /// # When a node detects the loss
-    ///
-    /// A node marks itself when a message proves the loss, and `step` returns an error:
-    ///
-    /// * `NodeError::LostEntries`: a leader's heartbeat has a commit index that this node
-    ///   acknowledged but does not have.
-    /// * `NodeError::LostTerm`: a heartbeat, vote or acknowledgement shows that this node took part
-    ///   in a term that its log does not know.
-    ///
-    /// Detection does not replace the declaration. A vote request may arrive before the first
-    /// heartbeat, and a lost vote in a term that no message mentions is never detected.
-    ///
-    /// # Catching up
-    ///
-    /// While the node is marked, `campaign` and leadership transfers to it return
-    /// `NodeError::HasForgotten`. The mark ends when the node's log is committed and durable up to
-    /// `NodeStatus::forgotten`, or contains a committed entry from a leader that was elected later.
-    ///
-    /// The leader sends the committed entries that the node lacks, even in an idle group, with one
-    /// message per heartbeat. A leadership transfer resets the leader's view of its followers. If
-    /// the node lacks nothing, the mark can last until the leader's next entry.
+    /// The node then replicates as a follower, but neither votes nor campaigns until it has caught
+    /// up ([`NodeStatus::forgotten`](super::NodeStatus::forgotten)). That state is durable and
+    /// clears itself, so set the option for the first start only. Do not set it if all members were
+    /// restored: no leader could be elected.
     pub fn restored_from_backup(mut self) -> Self {
         self.is_restored = true;
         self
@@ -214,14 +144,10 @@ impl NodeConfig {
     /// [`Node::step_repair`](super::Node::step_repair), and save the snapshots that
     /// [`Output::wanted_snapshot`](super::Output::wanted_snapshot) asks for. Off by default.
     ///
-    /// If [`GroupStorage::find_corrupt_snapshot`](crate::raft::GroupStorage::find_corrupt_snapshot)
-    /// finds a corrupt snapshot at startup, pass the position of the state machine without that
-    /// snapshot to [`NodeConfig::applied`]: (0, 0) if it is empty. The node gets a snapshot from
-    /// a peer, which need not be the leader.
-    ///
-    /// Until then it applies nothing, which `NodeStatus::awaits_snapshot` shows. Any member can
-    /// supply the snapshot, even a learner. It arrives like a leader's, from the peer's
-    /// `Output::snapshots`, but replaces only the part of the log that it covers.
+    /// If the snapshot that the state machine needs at the start is corrupt, the node applies
+    /// nothing until a peer has sent one, which `NodeStatus::awaits_snapshot` shows. Any member can
+    /// supply it, even a learner. It arrives like a leader's, from the peer's `Output::snapshots`,
+    /// but replaces only the part of the log that it covers.
     ///
     /// The manual (`docs/embed/repair-from-peers.md`) says what happens if no copy of an
     /// entry arrives. An entry that is not known to be committed is overwritten if half of the
@@ -232,21 +158,8 @@ impl NodeConfig {
     /// # Example
     ///
     /// ```no_run
-    /// use seawall::raft::{GroupStorage, Node, NodeConfig, NodeResult, RepairMessage};
+    /// use seawall::raft::{Node, RepairMessage};
     /// # fn send(_to: u64, _bytes: Vec<u8>) {}
-    /// # fn load(_: &[u8]) {}
-    ///
-    /// fn start(id: u64, storage: GroupStorage) -> NodeResult<Node> {
-    ///     // Without its snapshot the state machine starts empty, and a peer sends one.
-    ///     let mut applied = (0, 0);
-    ///     if storage.find_corrupt_snapshot()?.is_none()
-    ///         && let Some(snapshot) = storage.snapshot_data()?
-    ///     {
-    ///         load(snapshot.get_data());
-    ///         applied = (snapshot.get_metadata().index, snapshot.get_metadata().term);
-    ///     }
-    ///     Node::new(NodeConfig::new(id).repair_from_peers(true).applied(applied.0, applied.1), storage)
-    /// }
     ///
     /// fn turn(node: &mut Node, received: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
     ///     if let Err(refused) = node.step_repair(RepairMessage::decode(received)?) {
@@ -277,7 +190,7 @@ impl NodeConfig {
     /// For a group whose entries are its data, and are needed after they have been applied. Only
     /// the application compacts them, and a member that gets a snapshot also gets them all. The
     /// state machine must store its position in its snapshots, and ignore the entries up to there.
-    /// `src/raft/drivers/node/snapshot/retained_entries.rs` has the design.
+    /// `src/raft/drivers/node/snapshot/mod.rs` has the design.
     #[doc(hidden)]
     pub fn retain_entries(mut self, on: bool) -> Self {
         self.retains_entries = on;
@@ -287,7 +200,7 @@ impl NodeConfig {
     /// Ticks without hearing from a leader before an election; the actual number is random, from
     /// `ticks` to twice `ticks`. Must be at least ten heartbeats.
     pub fn election_tick(mut self, ticks: usize) -> Self {
-        self.election_tick = ticks;
+        self.raft.election_tick = ticks;
         self
     }
 
@@ -295,13 +208,14 @@ impl NodeConfig {
     /// to two times [`NodeConfig::election_tick`], and never less. A range of one tick is
     /// deterministic, for simulations; the members must then have different ranges.
     pub fn election_timeout(mut self, ticks: Range<usize>) -> Self {
-        self.election_timeout = ticks;
+        self.raft.min_election_tick = ticks.start;
+        self.raft.max_election_tick = ticks.end;
         self
     }
 
     /// Ticks between a leader's heartbeats.
     pub fn heartbeat_tick(mut self, ticks: usize) -> Self {
-        self.heartbeat_tick = ticks;
+        self.raft.heartbeat_tick = ticks;
         self
     }
 
@@ -317,47 +231,47 @@ impl NodeConfig {
     /// Enables pre-vote: a node checks that it could win before it increments its term (Raft
     /// thesis, 9.6). On by default.
     pub fn pre_vote(mut self, on: bool) -> Self {
-        self.pre_vote = on;
+        self.raft.pre_vote = on;
         self
     }
 
     /// Whether a leader that does not hear from a quorum for an election timeout steps down. On by
     /// default.
     pub fn check_quorum(mut self, on: bool) -> Self {
-        self.check_quorum = on;
+        self.raft.check_quorum = on;
         self
     }
 
     /// Nodes with a higher priority are preferred as leaders.
     pub fn priority(mut self, priority: i64) -> Self {
-        self.priority = priority;
+        self.raft.priority = priority;
         self
     }
 
     /// Maximum bytes of entries in one append message; a message always has at least one entry.
     /// Never more than half a segment of the log.
     pub fn max_message_size(mut self, bytes: u64) -> Self {
-        self.max_message_size = bytes;
+        self.raft.max_size_per_msg = bytes;
         self
     }
 
     /// Maximum number of append messages in flight to one peer.
     pub fn max_inflight_messages(mut self, messages: usize) -> Self {
-        self.max_inflight_messages = messages;
+        self.raft.max_inflight_msgs = messages;
         self
     }
 
     /// Maximum bytes of uncommitted proposals; beyond it, proposals fail with
     /// [`NodeError::Dropped`](super::NodeError::Dropped).
     pub fn max_uncommitted_size(mut self, bytes: u64) -> Self {
-        self.max_uncommitted_size = bytes;
+        self.raft.max_uncommitted_size = bytes;
         self
     }
 
     /// Maximum bytes of committed entries in one [`Apply`](super::Apply); it always has at least
     /// one entry.
     pub fn max_apply_size(mut self, bytes: u64) -> Self {
-        self.max_apply_size = bytes;
+        self.raft.max_committed_size_per_ready = bytes;
         self
     }
 
@@ -378,8 +292,7 @@ impl NodeConfig {
     }
 
     /// Maximum bytes of committed entries handed to the state machine and not yet reported as
-    /// applied. Beyond it, entries are handed out only when raft produces a Ready for another
-    /// reason, and then one at a time.
+    /// applied. Beyond it, further entries stay in the log.
     pub fn max_unapplied_size(mut self, bytes: u64) -> Self {
         self.max_unapplied_size = bytes;
         self
@@ -391,79 +304,54 @@ impl NodeConfig {
         let record = log.max_record_size().min(log.max_batch_size().saturating_sub(BATCH_OVERHEAD));
         self.max_entry_size = self.max_entry_size.min(record.saturating_sub(CONTEXT_LENGTH));
         self.max_unwritten_encoded = log.max_batch_size() / 2;
-        self.max_message_size = self.max_message_size.min(self.max_unwritten_encoded);
+        self.raft.max_size_per_msg = self.raft.max_size_per_msg.min(self.max_unwritten_encoded);
         self
     }
 
     pub(super) fn election_ticks(&self) -> u64 {
-        self.election_tick as u64
+        self.raft.election_tick as u64
     }
 
     pub(super) fn ticks_until_stuck(&self) -> usize {
-        self.stuck_tick.unwrap_or(self.election_tick)
-    }
-
-    /// The configuration for raft, once `applied` is known to be correct.
-    // Later versions of raft have more fields.
-    #[allow(clippy::needless_update)]
-    pub(super) fn to_raft(&self, applied: u64) -> Config {
-        Config {
-            id: self.id,
-            election_tick: self.election_tick,
-            heartbeat_tick: self.heartbeat_tick,
-            applied,
-            max_size_per_msg: self.max_message_size,
-            max_inflight_msgs: self.max_inflight_messages,
-            check_quorum: self.check_quorum,
-            pre_vote: self.pre_vote,
-            min_election_tick: self.election_timeout.start,
-            max_election_tick: self.election_timeout.end,
-            read_only_option: ReadOnlyOption::Safe,
-            skip_bcast_commit: false,
-            batch_append: false,
-            priority: self.priority,
-            max_uncommitted_size: self.max_uncommitted_size,
-            max_committed_size_per_ready: self.max_apply_size,
-            ..Config::default()
-        }
+        self.stuck_tick.unwrap_or(self.raft.election_tick)
     }
 
     pub(super) fn validate(&self, group: u64) -> NodeResult<()> {
         let refuse = |what: String| Err(NodeError::InvalidConfig { group, what });
-        if self.id == 0 {
+        if self.raft.id == 0 {
             return refuse("the node id is 0, which raft reserves for \"nobody\"; ids start at 1".to_owned());
         }
-        if self.heartbeat_tick == 0 {
+        if self.raft.heartbeat_tick == 0 {
             return refuse("heartbeat_tick is 0, but a leader must send heartbeats".to_owned());
         }
-        let least = self.heartbeat_tick.saturating_mul(10);
-        if self.election_tick < least {
+        let least = self.raft.heartbeat_tick.saturating_mul(10);
+        if self.raft.election_tick < least {
             return refuse(format!(
                 "election_tick {} is below ten heartbeats ({least}): a slow fsync or a lost packet would start elections",
-                self.election_tick
+                self.raft.election_tick
             ));
         }
         // Raft doubles `election_tick` for the upper bound of the random timeout.
-        if self.election_tick > usize::MAX / 4 {
-            return refuse(format!("election_tick {} is out of range", self.election_tick));
+        if self.raft.election_tick > usize::MAX / 4 {
+            return refuse(format!("election_tick {} is out of range", self.raft.election_tick));
         }
         let limits = [
             ("max_entry_size", self.max_entry_size),
-            ("max_message_size", self.max_message_size),
-            ("max_uncommitted_size", self.max_uncommitted_size),
-            ("max_apply_size", self.max_apply_size),
+            ("max_message_size", self.raft.max_size_per_msg),
+            ("max_uncommitted_size", self.raft.max_uncommitted_size),
+            ("max_apply_size", self.raft.max_committed_size_per_ready),
             ("max_unapplied_size", self.max_unapplied_size),
-            ("max_inflight_messages", self.max_inflight_messages as u64),
+            ("max_inflight_messages", self.raft.max_inflight_msgs as u64),
         ];
         if let Some((name, _)) = limits.iter().find(|(_, limit)| *limit == 0) {
             return refuse(format!(
                 "{name} is 0, so the group would make no progress; leave it out for the default"
             ));
         }
-        if self.max_inflight_messages > MAX_INFLIGHT {
+        if self.raft.max_inflight_msgs > MAX_INFLIGHT {
             return refuse(format!(
                 "max_inflight_messages {} is above {MAX_INFLIGHT}: raft preallocates that many slots for each member",
-                self.max_inflight_messages
+                self.raft.max_inflight_msgs
             ));
         }
         if self.max_unwritten_size < self.max_entry_size {
@@ -472,6 +360,6 @@ impl NodeConfig {
                 self.max_unwritten_size, self.max_entry_size
             ));
         }
-        self.to_raft(0).validate().map_err(|e| NodeError::InvalidConfig { group, what: e.to_string() })
+        self.raft.validate().map_err(|e| NodeError::InvalidConfig { group, what: e.to_string() })
     }
 }

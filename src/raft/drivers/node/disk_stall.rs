@@ -19,17 +19,18 @@
 //!   quorum even without this write, so none is lost; entries that were only proposed may be.
 //! * A sole voter remains leader, even in a joint configuration, because no other member could
 //!   lead.
-//! * Reads remain linearizable: [`Node::read_index`] confirms every read with a quorum and never
+//! * Reads remain linearizable: `Node::read_index` confirms every read with a quorum and never
 //!   uses a lease.
-//! * Detection needs ticks. A [`Node::drive`] with data to write may itself block on the stalled
+//! * Detection needs ticks. A `Node::drive` with data to write may itself block on the stalled
 //!   log, waiting for buffer space or the next segment. Ticks and heartbeats then stop, and the
 //!   other members elect a leader after an election timeout.
 
-use ::raft::StateRole;
+use ::raft::{INVALID_ID, Raft, RawNode, StateRole};
 
-use super::error::NodeResult;
-use super::{Node, trace};
+use super::trace;
 use crate::Lsn;
+use crate::raft::drivers::ready_loop::guards::is_only_voter;
+use crate::raft::{ReadyLoop, SafeStorage};
 
 /// Counts the ticks for which the log has made no progress.
 #[derive(Debug, Default)]
@@ -41,75 +42,57 @@ pub(super) struct DiskStall {
     handed_over: bool,
 }
 
-impl Node {
+impl DiskStall {
     /// Whether a write is outstanding and nothing has become durable since the previous tick.
-    fn is_without_progress(&self) -> bool {
-        let wal = self.wal();
-        wal.durable_lsn() == self.stuck.durable && wal.has_unfinished_write()
+    fn is_without_progress(&self, core: &ReadyLoop) -> bool {
+        let wal = core.storage().shared().wal();
+        wal.durable_lsn() == self.durable && wal.has_unfinished_write()
     }
 
-    /// Whether the log has been stalled for `stuck_tick` ticks, so that this node must not lead.
+    /// Whether the log has been stalled for `limit` ticks, so that this node must not lead.
     ///
     /// A write that is not this node's counts only if an I/O call has been running for
     /// `Options::slow_sync`. Otherwise it could be a write that is merely waiting for the next
     /// flush, or the empty marker block that the log writes when it becomes idle, which no caller
     /// waits for.
-    pub(super) fn is_stuck(&self) -> bool {
-        let limit = self.config.ticks_until_stuck();
+    pub(super) fn is_stuck(&self, limit: usize, core: &ReadyLoop) -> bool {
         limit > 0
-            && self.stuck.ticks >= limit
-            && self.is_without_progress()
-            && (self.persists.len() > 0 || self.wal().is_busy())
+            && self.ticks >= limit
+            && self.is_without_progress(core)
+            && (core.in_flight() > 0 || core.storage().shared().wal().is_busy())
     }
 
-    /// Advances the stall counter by one tick, and hands over leadership if the log is stalled.
-    pub(super) fn tick_disk_stall(&mut self) -> NodeResult<()> {
-        self.stuck.ticks = if self.is_without_progress() { self.stuck.ticks.saturating_add(1) } else { 0 };
-        self.stuck.durable = self.wal().durable_lsn();
-        if !self.is_stuck() {
-            self.stuck.handed_over = false;
-        } else if self.raft.state == StateRole::Leader && !self.is_only_voter() {
-            self.hand_over_leadership()?;
+    /// Advances the counter by one tick, and hands over leadership if the log is stalled.
+    pub(super) fn tick(&mut self, limit: usize, core: &ReadyLoop, raw: &mut RawNode<SafeStorage>) {
+        self.ticks = if self.is_without_progress(core) { self.ticks.saturating_add(1) } else { 0 };
+        self.durable = core.storage().shared().wal().durable_lsn();
+        if !self.is_stuck(limit, core) {
+            self.handed_over = false;
+            return;
         }
-        Ok(())
-    }
-
-    fn hand_over_leadership(&mut self) -> NodeResult<()> {
-        if self.raft.lead_transferee.is_some() {
-            return Ok(());
+        let raft = &mut raw.raft;
+        if raft.state != StateRole::Leader || is_only_voter(raft) || raft.lead_transferee.is_some() {
+            return;
         }
-        match self.most_advanced_voter().filter(|_| !self.stuck.handed_over) {
-            Some(to) => {
-                self.stuck.handed_over = true;
-                trace::event!(
-                    warn,
-                    group = self.group,
-                    node = self.config.id,
-                    to = to,
-                    "the log is stuck: leadership is handed over"
-                );
-                self.with_raft(|raft| raft.transfer_leader(to))
+        let group = core.storage().id();
+        match most_advanced_voter(raft) {
+            Some(to) if !self.handed_over => {
+                self.handed_over = true;
+                trace::event!(warn, group = group, to = to, "the log has stalled: leadership is handed over");
+                raw.transfer_leader(to);
             }
-            None => {
-                trace::event!(
-                    warn,
-                    group = self.group,
-                    node = self.config.id,
-                    "the log has stalled: the leader steps down"
-                );
-                self.step_down()
+            _ => {
+                trace::event!(warn, group = group, "the log has stalled: the leader steps down");
+                raft.become_follower(raft.term, INVALID_ID);
             }
         }
     }
+}
 
-    /// The recently active voter, other than this node, with the highest match index.
-    fn most_advanced_voter(&self) -> Option<u64> {
-        let members = self.raft.prs();
-        let voters = members.conf().voters();
-        members
-            .iter()
-            .filter(|(id, peer)| **id != self.config.id && peer.recent_active && voters.contains(**id))
-            .max_by_key(|(_, peer)| peer.matched)
-            .map(|(id, _)| *id)
-    }
+/// The recently active voter, other than this node, with the highest match index.
+fn most_advanced_voter(raft: &Raft<SafeStorage>) -> Option<u64> {
+    let voters = raft.prs().conf().voters();
+    let peers =
+        raft.prs().iter().filter(|(id, peer)| **id != raft.id && peer.recent_active && voters.contains(**id));
+    peers.max_by_key(|(_, peer)| peer.matched).map(|(id, _)| *id)
 }

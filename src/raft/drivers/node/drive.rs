@@ -1,46 +1,22 @@
-//! A node's Ready loop: writes raft's Ready to the log, and releases its messages once it is
-//! durable.
-//!
-//! **Invariant.** A leader reveals that a change of the members is committed only once its commit
-//! index is durable. A removed member may be deleted as soon as anyone knows, and a leader that had
-//! forgotten the commit would wait for that member's vote forever.
+//! Lets the core do a node's writes, and turns its work into the node's [`Output`].
 
-use std::sync::Arc;
+use std::future::Future;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
-use ::raft::eraftpb::{HardState, Message, MessageType};
-use ::raft::{Ready, SnapshotStatus, Storage as _};
+use ::raft::eraftpb::{Entry, Message, MessageType, Snapshot};
+use ::raft::{RawNode, SnapshotStatus};
 
 use super::apply::Apply;
 use super::error::{NodeError, NodeResult};
 use super::output::Output;
 use super::proposal::EntryContext;
-use super::raw_node::Raw;
 use super::reads::ReadId;
-use super::snapshot::incoming::IncomingSnapshot;
-use super::snapshot::install::Taken;
+use super::status::{Membership, Role};
 use super::{Node, trace};
-use crate::Flush;
-use crate::raft::drivers::driving::batching::{CONFLICT_ATTEMPTS, submit_all};
-use crate::raft::drivers::driving::group_write::{GroupWrite, OnBackpressure};
-use crate::raft::drivers::driving::pending_writes::{InFlight, SharedTicket, move_all};
-use crate::raft::drivers::driving::readys::{self, Advanced};
-use crate::raft::{Error, GroupStorage, SnapshotPolicy, WriteBatch};
-
-/// An action of a node that waits until a write is durable.
-#[derive(Debug)]
-pub(super) enum FollowUp {
-    /// The write records that a durable state machine is about to install a snapshot.
-    Announced,
-    /// The write has a leader's commit index that covers a change of the members. All messages and
-    /// committed entries wait for it.
-    CommitOfChange,
-    /// The write installs a snapshot in the log.
-    Installed {
-        index: u64,
-        /// The snapshot that the state machine must restore; `None` if it has done so already.
-        for_state_machine: Option<IncomingSnapshot>,
-    },
-}
+use crate::raft::drivers::ready_loop::writer::Pace;
+use crate::raft::drivers::ready_loop::writer::pending_writes::move_all;
+use crate::raft::{Error, GroupHandler, ReadyLoop, SafeStorage, Work};
 
 /// The result of driving many nodes.
 #[derive(Debug, Default)]
@@ -61,214 +37,82 @@ pub fn drive_all<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> Driven {
     let mut driven = Driven::default();
     let mut running: Vec<&mut Node> = Vec::new();
     for node in nodes {
-        match node.check_log().and_then(|()| node.take_fetched()).and_then(|()| node.step_received()) {
+        match node.begin_drive() {
             Ok(()) => running.push(node),
-            Err(e) => driven.failed.push((node.group, e)),
+            Err(e) => driven.failed.push((node.group(), e)),
         }
     }
-    loop {
-        running.retain_mut(|node| match node.take_durable() {
-            Ok(()) => true,
-            Err(e) => {
-                driven.failed.push((node.group, e));
-                false
-            }
-        });
-        let writes = take_writes(&mut running);
-        if writes.is_empty() {
-            break;
-        }
-        submit_all(writes, Flush::Now);
-    }
-    driven.outputs.reserve_exact(running.iter().filter(|node| !node.out.is_empty()).count());
+    let members = running.iter_mut().map(|node| &mut **node);
+    // Each node knows its own failure, and groups of different logs may have the same id.
+    drop(ReadyLoop::run_rounds(&mut Outputs, members, 0, Pace::DoNotWait));
+    driven.outputs.reserve_exact(running.iter().filter(|node| !node.member.out.is_empty()).count());
     for node in running {
-        match node.failure() {
-            Some(e) => driven.failed.push((node.group, e)),
-            None if node.out.is_empty() => {}
-            None => driven.outputs.push(node.take_output()),
+        match node.end_drive() {
+            Ok(output) => driven.outputs.extend(output),
+            Err(e) => driven.failed.push((node.group(), e)),
         }
     }
     driven
 }
 
-fn take_writes<'a>(nodes: &'a mut [&mut Node]) -> Vec<PendingWrite<'a>> {
-    let mut writes = Vec::new();
-    let mut ahead = 0;
-    let count = nodes.len();
-    for (position, node) in nodes.iter_mut().enumerate() {
-        if let Some(write) = PendingWrite::take(node, &mut ahead) {
-            // A write is large, so the list is allocated only once.
-            writes.reserve_exact(count - position);
-            writes.push(write);
-        }
-    }
-    writes
-}
+/// Collects the core's work in each node's output.
+struct Outputs;
 
-/// A node and the data it is about to write.
-struct PendingWrite<'a> {
-    node: &'a mut Node,
-    /// If this is `Nothing`, there is no Ready, and only the node's own bookkeeping (such as the
-    /// ConfState or the applied index) is written.
-    taken: Taken,
-    bytes: u64,
-    must_sync: bool,
-}
+impl GroupHandler for Outputs {
+    type Member = Node;
+    type Error = NodeError;
 
-impl<'a> PendingWrite<'a> {
-    /// Takes the node's Ready, if it has one and the log has buffer space for it in addition to the
-    /// `ahead` bytes of other nodes.
-    fn take(node: &'a mut Node, ahead: &mut u64) -> Option<Self> {
-        // A node that fails here is skipped; the caller reports its failure.
-        node.answer_heartbeats().ok()?;
-        if !node.has_buffer_space(ahead) {
-            node.with_raft(Raw::coalesce_heartbeat_responses).ok()?;
-            return None;
-        }
-        let taken = node.take_ready().ok()?;
-        node.clear_data_loss_if_recovered();
-        let bytes = match &taken {
-            Taken::Ready(ready) => {
-                let entries: usize = ready.entries().iter().map(|e| e.data.len() + e.context.len()).sum();
-                (entries + ready.snapshot().get_data().len()) as u64
-            }
-            Taken::Nothing if !node.has_unstored_bookkeeping() => return None,
-            Taken::Nothing | Taken::Announcement(_) => 0,
-        };
-        let must_sync = match &taken {
-            Taken::Ready(ready) => {
-                ready.must_sync() || node.has_unstored_bookkeeping() || node.raft.commits_change()
-            }
-            Taken::Nothing | Taken::Announcement(_) => true,
-        };
-        Some(PendingWrite { node, taken, bytes, must_sync })
-    }
-}
-
-impl PendingWrite<'_> {
-    fn has_snapshot(&self) -> bool {
-        self.ready().is_some_and(|ready| !ready.snapshot().is_empty())
-    }
-}
-
-impl GroupWrite for PendingWrite<'_> {
-    fn storage(&self) -> &GroupStorage {
-        &self.node.storage
+    #[inline]
+    fn parts(node: &mut Node) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (&mut node.member.core, &mut node.member.raw)
     }
 
-    fn ready(&self) -> Option<&Ready> {
-        match &self.taken {
-            Taken::Ready(ready) => Some(ready),
-            Taken::Nothing | Taken::Announcement(_) => None,
-        }
-    }
-
-    fn hard_state(&self) -> HardState {
-        self.node.raft.hard_state()
-    }
-
-    fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    fn must_sync(&self) -> bool {
-        self.must_sync
-    }
-
-    fn on_backpressure(&self) -> OnBackpressure {
-        if self.has_snapshot() || !self.node.persists.is_async(self.node.storage.shared()) {
-            OnBackpressure::Block
-        } else {
-            OnBackpressure::Postpone
-        }
-    }
-
-    fn stage(&self, batch: &mut WriteBatch) -> Result<(), Error> {
-        match &self.taken {
-            Taken::Announcement(metadata) => batch.announce_snapshot(self.node.group, metadata),
-            Taken::Ready(ready) => {
-                self.node.stage(batch, Some(ready))?;
-                // This comes last, because it replaces the smaller right of a commit index.
-                if self.node.may_follow_on_full_disk(ready) {
-                    batch.allow_reserve();
+    #[inline]
+    fn handle(&mut self, node: &mut Node, work: Work) -> NodeResult<()> {
+        match work {
+            Work::Send(messages) => node.send(messages),
+            Work::Apply(entries) => node.hand_out_entries(entries),
+            Work::Restore(snapshot) => node.hand_out_snapshot(snapshot).map_err(|e| node.fail(e.into()))?,
+            Work::Reads(states) => {
+                for state in states {
+                    if let Some(context) = EntryContext::from_bytes(&state.request_ctx)
+                        && node.reads.answered(context)
+                    {
+                        node.member.out.reads.push((ReadId(context), state.index));
+                    }
                 }
-                Ok(())
             }
-            Taken::Nothing => self.node.stage(batch, None),
+            Work::Leader(state) => trace::event!(
+                info,
+                group = node.group(),
+                role = Role::from(state.raft_state) as u8,
+                term = node.term(),
+                leader = state.leader_id,
+                "role changed"
+            ),
+            // The application answers `Apply::Snapshot` with `report_durably_applied`.
+            Work::Checkpoint(_) => {}
         }
+        Ok(())
     }
 
-    fn stage_own(&self, batch: &mut WriteBatch) -> Result<(), Error> {
-        if self.has_snapshot() {
-            // The snapshot brings its own configuration and applied index.
-            return self.node.lost.stage(self.node.group, batch);
-        }
-        self.node.stage(batch, None)
-    }
-
-    fn own_submitted(&mut self) {
-        self.node.note_bookkeeping_stored();
-    }
-
-    fn stage_snapshot(&self, batch: &mut WriteBatch) -> Result<(), Error> {
-        let Some(ready) = self.ready() else { return Ok(()) };
-        readys::stage_snapshot(batch, self.node.group, ready, self.node.incoming.received(ready.snapshot()))?;
-        self.node.stage_snapshot_members(batch, ready)
-    }
-
-    /// A node's limit on entries leaves space for the commit index, unless a codec takes it.
-    fn postpone_commit(&mut self) -> bool {
-        false
-    }
-
-    fn fail(&mut self, error: Error) {
-        self.node.fail(error.into());
-    }
-
-    fn submitted(self, ticket: Option<&Arc<SharedTicket>>) {
-        let PendingWrite { node, taken, bytes, must_sync } = self;
-        let done = match taken {
-            Taken::Announcement(metadata) => {
-                node.install.begin(metadata);
-                node.persists
-                    .push(InFlight { follow_up: Some(FollowUp::Announced), ..InFlight::of(0, ticket) });
-                Ok(())
-            }
-            Taken::Ready(ready) if must_sync => node.submitted(Some(ready), bytes, ticket),
-            Taken::Ready(ready) => {
-                if let Some(ticket) = ticket.filter(|_| ready.hs().is_some()) {
-                    node.persists.defer(ticket);
-                }
-                node.submitted(Some(ready), bytes, None)
-            }
-            Taken::Nothing => node.submitted(None, bytes, ticket),
-        };
-        // An error has already marked the node as failed, and its next call returns it.
-        drop(done);
-    }
-
-    fn postpone(self, bytes: u64, written: usize) {
-        let PendingWrite { node, taken, .. } = self;
-        if let Taken::Ready(ready) = taken {
-            node.raft.give_back(ready, written);
-        }
-        node.persists.await_buffer_space(node.storage.shared().wal(), bytes);
+    fn snapshot(&mut self, _: &mut Node) -> Option<Vec<u8>> {
+        None
     }
 }
 
+/// Driving.
 impl Node {
     /// Processes completed writes, submits raft's next Ready to the log, and returns the work for
     /// the caller.
     ///
-    /// Does not wait for durability. (Exception: the file of a leader's snapshot is written and
-    /// synced within the call, before the record that refers to it.) Call it after ticks, messages,
-    /// proposals and reports, and when a batch is durable ([`Node::set_waker`],
-    /// [`Node::wait_durable`]).
+    /// Does not wait for durability. Call it after ticks, messages, proposals and reports, and when
+    /// a write is durable ([`Node::set_waker`], [`Node::wait_durable`]).
     ///
     /// # Errors
     /// [`NodeError::Failed`] when a write failed or the store refused it, and on every later call.
     pub fn drive(&mut self) -> NodeResult<Output> {
-        let group = self.group;
+        let group = self.group();
         let Driven { mut outputs, mut failed } = drive_all([self]);
         match failed.pop() {
             Some((_, e)) => Err(e),
@@ -276,337 +120,281 @@ impl Node {
         }
     }
 
-    /// Waits until the oldest batch in flight is durable, then drives. Does not wait if none is in
+    /// Waits until the oldest write in flight is durable, then drives. Does not wait if none is in
     /// flight.
     ///
     /// # Errors
     /// As [`Node::drive`].
     pub fn wait_durable(&mut self) -> NodeResult<Output> {
-        self.alive()?;
-        if let Err(e) = self.persists.wait_oldest() {
-            return Err(self.fail(Error::from(e).into()));
-        }
+        self.check_log()?;
+        self.member.core.wait_for_disk().map_err(|e| self.fail(e.into()))?;
         self.drive()
     }
 
-    /// Number of batches submitted and not known to be durable. A batch that only raises the commit
-    /// index does not count: nothing waits for it, and it is synced with the log's next write or
-    /// after the next [`Node::tick`].
+    /// The number of writes that are not known to be durable. One that only raises the commit index
+    /// or compacts does not count: nothing waits for it, and it is synced with the log's next write
+    /// or after the next [`Node::tick`].
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.persists.len()
+        self.member.core.in_flight()
     }
 
-    /// Whether to take a Ready now. While the state machine is behind, or its next entry is corrupt
-    /// or held back, a Ready that holds only committed entries is left in raft.
-    pub(super) fn wants_ready(&self) -> bool {
-        if !self.raft.has_ready() {
-            return false;
+    /// Registers a waker that is woken whenever [`Node::drive`] has new work: a batch of this node
+    /// became durable or failed, or entries for a lagging member were fetched. The waker stays
+    /// registered.
+    ///
+    /// With a waker set, [`Node::drive`] does not block on backpressure. If the log has no buffer
+    /// space, a Ready that needs a write stays in raft, and `waker` is woken when space is
+    /// available.
+    ///
+    /// # Slow reads of old entries
+    ///
+    /// So that one slow read cannot delay the ticks of all groups, a node reads the entries that a
+    /// lagging member needs from sealed segments on a background thread. Without a waker they are
+    /// sent at the next `drive`. These reads use at most 32 times `NodeConfig::max_message_size` of
+    /// memory, and if one fails, the node fails with that error. They are synchronous with
+    /// `Options::threads(false)`. Snapshots, and committed entries for a state machine that is far
+    /// behind, are always read synchronously.
+    pub fn set_waker(&mut self, waker: &Waker) {
+        if self.storage().shared().is_here() {
+            self.member.core.set_waker(&mut self.member.raw, waker);
+            self.incoming.set_waker(waker);
         }
-        self.raft.has_more_than_committed()
-            || !(self.is_behind() || self.is_apply_blocked() || self.is_committing_change())
     }
 
-    /// Whether the state machine's backlog exceeds `max_unapplied_size`.
-    pub(super) fn is_behind(&self) -> bool {
-        self.applying.unapplied_bytes() > self.config.max_unapplied_size
+    /// Drives the node until it has work for the caller, and resolves to the first non-empty
+    /// output. Sets the node's waker, and never blocks (apart from the exceptions listed at
+    /// [`Node::drive`] and [`Node::set_waker`]).
+    ///
+    /// The future wakes when writes become durable. To deliver a tick, message, proposal or report,
+    /// drop the future, call the node, and await a new future. It is cancellation safe.
+    ///
+    /// # Errors
+    /// As [`Node::drive`].
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use seawall::raft::{Node, NodeResult};
+    /// # async fn run(mut node: Node, mut inbox: tokio::sync::mpsc::Receiver<raft::eraftpb::Message>) -> NodeResult<()> {
+    /// let mut clock = tokio::time::interval(Duration::from_millis(100));
+    /// loop {
+    ///     tokio::select! {
+    ///         out = node.drive_async() => {
+    ///             let out = out?; // send the messages, apply the entries
+    /// #           drop(out);
+    ///         }
+    ///         Some(message) = inbox.recv() => drop(node.step(message)),
+    ///         _ = clock.tick() => node.tick()?,
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn drive_async(&mut self) -> Driving<'_> {
+        Driving { node: self }
     }
 
-    /// Whether a write with a [`FollowUp::CommitOfChange`] is not durable yet.
-    pub(super) fn is_committing_change(&self) -> bool {
-        self.persists.follow_ups().any(|action| matches!(action, FollowUp::CommitOfChange))
-    }
-
-    /// Whether there is something to write without a Ready.
-    pub(super) fn has_unstored_bookkeeping(&self) -> bool {
-        let conf_is_unstored = !self.is_installing() && self.configurations.unstored().is_some();
-        conf_is_unstored || self.lost.is_unstored() || self.must_store_durable_index()
-    }
-
-    /// Whether a Ready may use the space that is reserved for a full disk. A leader's snapshot
-    /// frees the whole log, and a follower gets it only if it can store the leader's term and
-    /// commit index.
-    fn may_follow_on_full_disk(&self, ready: &Ready) -> bool {
-        let is_follower = self.leader().is_some_and(|leader| leader != self.config.id);
-        self.config.repairs && is_follower && ready.entries().is_empty()
-    }
-
-    /// Puts a Ready, and other pending writes, into a batch.
-    fn stage(&self, batch: &mut WriteBatch, ready: Option<&Ready>) -> Result<(), Error> {
-        // The data-loss state can be staged first: a snapshot later in the same batch preserves it.
-        self.lost.stage(self.group, batch)?;
-        let mut writes = self.configurations.unstored().is_some() || self.must_store_durable_index();
-        if let Some(ready) = ready {
-            writes |= readys::stage(batch, self.group, ready, self.incoming.received(ready.snapshot()))?;
-            // The snapshot brings its own configuration and applied index.
-            if !ready.snapshot().is_empty() {
-                return self.stage_snapshot_members(batch, ready);
-            }
+    /// Reports that the state machine has applied everything up to `index`. Proposals up to there
+    /// complete, and configuration changes among the entries take effect.
+    ///
+    /// # Errors
+    /// [`NodeError::AppliedOutOfOrder`] for an index below the last report or beyond what was
+    /// handed out.
+    pub fn report_applied(&mut self, index: u64) -> NodeResult<()> {
+        self.check_log()?;
+        let applying = self.member.core.applying();
+        let applied = applying.applied;
+        let handed_out = applying.handed_out;
+        if index > handed_out && index <= self.healing.already_applied() {
+            return Ok(());
         }
-        if writes { self.stage_bookkeeping(batch) } else { Ok(()) }
+        if index < applied || index > handed_out {
+            return Err(NodeError::AppliedOutOfOrder { group: self.group(), index, applied, handed_out });
+        }
+        self.note_applied(index);
+        self.finish_call(Ok(()))
     }
 
-    /// Stores the index from which the members of the Ready's snapshot hold, if that is a later one
-    /// than the snapshot's.
-    fn stage_snapshot_members(&self, batch: &mut WriteBatch, ready: &Ready) -> Result<(), Error> {
-        let meta = ready.snapshot().get_metadata();
-        let members_index = self.incoming.members_index(ready.snapshot());
-        if members_index > meta.index {
-            batch.set_conf_state_ahead(self.group, members_index, meta.get_conf_state())?;
+    /// Reports that a durable state machine has **durably** applied everything up to `index`, so
+    /// that it survives any process or machine crash. Implies [`Node::report_applied`].
+    ///
+    /// The log may then be compacted up to here ([`Node::compact`]); and a snapshot that was handed
+    /// out ([`Apply::Snapshot`]) is installed in the log only after this report.
+    ///
+    /// # Errors
+    /// As [`Node::report_applied`]; [`Error::SnapshotsAreKept`] in a group whose snapshots are kept
+    /// beside the log.
+    pub fn report_durably_applied(&mut self, index: u64) -> NodeResult<()> {
+        self.check_log()?;
+        if self.member.core.applying().durable.is_none() {
+            return Err(Error::SnapshotsAreKept { group: self.group() }.into());
         }
+        if index > self.member.core.applying().applied {
+            self.report_applied(index)?;
+        }
+        self.member.core.report_durable(index);
         Ok(())
     }
 
-    /// Adds the applied index and the ConfState to a batch that is being written anyway.
-    fn stage_bookkeeping(&self, batch: &mut WriteBatch) -> Result<(), Error> {
-        let applied = self.applying.applied;
-        // While a snapshot is pending, configuration changes below it are skipped, so the applied
-        // index must not be stored. (Raft considers those entries gone, and reports term 0 for
-        // them.)
-        if self.pending_snapshot_index().is_none()
-            && applied > batch.applied_index(self.group)?
-            && let Ok(term) = self.storage.term(applied)
-        {
-            batch.set_applied(self.group, applied, term)?;
+    fn note_applied(&mut self, index: u64) {
+        let members_index = self.conf_state_index();
+        for ignored in self.member.core.report_applied(&mut self.member.raw, index) {
+            self.proposals.rejected(ignored.at, &ignored.why.to_string());
         }
-        if let Some((index, state)) = self.configurations.unstored() {
-            batch.set_conf_state(self.group, index, state)?;
+        if self.conf_state_index() != members_index && self.membership() == Membership::None {
+            self.reads.removed(self.member.group(), &mut self.member.out.failed_reads);
         }
-        if let Some(applied) = self.unstored_durable() {
-            batch.set_durably_applied(self.group, applied.index, applied.term)?;
-        }
-        Ok(())
+        self.backlog.report(index);
+        self.proposals.applied(index);
     }
 
-    /// Writes the applied index and the ConfState immediately, and compacts up to `compact` if
-    /// given. With `None`, the write precedes the saving of a snapshot. Both may use the space that
-    /// is reserved for a full disk.
-    pub(super) fn write_bookkeeping(&mut self, compact: Option<u64>) -> NodeResult<()> {
-        let log = self.storage.log();
-        for _ in 0..CONFLICT_ATTEMPTS {
-            let mut batch = log.batch();
-            self.lost.stage(self.group, &mut batch)?;
-            self.stage_bookkeeping(&mut batch)?;
-            if let Some(index) = compact {
-                batch.compact(self.group, index)?;
-            }
-            batch.allow_reserve_up_to(self.group, compact.unwrap_or(self.applying.applied))?;
-            match log.submit(batch) {
-                Ok(ticket) => {
-                    return self.submitted(None, 0, Some(&SharedTicket::new(ticket)));
-                }
-                Err(Error::BatchConflict { .. }) => {}
-                Err(e) => return Err(e.into()),
-            }
-        }
-        Err(Error::BatchConflict { group: self.group }.into())
-    }
-
-    /// Advances raft after its batch was submitted, and is therefore ordered and readable. Anything
-    /// that depends on durability is queued.
-    fn submitted(
-        &mut self,
-        ready: Option<Ready>,
-        bytes: u64,
-        ticket: Option<&Arc<SharedTicket>>,
-    ) -> NodeResult<()> {
-        self.note_bookkeeping_stored();
-        self.outgoing.transfers.count(bytes);
-        let mut item = match ready {
-            Some(ready) => self.dispatch_ready(ready, bytes, ticket)?,
-            None => InFlight::of(0, ticket),
-        };
-        item.bytes = bytes;
-        self.persists.push(item);
-        Ok(())
-    }
-
-    fn note_bookkeeping_stored(&mut self) {
-        if let Some((index, _)) = self.configurations.unstored() {
-            self.configurations.set_stored(index);
-        }
-        self.lost.set_stored();
-    }
-
-    fn dispatch_ready(
-        &mut self,
-        ready: Ready,
-        bytes: u64,
-        ticket: Option<&Arc<SharedTicket>>,
-    ) -> NodeResult<InFlight<FollowUp>> {
-        trace::event!(
-            debug,
-            group = self.group,
-            number = ready.number(),
-            entries = ready.entries().len(),
-            bytes = bytes,
-            snapshot = ready.snapshot().get_metadata().index,
-            commit = self.raft.raft_log.committed,
-            "ready submitted"
-        );
-        let commits_change = self.raft.commits_change();
-        debug_assert!(ticket.is_some() || !commits_change);
-        let advanced = self.raft.advance(ready, ticket, &self.persists);
-        let Advanced { write: mut item, mut messages, reads, snapshot } =
-            advanced.map_err(|e| self.fail(e))?;
-        if commits_change {
-            item.follow_up = Some(FollowUp::CommitOfChange);
-        }
-        let is_held_back = commits_change || self.is_committing_change();
-        if is_held_back {
-            messages.append(&mut item.messages);
-            item.messages = messages;
-        } else {
-            self.send(messages)?;
-        }
-        for state in reads {
-            if let Some(context) = EntryContext::from_bytes(&state.request_ctx)
-                && self.reads.answered(context)
+    #[inline]
+    fn begin_drive(&mut self) -> NodeResult<()> {
+        self.check_log()?;
+        for snapshot in self.incoming.take_complete() {
+            // One that has become stale is dropped, like any refused message.
+            if let Err(e) = self.check_message(&snapshot.message).and_then(|()| self.step_streamed(snapshot))
             {
-                self.out.reads.push((ReadId(context), state.index));
+                self.check_log()?;
+                trace::event!(
+                    warn,
+                    group = self.group(),
+                    error = e.to_string(),
+                    "a received snapshot is dropped"
+                );
             }
         }
-        if let Some(snapshot) = snapshot {
-            self.install.finish();
-            let meta = snapshot.get_metadata();
-            self.configurations
-                .restart(self.incoming.members_index(&snapshot), meta.get_conf_state().clone());
-            let content = self.incoming.take_content(&snapshot);
-            let is_kept = self.storage.snapshot_policy() == SnapshotPolicy::Kept;
-            item.follow_up = Some(FollowUp::Installed {
-                index: meta.index,
-                for_state_machine: is_kept.then(|| IncomingSnapshot::new(&snapshot, content)),
-            });
-        }
-        if !is_held_back {
-            self.hand_out_committed()?;
-        }
-        Ok(item)
+        self.review_applying().map_err(|e| self.fail(e.into()))
     }
 
-    fn hand_out_committed(&mut self) -> NodeResult<()> {
-        let committed = self.raft.take_committed();
-        if committed.is_empty() {
-            return Ok(());
+    #[inline]
+    fn end_drive(&mut self) -> NodeResult<Option<Output>> {
+        self.check_log()?;
+        let is_removed = self.member.core.members().removal().is_confirmed();
+        self.member.out.removed = is_removed && !self.was_removed;
+        self.was_removed = is_removed;
+        if self.member.out.is_empty() {
+            return Ok(None);
         }
-        if self.proposals.len() > 0 {
-            let leader = self.leader();
-            committed.iter().for_each(|entry| self.proposals.committed(entry, leader));
-        }
-        self.hand_out_entries(committed)
+        let group = self.group();
+        Ok(Some(std::mem::replace(&mut self.member.out, Output::of(group))))
     }
 
-    pub(super) fn hand_out(&mut self, apply: Apply) {
-        self.applying.hand_out(&apply);
-        self.out.apply.push(apply);
-    }
-
-    /// Takes the work that has accumulated since the previous call.
-    fn take_output(&mut self) -> Output {
-        std::mem::replace(&mut self.out, Output::of(self.group))
-    }
-
-    /// Notifies raft of entries that were fetched in the background for lagging members.
-    fn take_fetched(&mut self) -> NodeResult<()> {
-        let Some(fetcher) = self.storage.shared().fetcher().filter(|fetcher| fetcher.has_answers()) else {
-            return Ok(());
-        };
-        for (context, read) in fetcher.answers(self.group) {
-            match read {
-                Ok(()) => self.with_raft(|raft| raft.on_entries_fetched(context))?,
-                Err(_) if self.config.repairs => self.with_raft(|raft| raft.on_fetch_failed(context))?,
-                Err(e) => return Err(self.fail(e.into())),
-            }
-        }
+    /// Tells the core whether the state machine can take further entries.
+    #[inline]
+    fn review_applying(&mut self) -> Result<(), Error> {
+        self.healing.finish_adoption(&mut self.member)?;
+        self.pause_if_behind();
         Ok(())
     }
 
-    /// Pops the durable writes from the front of the queue, and releases the messages held for
-    /// them.
-    fn take_durable(&mut self) -> NodeResult<()> {
-        self.alive()?;
-        loop {
-            match self.persists.pop_durable() {
-                Ok(None) => return Ok(()),
-                Ok(Some(item)) => self.durable(item)?,
-                Err(e) => return Err(self.fail(Error::from(e).into())),
-            }
-        }
+    fn pause_if_behind(&mut self) {
+        let is_behind = self.backlog.bytes() > self.member.config.max_unapplied_size;
+        self.member.core.pause_applying(is_behind || self.healing.lacks_state());
     }
 
-    fn durable(&mut self, item: InFlight<FollowUp>) -> NodeResult<()> {
-        trace::event!(
-            debug,
-            group = self.group,
-            bytes = item.bytes,
-            micros = item.ticket.as_ref().map_or(0, |ticket| ticket.age().as_micros()),
-            "durable"
-        );
-        if let Some(number) = item.number {
-            self.with_raft(|raft| raft.on_persist_ready(number))?;
-        }
-        self.send(item.messages)?;
-        match item.follow_up {
-            Some(FollowUp::Announced) => self.announced(),
-            // The entries may include a later change, whose own write then releases them.
-            Some(FollowUp::CommitOfChange) if self.is_committing_change() => {}
-            Some(FollowUp::CommitOfChange) => self.hand_out_committed()?,
-            Some(FollowUp::Installed { index, for_state_machine }) => {
-                if let Some(snapshot) = for_state_machine {
-                    self.proposals.passed(self.applying.handed_out, index);
-                    self.hand_out(Apply::Snapshot(snapshot));
-                }
-                // The entries below the snapshot are gone and its configuration is in effect, so
-                // raft can treat it as applied. Raft does not need to know when the state machine
-                // finishes.
-                if index > self.raft.raft_log.applied {
-                    self.with_raft(|raft| raft.advance_apply_to(index))?;
-                }
-            }
-            None => {}
-        }
-        Ok(())
-    }
-
-    /// Whether a write that installs a snapshot in the log is not durable yet.
-    pub(super) fn is_writing_snapshot(&self) -> bool {
-        self.persists.follow_ups().any(|action| matches!(action, FollowUp::Installed { .. }))
-    }
-
-    fn send(&mut self, mut messages: Vec<Message>) -> NodeResult<()> {
-        if messages.is_empty() {
-            return Ok(());
-        }
-        for message in &messages {
+    fn send(&mut self, mut messages: Vec<Message>) {
+        let member = &mut self.member;
+        for m in &messages {
             trace::event!(
                 trace,
-                group = self.group,
-                to = message.to,
-                kind = message.get_msg_type() as i32,
-                term = message.term,
-                index = message.index,
-                entries = message.entries.len(),
+                group = member.group(),
+                to = m.to,
+                kind = m.get_msg_type() as i32,
                 "message out"
             );
         }
-        let is_snapshot = |message: &mut Message| message.get_msg_type() == MessageType::MsgSnapshot;
-        for mut message in messages.extract_if(.., is_snapshot) {
-            let metadata = message.get_snapshot().get_metadata();
-            // If `take_snapshot` returns no data, raft has since requested another snapshot, or the
-            // read failed. Treat the message as lost.
-            match self.storage.take_snapshot(message.to, metadata) {
-                Some(data) => {
-                    self.set_state_index(&mut message, &data);
-                    self.out.snapshots.push(self.outgoing.send(
-                        message,
-                        data,
-                        self.config.snapshots.deadline,
-                    ));
-                }
-                None => self.with_raft(|raft| raft.report_snapshot(message.to, SnapshotStatus::Failure))?,
+        for message in messages.extract_if(.., |m| m.get_msg_type() == MessageType::MsgSnapshot) {
+            // Without data, raft has since asked for another snapshot, or the read has failed.
+            match member.storage().take_snapshot(message.to, message.get_snapshot().get_metadata()) {
+                Some(data) => member.send_snapshot(message, data),
+                None => member.raw.report_snapshot(message.to, SnapshotStatus::Failure),
             }
         }
-        move_all(messages, &mut self.out.messages);
-        Ok(())
+        move_all(messages, &mut member.out.messages);
+    }
+
+    /// Hands out committed entries, except those that the state machine had when the node started.
+    fn hand_out_entries(&mut self, mut entries: Vec<Entry>) {
+        if self.proposals.len() > 0 {
+            let leader = self.leader();
+            entries.iter().for_each(|entry| self.proposals.committed(entry, leader));
+        }
+        let known = entries.partition_point(|entry| entry.index <= self.healing.already_applied());
+        if let Some(last) = entries.drain(..known).next_back() {
+            self.note_applied(last.index);
+        }
+        if !entries.is_empty() {
+            self.hand_out(Apply::Entries(entries));
+        }
+    }
+
+    #[cold]
+    fn hand_out_snapshot(&mut self, snapshot: Snapshot) -> Result<(), Error> {
+        let snapshot = self.incoming.complete(snapshot, self.member.storage())?;
+        let index = snapshot.index();
+        self.proposals.passed(index);
+        if self.healing.is_adopting() && index <= self.healing.already_applied() {
+            self.note_applied(index);
+            self.member.core.report_durable(index);
+        } else {
+            self.hand_out(Apply::Snapshot(snapshot));
+        }
+        self.healing.note_restored();
+        self.review_applying()
+    }
+
+    fn hand_out(&mut self, apply: Apply) {
+        self.backlog.push(&apply);
+        self.member.out.apply.push(apply);
+        self.pause_if_behind();
+    }
+}
+
+/// The future returned by [`Node::drive_async`].
+#[derive(Debug)]
+#[must_use = "the node is not driven unless this is awaited"]
+pub struct Driving<'a> {
+    node: &'a mut Node,
+}
+
+impl Future for Driving<'_> {
+    type Output = NodeResult<Output>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.node.set_waker(cx.waker());
+        match self.node.drive() {
+            Ok(out) if out.is_empty() => Poll::Pending,
+            done => Poll::Ready(done),
+        }
+    }
+}
+
+/// Like [`Node::drive_async`] for any number of nodes, whose writes share batches as in
+/// [`drive_all`]. Resolves when any node has output or has failed. A failed node resolves it
+/// immediately, so leave that node out of the next call.
+///
+/// Every wake-up drives all of the nodes.
+pub fn drive_all_async<'a>(nodes: impl IntoIterator<Item = &'a mut Node>) -> DrivingAll<'a> {
+    DrivingAll { nodes: nodes.into_iter().collect() }
+}
+
+/// The future returned by [`drive_all_async`].
+#[derive(Debug)]
+#[must_use = "the nodes are not driven unless this is awaited"]
+pub struct DrivingAll<'a> {
+    nodes: Vec<&'a mut Node>,
+}
+
+impl Future for DrivingAll<'_> {
+    type Output = Driven;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.nodes.iter_mut().for_each(|node| node.set_waker(cx.waker()));
+        let driven = drive_all(self.nodes.iter_mut().map(|node| &mut **node));
+        if driven.outputs.is_empty() && driven.failed.is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(driven)
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ::raft::eraftpb::MessageType;
 
-use crate::raft::Error;
+use crate::raft::{Error, Refusal, StartProblem};
 
 /// The result of the operations of a [`Node`](super::Node).
 pub type NodeResult<T> = std::result::Result<T, NodeError>;
@@ -29,16 +29,16 @@ pub enum NodeError {
 
     /// The directory does not belong to this node.
     #[error(
-        "group {group}: node {configured} was started over a directory that {}. Pin the id with \
-         `RaftOptions::node_id` and check which directory this process was given",
-        log.map_or_else(|| "is not pinned to any node".to_owned(), |id| format!("belongs to node {id}"))
+        "group {group}: node {configured} was started over a directory that belongs to node {}. Check which directory \
+         this process was given",
+        log.unwrap_or_default()
     )]
     WrongDirectory {
         /// The group.
         group: u64,
         /// The id in the configuration.
         configured: u64,
-        /// The id that the directory is pinned to.
+        /// The id that the directory belongs to.
         log: Option<u64>,
     },
 
@@ -134,7 +134,7 @@ pub enum NodeError {
     #[error(
         "group {group}: leader {from} has proof that this node stored entries up to {commit}, but its log ends at {last}: \
          acknowledged entries are gone. It neither votes nor campaigns until it has them again. Find out what \
-         happened to its directory; preferably remove this node from the group and add it again under a new id"
+         happened to its directory"
     )]
     LostEntries {
         /// The group.
@@ -152,7 +152,7 @@ pub enum NodeError {
     #[error(
         "group {group}: node {from} has proof that this node took part in term {told}, but its log knows only term {term}: \
          acknowledged entries or votes are gone. It neither votes nor campaigns until it has caught up with a leader. \
-         Find out what happened to its directory; preferably remove this node from the group and add it again under a new id"
+         Find out what happened to its directory"
     )]
     LostTerm {
         /// The group.
@@ -255,18 +255,6 @@ pub enum NodeError {
         found: u64,
     },
 
-    /// Raft itself returned an error, which is not expected for calls made through a node. Errors
-    /// of the store are reported as [`NodeError::Storage`].
-    #[error(
-        "group {group}: raft refused: {what}. Nothing was accepted. This is not expected; please report it"
-    )]
-    Raft {
-        /// The group.
-        group: u64,
-        /// Raft's message.
-        what: String,
-    },
-
     /// A leader's log contradicts an entry that is committed here, so a majority of the group has
     /// lost acknowledged data, or the leader belongs to another cluster. The message was dropped,
     /// and [`NodeStatus::diverged`](super::NodeStatus::diverged) is set. Stop serving from this
@@ -301,8 +289,46 @@ impl NodeError {
         matches!(self, NodeError::Failed { .. })
     }
 
-    /// Wraps an error that originates in raft. Storage errors never reach raft.
-    pub(super) fn of_raft(group: u64, e: &::raft::Error) -> NodeError {
-        NodeError::Raft { group, what: e.to_string() }
+    pub(super) fn of_start(error: Error) -> NodeError {
+        match error {
+            Error::CannotStart { group, problem: StartProblem::AlreadyDriven } => {
+                NodeError::AlreadyDriven { group }
+            }
+            Error::CannotStart { group, problem: StartProblem::OtherNode { configured, owner } } => {
+                NodeError::WrongDirectory { group, configured, log: Some(owner) }
+            }
+            other => NodeError::Storage(other),
+        }
+    }
+
+    pub(super) fn of_refusal(refusal: Refusal) -> NodeError {
+        match refusal {
+            Refusal::WrongNode { group, to, id } => NodeError::WrongNode { group, to, id },
+            Refusal::InvalidMessage { group, from, kind, why } => {
+                NodeError::Refused { group, from, kind, why }
+            }
+            Refusal::UnknownType { group, from, .. } => {
+                NodeError::Refused { group, from, kind: MessageType::MsgHup, why: "its real type is unknown" }
+            }
+            Refusal::UnknownPeer { group, peer } => NodeError::UnknownPeer { group, peer },
+            Refusal::Diverged { group, from, index } => NodeError::Diverged { group, from, index },
+            Refusal::EntryTooLarge { group, size, max } => NodeError::EntryTooLarge { group, size, max },
+            Refusal::SnapshotWithoutData { group, from, .. } => {
+                let why = "it has no data, and its context does not declare an empty state; pass a streamed snapshot to \
+                           `Node::receive_snapshot`";
+                NodeError::Refused { group, from, kind: MessageType::MsgSnapshot, why }
+            }
+            Refusal::ProposalDropped { group } => {
+                let why = "leadership is being transferred, or too many bytes are waiting to be committed \
+                           (`NodeConfig::max_uncommitted_size`); propose it again later, at the leader of that time";
+                NodeError::Dropped { group, why }
+            }
+            Refusal::InvalidChange { group, why } => NodeError::ConfChangeRefused { group, why },
+            Refusal::NotNow { group, why } => NodeError::NotNow { group, why },
+            Refusal::MayHaveLostData { group, .. } => {
+                NodeError::NotNow { group, why: "this node has lost data; wait until it has caught up" }
+            }
+            Refusal::Stopped(cause) => NodeError::Storage(cause),
+        }
     }
 }

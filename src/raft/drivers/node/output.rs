@@ -28,8 +28,8 @@ pub struct Output {
     pub apply: Vec<Apply>,
     /// Requests of [`Node::read_index`](super::Node::read_index) that have failed.
     pub failed_reads: Vec<(ReadId, ReadError)>,
-    /// Whether the node has just applied its own removal from the group. It no longer participates,
-    /// and can be dropped together with its group
+    /// Whether the node has applied its own removal, and the other members no longer need it. It
+    /// can be dropped together with its group
     /// ([`RaftLog::remove_group`](crate::raft::RaftLog::remove_group)). This flag is set once;
     /// [`NodeStatus::membership`](super::NodeStatus::membership) keeps showing the state. A voter
     /// that was offline during its removal finds out when it requests votes, provided that the
@@ -58,7 +58,7 @@ impl Output {
 
     /// Reads the snapshots into memory and adds them to the messages. For applications with small
     /// snapshots; there is no size limit. The receiver's acknowledgement counts as the report of
-    /// the transfer. A receiver that keeps snapshot files writes and syncs the file in `drive`.
+    /// the transfer.
     ///
     /// # Errors
     /// An error from reading the data. That snapshot is reported as failed; the rest of the output

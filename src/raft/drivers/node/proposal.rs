@@ -32,9 +32,7 @@ use std::time::{Duration, Instant};
 use ::raft::eraftpb::Entry;
 use parking_lot::{Condvar, Mutex};
 
-use super::Node;
-use super::error::{NodeError, NodeResult};
-use super::raw_node::Raw;
+use super::error::NodeError;
 use crate::groups::Position;
 use crate::io::Process;
 use crate::util::random::random_u64;
@@ -269,6 +267,8 @@ impl Drop for Completer {
 struct Pending {
     context: EntryContext,
     deadline: Instant,
+    /// Whether its entry was handed to the state machine.
+    is_committed: bool,
     completer: Completer,
 }
 
@@ -285,6 +285,11 @@ impl EntryContext {
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(EntryContext)
     }
+}
+
+pub(super) fn deadline_after(timeout: Duration) -> Instant {
+    let now = Instant::now();
+    now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365))
 }
 
 /// The pending proposals of one node, by index and term.
@@ -327,11 +332,10 @@ impl Proposals {
     /// Registers a proposal whose entry is at `at`.
     pub(super) fn open(&mut self, at: Position, context: EntryContext, timeout: Duration) -> Proposal {
         let shared = Arc::new(SharedOutcome::default());
-        let now = Instant::now();
-        let deadline = now.checked_add(timeout).unwrap_or_else(|| now + Duration::from_secs(86_400 * 365));
+        let deadline = deadline_after(timeout);
         let completer =
             Completer { shared: Arc::clone(&shared), group: self.group, process: Process::current() };
-        self.open.insert(at, Pending { context, deadline, completer });
+        self.open.insert(at, Pending { context, deadline, is_committed: false, completer });
         Proposal {
             shared,
             group: self.group,
@@ -344,12 +348,15 @@ impl Proposals {
     /// Handles a committed entry: fails any different proposal that was pending at its index.
     pub(super) fn committed(&mut self, entry: &Entry, leader: Option<u64>) {
         let index = entry.index;
-        let lost: Vec<_> = self
-            .open
-            .range(Position { index, term: 0 }..=Position { index, term: u64::MAX })
-            .filter(|(at, p)| at.term != entry.term || p.context.as_bytes() != &entry.context[..])
-            .map(|(at, _)| *at)
-            .collect();
+        let mut lost = Vec::new();
+        for (at, pending) in
+            self.open.range_mut(Position { index, term: 0 }..=Position { index, term: u64::MAX })
+        {
+            pending.is_committed = at.term == entry.term && pending.context.as_bytes() == &entry.context[..];
+            if !pending.is_committed {
+                lost.push(*at);
+            }
+        }
         for at in lost {
             self.complete(at, Err(ProposalError::Dropped { group: self.group, index, leader }));
         }
@@ -369,15 +376,11 @@ impl Proposals {
         self.complete(at, Err(outcome));
     }
 
-    /// Fails the proposals in `(handed_out, index]`, whose entries a snapshot has replaced.
-    /// `handed_out` is the last index that was given to the state machine.
-    pub(super) fn passed(&mut self, handed_out: u64, index: u64) {
-        if index <= handed_out {
-            return;
-        }
-        let first = Position { index: handed_out.saturating_add(1), term: 0 };
-        let last = Position { index, term: u64::MAX };
-        let passed: Vec<_> = self.open.range(first..=last).map(|(at, _)| *at).collect();
+    /// Fails the proposals whose entries the snapshot at `index` has replaced.
+    pub(super) fn passed(&mut self, index: u64) {
+        let covered = self.open.range(..=Position { index, term: u64::MAX });
+        let passed: Vec<_> =
+            covered.filter(|(_, pending)| !pending.is_committed).map(|(at, _)| *at).collect();
         for at in passed {
             self.complete(at, Err(ProposalError::Unknown { group: self.group, index: at.index }));
         }
@@ -410,85 +413,5 @@ impl Proposals {
         if let Some(pending) = self.open.remove(&at) {
             pending.completer.complete(outcome);
         }
-    }
-}
-
-impl Node {
-    /// Proposes a command. The handle completes when this node's state machine has applied it,
-    /// within `timeout`.
-    ///
-    /// The entry's data is the caller's; its `context` is reserved for the node.
-    ///
-    /// # Errors
-    /// Nothing was appended: [`NodeError::NotLeader`], [`NodeError::Dropped`],
-    /// [`NodeError::EntryTooLarge`], [`NodeError::Busy`], [`NodeError::Failed`].
-    pub fn propose(&mut self, data: Vec<u8>, timeout: Duration) -> NodeResult<Proposal> {
-        self.check_leader()?;
-        let context = self.proposals.next_context();
-        self.check_proposal(context.as_bytes(), &data)?;
-        self.propose_entry(context, timeout, |raft, context| raft.propose(context, data))
-    }
-
-    /// Like [`Node::propose`], for an application that recognizes its commands when it applies
-    /// them. Returns the entry's index. The node keeps no record of the proposal and the entry has
-    /// no [`ProposalId`], which saves time on every member.
-    ///
-    /// # Errors
-    /// As [`Node::propose`].
-    pub fn propose_untracked(&mut self, data: Vec<u8>) -> NodeResult<u64> {
-        self.check_leader()?;
-        self.check_proposal(&[], &data)?;
-        self.append_proposal(|raft| raft.propose(Vec::new(), data))
-    }
-
-    /// Checks that the node accepts an entry with this context and data now.
-    pub(super) fn check_proposal(&self, context: &[u8], data: &[u8]) -> NodeResult<()> {
-        let max = self.config.max_entry_size;
-        let size = (context.len() + data.len()) as u64;
-        if size > max {
-            return Err(NodeError::EntryTooLarge { group: self.group, size, max });
-        }
-        self.check_unwritten_limit(size, 1)?;
-        self.guard().check_entry(context, data).map_err(NodeError::of_refusal)
-    }
-
-    /// Proposes a checked entry with this context, and tracks it.
-    pub(super) fn propose_entry(
-        &mut self,
-        context: EntryContext,
-        timeout: Duration,
-        propose: impl FnOnce(&mut Raw, Vec<u8>) -> NodeResult<::raft::Result<()>>,
-    ) -> NodeResult<Proposal> {
-        let index = self.append_proposal(|raft| propose(raft, context.as_bytes().to_vec()))?;
-        Ok(self.proposals.open(Position { index, term: self.raft.term }, context, timeout))
-    }
-
-    /// Appends a checked entry, and returns its index.
-    fn append_proposal(
-        &mut self,
-        propose: impl FnOnce(&mut Raw) -> NodeResult<::raft::Result<()>>,
-    ) -> NodeResult<u64> {
-        if let Err(e) = self.with_raft(propose)? {
-            return Err(self.proposal_rejection(&e));
-        }
-        Ok(self.raft.raft_log.last_index())
-    }
-
-    /// Why raft did not accept a leader's proposal (`Raft::step_leader`).
-    fn proposal_rejection(&self, e: &::raft::Error) -> NodeError {
-        let raft = &self.raft;
-        let why = match e {
-            ::raft::Error::ProposalDropped if raft.lead_transferee.is_some() => {
-                "leadership is being transferred; propose it again afterwards, at the leader at that time"
-            }
-            ::raft::Error::ProposalDropped if raft.prs().get(self.config.id).is_none() => {
-                "this leader was removed; propose it again at the next one"
-            }
-            ::raft::Error::ProposalDropped => {
-                "too many bytes are waiting to be committed (`NodeConfig::max_uncommitted_size`); propose it again later"
-            }
-            other => return self.raft_error(other),
-        };
-        NodeError::Dropped { group: self.group, why }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ::raft::eraftpb::ConfState;
 use ::raft::{ProgressState, StateRole, Storage as _};
 
 use super::Node;
@@ -259,25 +260,105 @@ impl fmt::Display for NodeStatus {
 }
 
 impl Node {
+    /// Whether this node leads its group, as far as it knows.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.failed.is_none() && self.member.is_leader()
+    }
+
+    /// The index of the last entry in this node's log, which may not be written yet. It is
+    /// [`NodeStatus::last`] without the cost of a whole status.
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        if self.storage().shared().is_here() { self.member.raft().raft_log.last_index() } else { 0 }
+    }
+
+    /// [`NodeStatus::term`] without the cost of a whole status.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.member.raft().term
+    }
+
+    /// The group's configuration in effect at this node.
+    #[must_use]
+    pub fn conf_state(&self) -> ConfState {
+        self.member.raft().prs().conf().to_conf_state()
+    }
+
+    /// The index of the last configuration change that this node has applied, or of a later
+    /// snapshot that it has installed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn conf_state_index(&self) -> u64 {
+        self.member.core.members().newest_index()
+    }
+
+    /// This node's membership under the configuration currently in effect on it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn membership(&self) -> Membership {
+        let raft = self.member.raft();
+        match raft.prs().get(raft.id) {
+            None => Membership::None,
+            Some(_) if raft.promotable() => Membership::Voter,
+            Some(_) => Membership::Learner,
+        }
+    }
+
+    /// Whether this node is a leader or follower whose whole log is durable, committed and applied,
+    /// and which has no transfer or repair in progress. A leader is not idle while it confirms a
+    /// read, or while its log has a stalled disk call, because it may have to hand over.
+    ///
+    /// The ticks of an idle node serve only to send heartbeats and to detect silent peers. An
+    /// application that detects failures for a whole host, and knows that the followers have caught
+    /// up, may therefore stop ticking an idle group (*quiescence*), as `seawall-replica` does. That
+    /// cannot affect safety, because no guarantee of a node depends on time. Keep driving the node
+    /// after every other call, and ask again afterwards and from time to time: a scrubber may find
+    /// corruption, and a disk may stall. Also keep ticking while you wait for a proposal or a read,
+    /// whose deadlines expire only at ticks.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        let member = &self.member;
+        let raft = member.raft();
+        let wal = self.storage().shared().wal();
+        let has_settled_role = match raft.state {
+            StateRole::Leader => {
+                raft.lead_transferee.is_none()
+                    && raft.pending_read_count() == 0
+                    && member.core.transfers().is_idle()
+                    && !wal.is_busy()
+            }
+            StateRole::Follower => self.leader().is_some(),
+            StateRole::Candidate | StateRole::PreCandidate => false,
+        };
+        has_settled_role
+            && self.storage().shared().is_here()
+            && self.failed.is_none()
+            && !wal.has_stopped()
+            && member.core.applying().applied == raft.raft_log.last_index()
+            && member.core.is_settled(&member.raw)
+            && member.out.is_empty()
+            && !self.healing.has_work(member)
+    }
+
     /// Whether committed entries remain that the state machine can apply without a peer's snapshot.
     /// Cheaper than [`Node::status`].
     #[doc(hidden)]
     #[must_use]
     pub fn has_entries_to_apply(&self) -> bool {
-        self.applying.applied < self.raft.raft_log.committed && !self.awaits_snapshot()
-    }
-
-    fn awaits_snapshot(&self) -> bool {
-        self.raft.lacks_state() && !self.is_adopting()
+        self.member.core.applying().applied < self.member.raft().raft_log.committed
+            && !self.healing.awaits_snapshot()
     }
 
     /// The present state of the node. Works on a failed node, too. In a process that did not open
     /// the log, values read from the log are 0.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        let raft = &self.raft;
-        let here = self.storage.shared().is_here();
-        let visible = self.storage.last_index().unwrap_or_default();
+        let member = &self.member;
+        let raft = member.raft();
+        let here = self.storage().shared().is_here();
+        let visible = self.storage().last_index().unwrap_or_default();
         let mut peers = Vec::new();
         if raft.state == StateRole::Leader {
             peers.extend(raft.prs().iter().map(|(id, p)| PeerStatus {
@@ -288,36 +369,39 @@ impl Node {
                 paused: p.is_paused(),
                 recent_active: p.recent_active || *id == raft.id,
                 pending_snapshot: p.pending_snapshot,
-                snapshot_bytes: self.outgoing.transfers.read_for(*id),
+                snapshot_bytes: member.core.transfers().read_for(*id),
             }));
             peers.sort_by_key(|p| p.id);
         }
         NodeStatus {
             id: raft.id,
-            group: self.group,
+            group: self.group(),
             role: raft.state.into(),
             leader: self.leader(),
             term: raft.term,
             vote: Some(raft.vote).filter(|id| *id != 0),
             commit: raft.raft_log.committed,
-            applied: self.applying.applied,
-            handed_out: self.applying.handed_out,
+            applied: member.core.applying().applied,
+            handed_out: member.core.applying().handed_out,
             first: if here { raft.raft_log.first_index() } else { 0 },
             last: if here { raft.raft_log.last_index() } else { 0 },
             visible,
-            durable: self.storage.durable_index(),
+            durable: self.storage().durable_index(),
             pending_proposals: self.proposals.len(),
-            in_flight: self.persists.len(),
-            forgotten: self.lost.known(),
-            stuck: here && self.is_stuck(),
-            installing: self.pending_snapshot_index().filter(|_| self.is_installing()),
+            in_flight: self.in_flight(),
+            forgotten: member.core.forgotten(),
+            stuck: here && member.is_stuck(),
+            installing: raft
+                .snap()
+                .filter(|_| member.core.is_installing())
+                .map(|snapshot| snapshot.get_metadata().index),
             membership: self.membership(),
             failed: self.failed.is_some(),
             peers,
             diverged: self.diverged,
-            corrupt: self.corrupt_entries(),
-            awaits_snapshot: self.awaits_snapshot(),
-            repaired: self.healing.repaired,
+            corrupt: self.healing.corrupt_entries(member),
+            awaits_snapshot: self.healing.awaits_snapshot(),
+            repaired: self.healing.repaired(),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ::raft::{Raft, StateRole};
 
-use super::outgoing::{probed_peers, waiting_for_snapshot};
-use crate::raft::drivers::driving::pending_writes::size_in_log;
+use super::snapshots::outgoing::{probed_peers, waiting_for_snapshot};
+use super::writer::pending_writes::size_in_log;
 use crate::raft::{GroupStorage, Result, SafeStorage};
 
 /// The default number of bytes of entries between two checkpoints.
@@ -21,7 +21,7 @@ const MAX_DOUBLINGS: u32 = 5;
 /// 2^64 divided by the golden ratio. Its multiples spread consecutive ids evenly.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct CheckpointRequests {
     interval: u64,
     /// The size of the newest snapshot. At least as many bytes of entries pass before the next one,
@@ -208,9 +208,7 @@ impl CheckpointRequests {
         if request.ticks_left > 0 || Arc::strong_count(&self.attempts) > 1 {
             return false;
         }
-        // A member that joins does not answer an append from entry 1.
-        let is_joining = probed_peers(raft).any(|(_, peer)| peer.matched == 0);
-        request.was_attempted || is_installing || is_joining || is_awaited
+        request.was_attempted || is_installing || is_awaited
     }
 
     /// Whether a member has requested a snapshot that only a new checkpoint can provide.

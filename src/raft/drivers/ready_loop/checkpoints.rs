@@ -6,7 +6,7 @@ use ::raft::RawNode;
 use ::raft::eraftpb::ConfState;
 
 use super::ReadyLoop;
-use super::outgoing::Compaction;
+use super::snapshots::outgoing::Compaction;
 use crate::Flush;
 use crate::raft::store::checkpoint::{Checkpoint, OwnedCheckpoint, save_all};
 use crate::raft::{Error, Result, SafeStorage, SnapshotPolicy, SnapshotSink};
@@ -186,20 +186,32 @@ impl ReadyLoop {
         let storage = self.writer.storage().clone();
         storage.shared().check_opener()?;
         let attempt = self.requests.begin_attempt(index);
-        let Some(members) = self.prepare_snapshot(index)? else { return Ok(None) };
-        let Some(at) = storage.applied_position(index)? else { return Ok(None) };
-        // The record of the snapshot follows this batch in the log, and makes it durable.
-        drop(storage.submit_until_admitted(Flush::WithNext, |batch| {
-            batch.allow_reserve_up_to(storage.id(), index)?;
-            batch.note_applied(storage.id(), at, &members)
-        })?);
+        let Some(members) = self.record_applied(index)? else { return Ok(None) };
         match storage.snapshot_sink(index, &members) {
             Err(Error::SnapshotNotNewer { .. }) => Ok(None),
             sink => Ok(Some(sink?.holding(attempt))),
         }
     }
 
+    /// Stores `index` as applied, so that the store accepts a snapshot there. Returns the members
+    /// as of that index; `None` if a later checkpoint or change has replaced them.
+    pub(in crate::raft) fn record_applied(&mut self, index: u64) -> Result<Option<ConfState>> {
+        let Some(members) = self.prepare_snapshot(index)? else { return Ok(None) };
+        let storage = self.writer.storage();
+        let Some(at) = storage.applied_position(index)? else { return Ok(None) };
+        if storage.applied().0 < index {
+            // The record of the snapshot follows this batch in the log, and makes it durable.
+            drop(storage.submit_until_admitted(Flush::WithNext, |batch| {
+                batch.allow_reserve_up_to(storage.id(), index)?;
+                batch.note_applied(storage.id(), at, &members)
+            })?);
+        }
+        Ok(Some(members))
+    }
+
     fn check_handed_out(&self, index: u64) -> Result<()> {
+        // The state machine of a stopped loop may have missed work.
+        self.writer.check_running()?;
         let applied = self.applied();
         if index > applied {
             return Err(Error::SnapshotBeyondApplied { group: self.writer.storage().id(), index, applied });
@@ -225,7 +237,7 @@ impl ReadyLoop {
     fn compaction_point(&mut self, raw: &RawNode<SafeStorage>, compaction: Compaction) -> u64 {
         let interval = self.requests.interval();
         let point = self.outgoing.compaction_point(&raw.raft, compaction, interval);
-        self.deferred = self.outgoing.is_holding(&raw.raft, interval).then_some(compaction);
+        self.deferred = self.outgoing.keeps_from(&raw.raft, interval).map(|_| compaction);
         point
     }
 
@@ -237,7 +249,7 @@ impl ReadyLoop {
         }
         let saved = self.writer.storage().checkpoint_index();
         let newly_saved = self.unsaved.extract_if(.., |compaction| compaction.index <= saved).last();
-        let is_released = !self.outgoing.is_holding(&raw.raft, self.requests.interval());
+        let is_released = self.outgoing.keeps_from(&raw.raft, self.requests.interval()).is_none();
         // The checkpoint of a deferred compaction may have failed.
         let released = self.deferred.take_if(|_| is_released).filter(|compaction| compaction.index <= saved);
         let Some(compaction) = newly_saved.or(released) else { return Ok(()) };

@@ -12,14 +12,14 @@
 //! * A leader's appends leave before its sync begins, so the members sync at the same time.
 //! * In a log with threads, no snapshot file is written on the caller's thread.
 
+use std::ops::DerefMut;
 use std::task::Poll;
 
 use ::raft::RawNode;
 
-use super::writer::{Pace, Progress};
+use super::writer::{Pace, Progress, batching};
 use super::{ReadyLoop, Work};
 use crate::Flush;
-use crate::raft::drivers::driving::batching;
 use crate::raft::store::snapshot_thread::{Job, Outcome, PendingFile};
 use crate::raft::{Error, Result, SafeStorage};
 
@@ -39,7 +39,8 @@ pub trait GroupHandler {
     /// [`GroupHandler::snapshot`] has returned `None`.
     ///
     /// # Errors
-    /// The member gets no more work in this call, which returns [`GroupFailure::Handler`].
+    /// The member gets no more work in this call, which returns [`GroupFailure::Handler`]. After a
+    /// [`Work::Apply`] or a [`Work::Restore`], its loop stops for good.
     fn handle(&mut self, member: &mut Self::Member, work: Work) -> Result<(), Self::Error>;
 
     /// The member's state for a checkpoint, as of the last work that it was given. The log saves it
@@ -75,8 +76,8 @@ pub enum GroupFailure<E> {
         error: Error,
     },
 
-    /// [`GroupHandler::handle`] has failed. The loop does not repeat that piece of work, and the
-    /// next call would hand out the piece after it.
+    /// [`GroupHandler::handle`] has failed. If that work was for the state machine, the loop has
+    /// stopped with [`Error::NotApplied`]. Otherwise it continues with the next piece.
     #[error("the handler has failed for group {group}: {error}")]
     Handler {
         /// The group.
@@ -95,8 +96,8 @@ struct Run<'h, H: GroupHandler> {
 }
 
 /// A member that takes part in the next round.
-struct Active<'m, M> {
-    member: &'m mut M,
+struct Active<M> {
+    member: M,
     state: State,
 }
 
@@ -111,7 +112,8 @@ enum State {
 /// Many groups.
 impl ReadyLoop {
     /// Does the work of many groups, whose Readys share one batch and one fsync. Pass every member
-    /// that has had a tick, a message or any other input, or whose waker was woken.
+    /// that has had a tick, a message or any other input, or whose waker was woken. A member is a
+    /// `&mut` or a guard, such as that of a `RefCell`, so a server can look up just these by id.
     ///
     /// The call syncs on the caller's thread, and returns when all Readys are durable and their
     /// work is done. It does not wait for a loop that has a [waker](ReadyLoop::set_waker), with the
@@ -124,34 +126,42 @@ impl ReadyLoop {
     ///
     /// Returns the groups that have failed. They do not keep the others from running.
     #[must_use = "a group may have stopped"]
-    pub fn run_all<'m, H: GroupHandler>(
+    pub fn run_all<H: GroupHandler>(
         handler: &mut H,
-        members: impl IntoIterator<Item = &'m mut H::Member>,
+        members: impl IntoIterator<Item = impl DerefMut<Target = H::Member>>,
         keep: u64,
-    ) -> Vec<GroupFailure<H::Error>>
-    where
-        H::Member: 'm,
-    {
+    ) -> Vec<GroupFailure<H::Error>> {
+        ReadyLoop::run_rounds(handler, members, keep, Pace::Wait)
+    }
+
+    /// Like [`ReadyLoop::run_all`]. With [`Pace::DoNotWait`], it leaves every sync to the log.
+    pub(in crate::raft) fn run_rounds<H: GroupHandler>(
+        handler: &mut H,
+        members: impl IntoIterator<Item = impl DerefMut<Target = H::Member>>,
+        keep: u64,
+        pace: Pace,
+    ) -> Vec<GroupFailure<H::Error>> {
         let mut run = Run { handler, keep, failures: Vec::new(), has_unflushed_messages: false };
         let mut active: Vec<_> =
             members.into_iter().map(|member| Active { member, state: State::Unchanged }).collect();
         let mut saving = Vec::new();
         while !active.is_empty() {
-            submit::<H>(&mut active);
+            submit::<H>(&mut active, pace);
             for Active { member, state } in &mut active {
                 run.hand_out(member, state);
             }
             if std::mem::take(&mut run.has_unflushed_messages) {
                 run.handler.flush();
             }
-            for Active { member, .. } in active.extract_if(.., |active| !finish_round::<H>(active)) {
-                if H::parts(member).0.saving.is_some() {
+            for Active { mut member, .. } in active.extract_if(.., |active| !finish_round::<H>(active, pace))
+            {
+                if H::parts(&mut member).0.saving.is_some() {
                     saving.push(member);
                 }
             }
         }
-        for member in saving {
-            let (ready_loop, _) = H::parts(member);
+        for mut member in saving {
+            let (ready_loop, _) = H::parts(&mut member);
             let shared = ready_loop.writer.storage().shared();
             if !shared.has_threads() && shared.is_here() {
                 shared.snapshot_thread().run_here();
@@ -170,8 +180,8 @@ impl ReadyLoop {
 }
 
 /// Submits the next write of each member, in one batch.
-fn submit<H: GroupHandler>(active: &mut [Active<'_, H::Member>]) {
-    let mut flush = Flush::ByCaller;
+fn submit<H: GroupHandler>(active: &mut [Active<impl DerefMut<Target = H::Member>>], pace: Pace) {
+    let mut flush = if pace == Pace::Wait { Flush::ByCaller } else { Flush::Now };
     let mut ahead = 0;
     let mut writes = Vec::new();
     let count = active.len();
@@ -179,9 +189,6 @@ fn submit<H: GroupHandler>(active: &mut [Active<'_, H::Member>]) {
         *state = State::Unchanged;
         let (ready_loop, raw) = H::parts(member);
         if !ready_loop.prepare_write(raw) {
-            continue;
-        }
-        if raw.snap().is_some() && ready_loop.writer.receive_in_background(raw).is_pending() {
             continue;
         }
         if ready_loop.writer.is_async() {
@@ -197,13 +204,13 @@ fn submit<H: GroupHandler>(active: &mut [Active<'_, H::Member>]) {
 }
 
 /// Waits for a member's writes, unless it has a waker. Returns whether it needs another round.
-fn finish_round<H: GroupHandler>(active: &mut Active<'_, H::Member>) -> bool {
+fn finish_round<H: GroupHandler>(active: &mut Active<impl DerefMut<Target = H::Member>>, pace: Pace) -> bool {
     if active.state == State::Failed {
         return false;
     }
-    let (ready_loop, raw) = H::parts(active.member);
+    let (ready_loop, raw) = H::parts(&mut active.member);
     let writer = &mut ready_loop.writer;
-    if writer.has_writes_in_flight() && !writer.is_async() {
+    if writer.persists().len() > 0 && pace == Pace::Wait && !writer.is_async() {
         if let Err(e) = writer.wait_for_all(raw) {
             // The next round reports it.
             writer.fail(e);
@@ -214,13 +221,21 @@ fn finish_round<H: GroupHandler>(active: &mut Active<'_, H::Member>) -> bool {
     active.state == State::Changed && writer.look_for_write(raw)
 }
 
+/// Stops a loop whose state machine has missed work. It would otherwise save that state, and send
+/// it to other members.
+#[cold]
+fn stop_unapplied(ready_loop: &mut ReadyLoop) {
+    let writer = &mut ready_loop.writer;
+    writer.fail(Error::NotApplied { group: writer.storage().id(), index: writer.applying().handed_out });
+}
+
 impl<H: GroupHandler> Run<'_, H> {
     /// Does the work that a member has without any further write.
     fn hand_out(&mut self, member: &mut H::Member, state: &mut State) {
         loop {
             let (ready_loop, raw) = H::parts(member);
             let group = ready_loop.writer.storage().id();
-            let outcome = match ready_loop.run(raw, |_, _| Ok(Progress::None)) {
+            let outcome = match ready_loop.run(raw, |writer, raw| writer.read_committed(raw)) {
                 Ok(None) => return,
                 Ok(Some(work)) => {
                     self.handle(member, work).map_err(|error| GroupFailure::Handler { group, error })
@@ -245,7 +260,10 @@ impl<H: GroupHandler> Run<'_, H> {
                 }
             }
             Work::Send(_) => self.has_unflushed_messages = true,
-            Work::Apply(_) | Work::Restore(_) | Work::Reads(_) | Work::Leader(_) => {}
+            Work::Apply(_) | Work::Restore(_) => {
+                return self.handler.handle(member, work).inspect_err(|_| stop_unapplied(H::parts(member).0));
+            }
+            Work::Reads(_) | Work::Leader(_) => {}
         }
         self.handler.handle(member, work)
     }
@@ -255,7 +273,10 @@ impl<H: GroupHandler> Run<'_, H> {
         self.collect_checkpoint(ready_loop);
         match ready_loop.begin_checkpoint(index, data, self.keep) {
             Ok(Some(checkpoint)) => {
-                ready_loop.saving = Some(ready_loop.writer.in_background(Job::Save(checkpoint)))
+                let writer = &ready_loop.writer;
+                let thread = writer.storage().shared().snapshot_thread();
+                ready_loop.saving =
+                    Some(thread.submit(Job::Save(checkpoint), writer.persists().waker().cloned()));
             }
             Ok(None) => {}
             Err(error) => self.fail_checkpoint(ready_loop, error),

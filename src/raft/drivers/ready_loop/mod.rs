@@ -9,36 +9,30 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `start` | the checks before raft starts |
+//! | `start` | starts raft at the state machine's position |
 //! | `input` | checks messages, proposals and elections, and passes them to raft |
+//! | `lost_data` | keeps a member that has lost data out of elections until it has caught up |
 //! | `writer` | writes each Ready, and queues the work that it releases |
 //! | `many_groups` | runs the loops of many groups with one sync |
-//! | `bookkeeping` | the writes without a Ready |
-//! | `members` | applies and stores configuration changes, and knows their outcomes |
-//! | `joining`, `incoming`, `streamed` | the checks of a new member's first entries, and of a leader's snapshot |
-//! | `snapshot_request` | holds back a follower's request for a snapshot that the leader cannot serve yet |
-//! | `outgoing` | sends a lost snapshot again, and decides how far a checkpoint compacts |
+//! | `members` | applies and stores configuration changes, for members that join and leave too |
+//! | `snapshots` | sends a leader's snapshots again if they are lost, and installs them |
 //! | `checkpoint_requests`, `checkpoints` | asks for checkpoints, and saves them |
-//! | `suspicion`, `stored_claims` | tells a loss of data from a stray message |
-//! | `clock` | counts raft's ticks |
+//! | `for_node` | the calls that a `Node` needs besides the public ones |
+//! | `clock`, `guards` | counts raft's ticks; lists what makes raft panic |
 
-mod bookkeeping;
 mod checkpoint_requests;
 mod checkpoints;
 mod clock;
-mod incoming;
-mod input;
-mod joining;
+mod for_node;
+pub(super) mod guards;
+pub(super) mod input;
+pub(super) mod lost_data;
 mod many_groups;
-mod members;
-mod outgoing;
-mod snapshot_request;
-mod start;
-mod stored_claims;
-mod streamed;
-mod suspicion;
+pub(super) mod members;
+pub(super) mod snapshots;
+pub(super) mod start;
 mod work;
-mod writer;
+pub(super) mod writer;
 
 use std::fmt;
 use std::future::poll_fn;
@@ -46,26 +40,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
-use ::raft::eraftpb::{Entry, EntryType, MessageType, Snapshot, SnapshotMetadata};
-use ::raft::{Config, RawNode};
-use slog::Logger;
+use ::raft::RawNode;
+use ::raft::eraftpb::{Entry, EntryType, MessageType};
 
 use self::checkpoint_requests::CheckpointRequests;
 use self::clock::Clock;
-use self::outgoing::{Compaction, Outgoing};
-use self::snapshot_request::SnapshotRequest;
-use self::suspicion::Suspicion;
+use self::input::snapshot_request::SnapshotRequest;
+use self::snapshots::outgoing::{Compaction, Outgoing};
+use self::writer::pending_writes::size_in_log;
 use self::writer::{Pace, Progress, ReadyWriter};
-use super::driving::batching;
-use super::driving::guards::MAX_INFLIGHT;
-use super::driving::pending_writes::size_in_log;
-use crate::Flush;
 use crate::groups::KeyScope;
 use crate::raft::store::raft_shared::Drive;
 use crate::raft::store::snapshot_thread::PendingFile;
-use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, Start, StartProblem};
+use crate::raft::store::storage::Face;
+use crate::raft::{Error, Result, SafeStorage};
 
 pub use self::checkpoints::CheckpointBatch;
+pub use self::input::refusal::Refusal;
 pub use self::many_groups::{GroupFailure, GroupHandler};
 pub use self::members::ChangeOutcome;
 pub use self::work::Work;
@@ -95,18 +86,17 @@ pub struct ReadyLoop {
     outgoing: Outgoing,
     requests: CheckpointRequests,
     snapshot_request: SnapshotRequest,
-    suspicion: Suspicion,
     /// The compactions of the checkpoints that another thread has yet to save, oldest first.
     unsaved: Vec<Compaction>,
     /// The checkpoint that [`ReadyLoop::run_all`] has given to the log's snapshot thread.
     saving: Option<PendingFile>,
     /// A compaction that has left entries for the receiver of a snapshot.
     deferred: Option<Compaction>,
-    /// [`ReadyLoop::applied`], for the checks of [`GroupStorage::checkpoint`] on any thread.
+    /// [`ReadyLoop::applied`], for the checks of `GroupStorage::checkpoint` on any thread.
     handed_out: Arc<AtomicU64>,
     _answers_from_memory: Arc<()>,
     /// The exclusive right to drive the group. Declared last so that it is released last.
-    _drive: Drive,
+    drive: Arc<Drive>,
 }
 
 impl fmt::Debug for ReadyLoop {
@@ -118,99 +108,6 @@ impl fmt::Debug for ReadyLoop {
     }
 }
 
-/// Starting.
-impl ReadyLoop {
-    /// Starts raft on a group that keeps its snapshots beside the log, which is the default.
-    ///
-    /// `config.applied` is the index of the last entry that the state machine contains, so leave it
-    /// at 0 for a state machine in memory. If the group has a newer snapshot, the first work is to
-    /// restore it. The committed entries after that follow.
-    ///
-    /// # Errors
-    /// [`Error::CannotStart`]; the errors of [`GroupStorage::start_from`]; [`Error::Log`] if the
-    /// snapshot cannot be read.
-    pub fn start(
-        config: &Config,
-        storage: GroupStorage,
-        logger: &Logger,
-    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = start::claim(config, &storage)?;
-        if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NeedsPosition });
-        }
-        let snapshot = start::snapshot_to_restore(&storage, config.applied)?;
-        let index = snapshot.as_ref().map_or(config.applied, |snapshot| snapshot.get_metadata().index);
-        let term = storage.read()?.term(index).unwrap_or(0);
-        let (start, _commit) = storage.submit_start(index, term)?;
-        ReadyLoop::with(config, storage, snapshot, &start, logger, drive)
-    }
-
-    /// Starts raft on a group whose state machine is a database, which creates snapshots
-    /// [on demand](SnapshotPolicy::OnDemand).
-    ///
-    /// `position` has the index and term of the last entry that the database contains, and the
-    /// members of the last snapshot that it installed, if there was one. `config.applied` is
-    /// ignored.
-    ///
-    /// # Errors
-    /// [`Error::CannotStart`]; the errors of [`GroupStorage::start_from`].
-    pub fn start_durable(
-        config: &Config,
-        storage: GroupStorage,
-        logger: &Logger,
-        position: &SnapshotMetadata,
-    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let drive = start::claim(config, &storage)?;
-        if storage.snapshot_policy() == SnapshotPolicy::Kept {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::KeepsSnapshots });
-        }
-        if storage.shared().providers().provider(storage.id()).is_none() {
-            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NoProvider });
-        }
-        // If the database is ahead of the log for another reason, `start_from` reports that.
-        if storage.recovered().announced == Some((position.index, position.term)) {
-            storage.finish_snapshot(position)?;
-        }
-        let (start, _commit) = storage.submit_start(position.index, position.term)?;
-        let config = Config { applied: position.index, ..config.clone() };
-        ReadyLoop::with(&config, storage, None, &start, logger, drive)
-    }
-
-    fn with(
-        config: &Config,
-        storage: GroupStorage,
-        restore: Option<Snapshot>,
-        start: &Start,
-        logger: &Logger,
-        drive: Drive,
-    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
-        let from_start = Config {
-            applied: start.applied,
-            max_inflight_msgs: config.max_inflight_msgs.min(MAX_INFLIGHT),
-            ..config.clone()
-        };
-        let mut raw = RawNode::new(&from_start, SafeStorage::new(storage.for_ready_loop()), logger)
-            .map_err(|e| start::invalid_config(storage.id(), &e))?;
-        storage.shared().log().start_purger()?;
-        let ready_loop = ReadyLoop {
-            suspicion: Suspicion::load(&storage, &raw.raft)?,
-            requests: CheckpointRequests::new(&storage, start.applied),
-            writer: ReadyWriter::start(&mut raw, storage, config.applied, restore, &start.conf_changes)?,
-            is_drained: false,
-            clock: Clock::default(),
-            outgoing: Outgoing::default(),
-            snapshot_request: SnapshotRequest::default(),
-            unsaved: Vec::new(),
-            saving: None,
-            deferred: None,
-            handed_out: drive.share_handed_out(config.applied),
-            _answers_from_memory: raw.mut_store().answer_from_memory(),
-            _drive: drive,
-        };
-        Ok((raw, ready_loop))
-    }
-}
-
 /// Taking work.
 impl ReadyLoop {
     /// Returns the next piece of work, and waits for the disk when nothing else is left to do.
@@ -219,9 +116,9 @@ impl ReadyLoop {
     /// # Errors
     /// [`Error::Log`] if a read or a write fails; [`Error::EntryTooLarge`]; [`Error::NoSuchGroup`]
     /// after the group was removed; [`Error::OtherRawNode`], [`Error::ReadyTakenElsewhere`],
-    /// [`Error::SnapshotNotReceived`], [`Error::LostData`].
+    /// [`Error::SnapshotNotReceived`], [`Error::NotApplied`].
     pub fn next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
-        self.run(raw, |writer, raw| match write_next(writer, raw, Pace::Wait) {
+        self.run(raw, |writer, raw| match write_or_read(writer, raw, Pace::Wait)? {
             Progress::Made => Ok(Progress::Made),
             Progress::None => writer.wait_for_oldest(raw),
         })
@@ -231,15 +128,15 @@ impl ReadyLoop {
     /// take more messages and proposals during an fsync. Call it again when a write completes:
     /// [`ReadyLoop::set_waker`] says when.
     ///
-    /// It still waits while it stores a leader's snapshot, and for the entries of a follower that
-    /// has become the only voter. Without a waker it also waits under backpressure.
+    /// It still waits for the entries of a follower that has become the only voter. Without a waker
+    /// it also waits under backpressure.
     ///
     /// # Errors
     /// As [`ReadyLoop::next`].
     pub fn try_next(&mut self, raw: &mut RawNode<SafeStorage>) -> Result<Option<Work>> {
         self.run(raw, |writer, raw| match writer.complete_oldest(raw)? {
             Progress::Made => Ok(Progress::Made),
-            Progress::None => Ok(write_next(writer, raw, Pace::DoNotWait)),
+            Progress::None => write_or_read(writer, raw, Pace::DoNotWait),
         })
     }
 
@@ -257,7 +154,7 @@ impl ReadyLoop {
         }
         poll_fn(|cx| {
             self.writer.storage().shared().check_opener()?;
-            self.writer.set_waker(cx.waker());
+            self.writer.persists_mut().set_waker(cx.waker());
             match self.try_next(raw) {
                 Ok(None) if !self.is_idle(raw) => {
                     // A read that has just finished wakes only the waker of `set_waker`.
@@ -278,7 +175,8 @@ impl ReadyLoop {
     /// which wakes the waker of [`ReadyLoop::set_waker`].
     #[must_use]
     pub fn is_idle(&self, raw: &RawNode<SafeStorage>) -> bool {
-        let has_timer = self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_suspect();
+        let has_timer =
+            self.requests.is_unanswered() || self.outgoing.has_transfers() || self.is_restricted();
         if has_timer && self.clock.has_ticks(&raw.raft) {
             return false;
         }
@@ -293,29 +191,9 @@ impl ReadyLoop {
     /// slow read cannot delay the ticks of other groups.
     pub fn set_waker(&mut self, raw: &mut RawNode<SafeStorage>, waker: &Waker) {
         if self.writer.storage().shared().is_here() {
-            self.writer.set_waker(waker);
+            self.writer.persists_mut().set_waker(waker);
             raw.mut_store().fetch_in_background(waker);
         }
-    }
-
-    /// Writes the Readys of many groups in one batch, so that they share one fsync. Afterwards take
-    /// each group's work as usual, which also returns any error of that group.
-    /// [`ReadyLoop::run_all`] does both.
-    pub fn submit_all<'a>(
-        groups: impl IntoIterator<Item = (&'a mut ReadyLoop, &'a mut RawNode<SafeStorage>)>,
-    ) {
-        let mut ahead = 0;
-        let mut writes = Vec::new();
-        let groups = groups.into_iter();
-        let expected = groups.size_hint().0;
-        for (position, (ready_loop, raw)) in groups.enumerate() {
-            if ready_loop.prepare_write(raw) {
-                // A Ready is large, so growing the list step by step would copy a lot.
-                writes.reserve(expected.saturating_sub(position));
-                ready_loop.writer.take(raw, Pace::DoNotWait, &mut ahead, &mut writes);
-            }
-        }
-        batching::submit_all(writes, Flush::Now);
     }
 
     /// Completes the writes that are durable. Returns whether there is more to write.
@@ -365,15 +243,15 @@ impl ReadyLoop {
             self.prepare(raw)?;
         }
         loop {
-            self.writer.store_members()?;
-            if !self.writer.has_work() {
+            self.writer.store_state()?;
+            if !self.writer.has_work() && self.writer.face() == Face::ReadyLoop {
                 self.request_checkpoint(raw)?;
             }
             if self.writer.may_pop_work() {
                 return Ok(true);
             }
             if make_progress(&mut self.writer, raw)? == Progress::None {
-                self.writer.end_turn();
+                self.writer.persists_mut().end_turn();
                 return self.writer.check(raw).map(|()| false);
             }
             self.clock.skip(&raw.raft);
@@ -395,7 +273,13 @@ impl ReadyLoop {
             || self.snapshot_request.exists(&raw.raft)
             || raw.snap().is_some()
             || self.outgoing.has_transfers()
-            || self.is_suspect()
+            || self.is_restricted()
+    }
+
+    /// Whether the member has lost data, or waits for the confirmation of its removal.
+    #[inline]
+    fn is_restricted(&self) -> bool {
+        self.writer.lost().is_marked() || self.writer.members().removal().unconfirmed().is_some()
     }
 
     /// Checks the `RawNode` and the log, tells raft about entries that were fetched, and acts on
@@ -415,23 +299,22 @@ impl ReadyLoop {
             return Err(wal.poisoned().unwrap_or(crate::Error::Closed).into());
         }
         if raw.store().may_have_fetched() {
-            for context in raw.store().take_fetched()? {
-                raw.on_entries_fetched(context);
-            }
+            SafeStorage::deliver_fetched(raw)?;
         }
         let ticks = self.clock.take_ticks(&raw.raft);
-        self.suspicion.advance(&raw.raft, ticks);
-        // Time only weakens claims, so a crash may undo this write.
-        self.suspicion.store(self.writer.storage(), Flush::Now)?;
-        if self.is_suspect() {
+        if self.writer.lost().is_marked() {
             self.abstain(raw);
+            self.writer.lost_mut().clear_if_recovered(&raw.raft);
+        }
+        if self.writer.members().removal().unconfirmed().is_some() {
+            self.writer.review_removal(raw, ticks);
         }
         self.snapshot_request.review(&mut raw.raft);
         if raw.snap().is_some() {
             // No vote request could be sent, so an election would only raise the term.
             raw.raft.election_elapsed = 0;
-            self.clock.skip(&raw.raft);
         }
+        self.clock.skip(&raw.raft);
         if ticks > 0 || self.outgoing.has_transfers() {
             self.requests.advance(ticks);
             self.outgoing.advance(raw, ticks, self.requests.interval());
@@ -458,6 +341,7 @@ impl ReadyLoop {
     /// Records that the oldest work is about to be handed out.
     #[inline(always)]
     fn note_oldest_work(&mut self, raw: &mut RawNode<SafeStorage>) {
+        let saves_checkpoints = self.writer.face() == Face::ReadyLoop;
         let Some(work) = self.writer.oldest_work() else { return };
         match work {
             Work::Send(messages) => {
@@ -470,22 +354,29 @@ impl ReadyLoop {
                 self.requests.count(bytes);
                 self.outgoing.count(bytes);
                 if let Some(&Entry { index, .. }) = entries.last() {
-                    self.writer.note_applied(raw, index);
-                    self.handed_out.store(index, Ordering::Release);
+                    self.note_handed_out(raw, index);
                 }
             }
             Work::Restore(snapshot) => {
                 let index = snapshot.get_metadata().index;
                 self.requests.note_checkpoint(index);
                 self.requests.note_snapshot_size(snapshot.data.len());
-                if snapshot.data.is_empty() {
+                if snapshot.data.is_empty() && saves_checkpoints {
                     self.requests.measure_snapshot_file(self.writer.storage());
                 }
-                self.writer.note_applied(raw, index);
-                self.handed_out.store(index, Ordering::Release);
+                self.note_handed_out(raw, index);
             }
-            Work::Checkpoint(index) => self.requests.note_request(&raw.raft, *index),
-            Work::Reads(_) | Work::Leader(_) => {}
+            Work::Checkpoint(index) if saves_checkpoints => self.requests.note_request(&raw.raft, *index),
+            Work::Checkpoint(_) | Work::Reads(_) | Work::Leader(_) => {}
+        }
+    }
+
+    #[inline(always)]
+    fn note_handed_out(&mut self, raw: &mut RawNode<SafeStorage>, index: u64) {
+        self.writer.applying_mut().handed_out = index;
+        self.handed_out.store(index, Ordering::Release);
+        if self.writer.face() == Face::ReadyLoop {
+            self.writer.note_applied(raw, index);
         }
     }
 
@@ -499,17 +390,25 @@ impl ReadyLoop {
         if !self.requests.may_be_due(&raw.raft, members_index) || self.must_delay_checkpoint() {
             return Ok(());
         }
-        if self.requests.take_due(&raw.raft, self.applied(), members_index, self.writer.is_in_database())? {
+        if self.requests.take_due(
+            &raw.raft,
+            self.applied(),
+            members_index,
+            self.writer.install().is_in_database(),
+        )? {
             self.writer.queue_checkpoint();
         }
         Ok(())
     }
 }
 
-/// Submits the group's next write in a batch of its own.
+/// Submits the group's next write in a batch of its own, or else reads committed entries.
 #[inline(always)]
-fn write_next(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> Progress {
-    if writer.look_for_write(raw) { writer.write_alone(raw, pace) } else { Progress::None }
+fn write_or_read(writer: &mut ReadyWriter, raw: &mut RawNode<SafeStorage>, pace: Pace) -> Result<Progress> {
+    if writer.look_for_write(raw) && writer.write_alone(raw, pace) == Progress::Made {
+        return Ok(Progress::Made);
+    }
+    writer.read_committed(raw)
 }
 
 /// Applying.
@@ -518,7 +417,7 @@ impl ReadyLoop {
     /// its work at once is at this index.
     #[must_use]
     pub fn applied(&self) -> u64 {
-        self.writer.applied()
+        self.writer.applying().applied
     }
 
     /// What a configuration change in a [`Work::Apply`] has done. The answer is the same on every
@@ -526,7 +425,7 @@ impl ReadyLoop {
     /// work.
     ///
     /// `None` if the entry is no configuration change. In a replay, the outcome is also unknown for
-    /// a change that a later one has replaced while no `ReadyLoop` of this release drove the group,
+    /// a change that a later one has replaced while no `ReadyLoop` drove the group,
     /// and for one that a hundred others have followed without a checkpoint.
     #[must_use]
     pub fn change_outcome(&self, entry: &Entry) -> Option<ChangeOutcome> {
@@ -542,8 +441,8 @@ impl ReadyLoop {
     /// [`RaftLog::get`](crate::raft::RaftLog::get) sees them from then on.
     ///
     /// A key costs no sync. It is durable no later than any entry, vote or checkpoint that is
-    /// begun after this call, or once [`RaftLog::sync`](crate::raft::RaftLog::sync) follows its
-    /// write.
+    /// begun after this call, or once you have taken the loop's work and called
+    /// [`RaftLog::sync`](crate::raft::RaftLog::sync).
     ///
     /// # Errors
     /// As [`WriteBatch::put`](crate::raft::WriteBatch::put), and

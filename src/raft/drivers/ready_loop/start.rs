@@ -1,15 +1,171 @@
-//! The checks before a `ReadyLoop` starts, and the position at which it starts.
+//! Starts raft on a group, at the position of its state machine.
 
-use ::raft::Config;
-use ::raft::eraftpb::Snapshot;
+use std::sync::Arc;
 
-use crate::raft::drivers::driving::guards::wait_until_durable;
+use ::raft::eraftpb::{Snapshot, SnapshotMetadata};
+use ::raft::{Config, RawNode};
+use slog::Logger;
+
+use super::ReadyLoop;
+use super::checkpoint_requests::CheckpointRequests;
+use super::clock::Clock;
+use super::guards::is_only_voter;
+use super::input::snapshot_request::SnapshotRequest;
+use super::snapshots::outgoing::Outgoing;
+use super::writer::ReadyWriter;
 use crate::raft::store::dropped_groups::unmark_new_member;
 use crate::raft::store::raft_shared::Drive;
-use crate::raft::{Error, GroupStorage, Result, StartProblem};
+use crate::raft::store::storage::Face;
+use crate::raft::{Error, GroupStorage, Result, SafeStorage, SnapshotPolicy, StartProblem};
+
+/// Upper bound for `Config::max_inflight_msgs`. Raft preallocates 8 bytes per slot for each peer.
+pub(in crate::raft) const MAX_INFLIGHT: usize = 1 << 24;
+
+/// The bytes of entries in one piece of work, unless the application has set a limit.
+pub(in crate::raft) const MAX_APPLY_SIZE: u64 = 16 << 20;
+
+/// The state machine at the start.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::raft) struct StateMachine {
+    /// The last entry that it contains.
+    pub(in crate::raft) index: u64,
+    /// That entry's term, if the state machine knows it. The log must then agree.
+    pub(in crate::raft) term: Option<u64>,
+    /// Whether it first gets the group's snapshot, if that is newer.
+    pub(in crate::raft) restores: bool,
+}
+
+/// Starting.
+impl ReadyLoop {
+    /// Raft's configuration for the member with this id. Four fields differ from raft's defaults:
+    ///
+    /// | field | value | with raft's default |
+    /// |---|---|---|
+    /// | `max_uncommitted_size` | 256 MiB | a leader without a quorum keeps appending entries that it cannot commit |
+    /// | `check_quorum` | on | such a leader does not step down |
+    /// | `pre_vote` | on | a member that was cut off forces an election when it returns |
+    /// | `max_size_per_msg` | 1 MiB | each message has one entry, so a lagging member catches up slowly |
+    ///
+    /// A follower's `campaign` then does not take over from a live leader. Call
+    /// `RawNode::transfer_leader` instead.
+    #[must_use]
+    pub fn config(id: u64) -> Config {
+        Config {
+            max_uncommitted_size: 256 << 20,
+            check_quorum: true,
+            pre_vote: true,
+            max_size_per_msg: 1 << 20,
+            ..Config::new(id)
+        }
+    }
+
+    /// Starts raft on a group that keeps its snapshots beside the log, which is the default. Begin
+    /// with [`ReadyLoop::config`].
+    ///
+    /// `config.applied` is the index of the last entry that the state machine contains, so leave it
+    /// at 0 for a state machine in memory. If the group has a newer snapshot, the first work is to
+    /// restore it. The committed entries after that follow, in pieces of at most
+    /// `config.max_committed_size_per_ready` bytes, or 16 MiB if that is not set.
+    ///
+    /// # Errors
+    /// [`Error::CannotStart`]; the errors of [`GroupStorage::start_from`]; [`Error::Log`] if the
+    /// snapshot cannot be read.
+    pub fn start(
+        config: &Config,
+        storage: GroupStorage,
+        logger: &Logger,
+    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
+        let drive = Arc::new(claim(config, &storage)?);
+        if storage.snapshot_policy() == SnapshotPolicy::OnDemand {
+            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NeedsPosition });
+        }
+        let state = StateMachine { index: config.applied, term: None, restores: true };
+        ReadyLoop::start_at(state, Face::ReadyLoop, config, storage, logger, drive)
+    }
+
+    /// Starts raft on a group whose state machine is a database, which creates snapshots
+    /// [on demand](SnapshotPolicy::OnDemand).
+    ///
+    /// `position` has the index and term of the last entry that the database contains, and the
+    /// members of the last snapshot that it installed, if there was one. `config.applied` is
+    /// ignored.
+    ///
+    /// # Errors
+    /// [`Error::CannotStart`]; the errors of [`GroupStorage::start_from`].
+    pub fn start_durable(
+        config: &Config,
+        storage: GroupStorage,
+        logger: &Logger,
+        position: &SnapshotMetadata,
+    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
+        let drive = Arc::new(claim(config, &storage)?);
+        if storage.snapshot_policy() == SnapshotPolicy::Kept {
+            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::KeepsSnapshots });
+        }
+        if storage.shared().providers().provider(storage.id()).is_none() {
+            return Err(Error::CannotStart { group: storage.id(), problem: StartProblem::NoProvider });
+        }
+        finish_announced(&storage, position)?;
+        let state = StateMachine { index: position.index, term: Some(position.term), restores: false };
+        ReadyLoop::start_at(state, Face::ReadyLoop, config, storage, logger, drive)
+    }
+
+    /// Starts raft on a group that [`claim`] has granted.
+    pub(in crate::raft) fn start_at(
+        state: StateMachine,
+        face: Face,
+        config: &Config,
+        storage: GroupStorage,
+        logger: &Logger,
+        drive: Arc<Drive>,
+    ) -> Result<(RawNode<SafeStorage>, ReadyLoop)> {
+        wait_until_durable(&storage)?;
+        let restore = if state.restores { snapshot_to_restore(&storage, state.index)? } else { None };
+        let (start, _commit) = match (restore.as_ref().map(Snapshot::get_metadata), state.term) {
+            (Some(snapshot), _) => storage.submit_start(snapshot.index, snapshot.term)?,
+            (None, Some(term)) => storage.submit_start(state.index, term)?,
+            (None, None) => {
+                let term = storage.read()?.term(state.index).unwrap_or(0);
+                storage.submit_start(state.index, term)?
+            }
+        };
+        let mut config = Config { applied: start.applied, ..config.clone() };
+        config.max_inflight_msgs = config.max_inflight_msgs.min(MAX_INFLIGHT);
+        if config.max_committed_size_per_ready == ::raft::NO_LIMIT {
+            config.max_committed_size_per_ready = MAX_APPLY_SIZE;
+        }
+        let group = storage.id();
+        let mut raw = RawNode::new(&config, SafeStorage::new(storage.driven_by(face)), logger)
+            .map_err(|e| invalid_config(group, &e))?;
+        // No leader could bring it up to date.
+        if is_only_voter(&raw.raft) && storage.recovered().forgotten.is_some() {
+            return Err(Error::CannotStart { group, problem: StartProblem::LostData });
+        }
+        let mut requests = CheckpointRequests::default();
+        if face == Face::ReadyLoop {
+            storage.shared().log().start_purger()?;
+            requests = CheckpointRequests::new(&storage, start.applied);
+        }
+        let ready_loop = ReadyLoop {
+            writer: ReadyWriter::start(&mut raw, storage, face, state.index, restore, &start.conf_changes)?,
+            requests,
+            is_drained: false,
+            clock: Clock::default(),
+            outgoing: Outgoing::default(),
+            snapshot_request: SnapshotRequest::default(),
+            unsaved: Vec::new(),
+            saving: None,
+            deferred: None,
+            handed_out: drive.share_handed_out(state.index),
+            _answers_from_memory: raw.mut_store().answer_from_memory(),
+            drive,
+        };
+        Ok((raw, ready_loop))
+    }
+}
 
 /// Checks that raft may start on this group with this configuration, and claims the group.
-pub(super) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
+pub(in crate::raft) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
     storage.shared().check_opener()?;
     let group = storage.id();
     let refuse = |problem| Error::CannotStart { group, problem };
@@ -21,22 +177,39 @@ pub(super) fn claim(config: &Config, storage: &GroupStorage) -> Result<Drive> {
     if let Some(owner) = storage.log().node_id().filter(|owner| *owner != config.id) {
         return Err(refuse(StartProblem::OtherNode { configured: config.id, owner }));
     }
-    unmark_new_member(storage, config.id)?;
-    if storage.recovered().forgotten.is_some() {
-        return Err(refuse(StartProblem::LostData));
-    }
     let drive = storage.shared().drive(group).ok_or(refuse(StartProblem::AlreadyDriven))?;
-    wait_until_durable(storage)?;
+    unmark_new_member(storage, config.id)?;
     Ok(drive)
 }
 
-pub(super) fn invalid_config(group: u64, error: &::raft::Error) -> Error {
+/// Completes an installation that a crash has interrupted after the database had the snapshot, and
+/// before the log had. If the database is ahead for another reason, the start reports that.
+pub(in crate::raft) fn finish_announced(storage: &GroupStorage, position: &SnapshotMetadata) -> Result<()> {
+    if storage.recovered().announced == Some((position.index, position.term)) {
+        storage.finish_snapshot(position)?;
+    }
+    Ok(())
+}
+
+fn invalid_config(group: u64, error: &::raft::Error) -> Error {
     Error::CannotStart { group, problem: StartProblem::InvalidConfig { why: error.to_string() } }
+}
+
+/// Waits until the group is durable, because raft assumes that its initial state is. An earlier
+/// driver on the same open log may have left a batch in flight. An untouched group does not wait
+/// for the writes of others, or a host would pay a sync for each group that it starts.
+fn wait_until_durable(storage: &GroupStorage) -> Result<()> {
+    let wal = storage.shared().wal();
+    let durable = wal.durable_lsn();
+    if durable < wal.next_lsn() && !storage.read()?.is_untouched(durable) {
+        wal.sync()?;
+    }
+    Ok(())
 }
 
 /// The group's snapshot, if a state machine that has applied the entry at `applied` is behind it.
 /// If the group streams its snapshots, the data is left in the file.
-pub(super) fn snapshot_to_restore(storage: &GroupStorage, applied: u64) -> Result<Option<Snapshot>> {
+fn snapshot_to_restore(storage: &GroupStorage, applied: u64) -> Result<Option<Snapshot>> {
     if storage.recovered().snapshot.is_none_or(|(index, _)| index <= applied) {
         return Ok(None);
     }

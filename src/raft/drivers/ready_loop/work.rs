@@ -19,6 +19,8 @@ pub enum Work {
     /// result: do not call `RawNode::apply_conf_change`. Raft ignores a change that does not fit,
     /// such as the removal of the last voter, so ask
     /// [`ReadyLoop::change_outcome`](super::ReadyLoop::change_outcome) before you act on one.
+    ///
+    /// The entry that removes this member comes only when the other members no longer need it.
     Apply(Vec<Entry>),
 
     /// Replace the whole state machine by this snapshot, which is the group's own after a restart,

@@ -30,177 +30,175 @@
 //!    holds a commit index and a ConfState that are ahead of the applied index, as after any
 //!    restart.
 
-use ::raft::StateRole;
-use ::raft::eraftpb::{ConfState, HardState, Message, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, Message, Snapshot, SnapshotMetadata};
+use ::raft::storage::MemStorage;
+use ::raft::{INVALID_ID, Raft, StateRole};
 
-use crate::Ticket;
+use super::Healing;
 use crate::groups::Position;
-use crate::raft::drivers::driving::batching::CONFLICT_ATTEMPTS;
-use crate::raft::drivers::driving::pending_writes::{InFlight, SharedTicket};
-use crate::raft::drivers::node::drive::FollowUp;
 use crate::raft::drivers::node::error::{NodeError, NodeResult};
-use crate::raft::drivers::node::snapshot::incoming::{Content, IncomingSnapshot};
-use crate::raft::drivers::node::snapshot::retained_entries::state_index;
-use crate::raft::drivers::node::status::Membership;
-use crate::raft::drivers::node::{Node, trace};
-use crate::raft::{Error, ReceivedSnapshot, SnapshotPolicy, SnapshotReceiver};
+use crate::raft::drivers::node::member::Member;
+use crate::raft::drivers::node::trace;
+use crate::raft::drivers::ready_loop::snapshots::incoming::members_index;
+use crate::raft::{Error, ReceivedSnapshot, Result, SnapshotPolicy, SnapshotReceiver, WriteBatch};
 
-impl Node {
+impl Healing {
     /// Whether a peer's snapshot is accepted and not yet completely installed.
     pub(in crate::raft::drivers::node) fn is_adopting(&self) -> bool {
-        self.healing.adopting.is_some()
+        self.adopting.is_some()
     }
 
     /// Checks that this node needs a peer's snapshot, and can install it now.
-    pub(in crate::raft::drivers::node) fn check_adoptable(&self, meta: &SnapshotMetadata) -> NodeResult<()> {
-        let log = &self.raft.raft_log;
-        let handed_out = self.applying.handed_out;
-        let first_corrupt = self.healing.wanted.range(handed_out + 1..).next().map(|(index, _)| *index);
-        let needed = if self.raft.lacks_state() { Some(handed_out) } else { first_corrupt };
-        let why =
-            if self.is_adopting() || self.pending_snapshot_index().is_some() || self.is_writing_snapshot() {
-                "another snapshot is being installed; the node asks again if it needs one afterwards"
-            } else if self.is_committing_change() {
-                "earlier entries are about to be applied; the node asks again"
-            } else if needed.is_none_or(|needed| meta.index < needed) {
-                "the node does not need this snapshot for a repair; drop it"
-            } else if meta.index > log.persisted || !log.match_term(meta.index, meta.term) {
-                "the node's log does not have the snapshot's last entry yet; the node asks again"
-            } else {
-                return Ok(());
-            };
-        Err(NodeError::NotNow { group: self.group, why })
-    }
-
-    /// Raises the commit index to an entry that a peer in `term` knows to be committed, if this log
-    /// has the entry. The node first adopts that term, so that it refuses any earlier leader, whose
-    /// log might contradict the entry.
-    pub(super) fn learn_commit(&mut self, at: Position, term: u64) -> NodeResult<()> {
-        let log = &self.raft.raft_log;
-        if at.index <= log.committed || at.index > log.last_index() || !log.match_term(at.index, at.term) {
-            return Ok(());
-        }
-        // A candidate must not continue with a newly committed configuration change unapplied.
-        if term > self.raft.term || self.raft.state != StateRole::Follower {
-            self.with_raft(|raft| raft.become_follower(term.max(raft.term)))?;
-        }
-        self.with_raft(|raft| raft.commit_to(at.index))
-    }
-
-    /// Starts installing the snapshot of a validated message. `streamed` has the location of its
-    /// data unless the message carries them.
-    pub(in crate::raft::drivers::node) fn adopt_snapshot(
-        &mut self,
-        message: &Message,
-        streamed: Option<(Option<ReceivedSnapshot>, Content)>,
+    pub(in crate::raft::drivers::node) fn check_adoptable(
+        &self,
+        member: &Member,
+        meta: &SnapshotMetadata,
     ) -> NodeResult<()> {
-        if !self.can_write(0) {
-            return Err(NodeError::NotNow { group: self.group, why: "the log is busy; the node asks again" });
-        }
-        let snapshot = message.get_snapshot();
-        let meta = message.get_snapshot().get_metadata();
-        let (file, content) = match streamed {
-            Some((file, content)) => (file, Some(content)),
-            None => (self.store_inline(snapshot)?, None),
+        let log = &member.raft().raft_log;
+        let handed_out = member.core.applying().handed_out;
+        let first_corrupt = self.wanted.range(handed_out + 1..).next().map(|(index, _)| *index);
+        let needed = if self.lacks_state { Some(handed_out) } else { first_corrupt };
+        let why = if self.is_adopting() || member.raw.snap().is_some() || member.core.is_writing_snapshot() {
+            "another snapshot is being installed; the node asks again if it needs one afterwards"
+        } else if member.core.is_releasing_entries() {
+            "earlier entries are about to be applied; the node asks again"
+        } else if needed.is_none_or(|needed| meta.index < needed) {
+            "the node does not need this snapshot for a repair; drop it"
+        } else if meta.index > log.persisted || !log.match_term(meta.index, meta.term) {
+            "the node's log does not have the snapshot's last entry yet; the node asks again"
+        } else {
+            return Ok(());
         };
-        self.learn_commit(Position { index: meta.index, term: meta.term }, message.log_term)?;
+        Err(member.not_now(why))
+    }
+
+    /// Starts installing the snapshot of a checked message. `file` has its data if that was
+    /// streamed into the log's directory.
+    pub(in crate::raft::drivers::node) fn adopt(
+        &mut self,
+        member: &mut Member,
+        mut message: Message,
+        file: Option<ReceivedSnapshot>,
+    ) -> NodeResult<()> {
+        if !member.can_write(0) {
+            return Err(member.not_now("the log is busy; the node asks again"));
+        }
+        let members_index = members_index(member.storage(), &message);
+        let snapshot = message.take_snapshot();
+        let meta = snapshot.get_metadata();
+        let file = match file {
+            // A durable state machine only reads the file.
+            _ if member.storage().snapshot_policy() == SnapshotPolicy::OnDemand => None,
+            Some(file) => Some(file),
+            None => Some(store_inline(member, &snapshot)?),
+        };
+        learn_commit(member, Position { index: meta.index, term: meta.term }, message.log_term);
         // Besides the configuration, a leader counts the bytes of the entries that it has not
         // applied.
-        if self.raft.state != StateRole::Follower {
-            self.step_down()?;
+        if member.raft().state != StateRole::Follower {
+            member.step_down();
         }
-        // A durable state machine only reads the file.
-        let kept = file.as_ref().filter(|_| self.storage.snapshot_policy() == SnapshotPolicy::Kept);
-        let members_index = if self.config.retains_entries { state_index(message) } else { meta.index };
-        let ticket = self.submit_adoption(meta, members_index, kept)?;
-        self.raft.pause_applying(meta.index);
-        self.healing.adopting = Some(meta.index);
-        let is_new = meta.index > self.healing.already_applied;
-        if !is_new {
-            self.applying.skip_to(meta.index);
-        }
-        let for_state_machine = is_new.then(|| IncomingSnapshot::new(snapshot, content));
-        let follow_up = Some(FollowUp::Installed { index: meta.index, for_state_machine });
-        self.persists.push(InFlight { follow_up, ..InFlight::of(0, Some(&SharedTicket::new(ticket))) });
+        let ticket = loop {
+            let log = member.storage().log();
+            let mut batch = log.batch();
+            stage_adoption(&mut batch, member, meta, members_index, file.as_ref())?;
+            match log.submit(batch) {
+                Err(Error::BatchConflict { .. }) => {}
+                submitted => break submitted?,
+            }
+        };
         trace::event!(
             info,
-            group = self.group,
+            group = member.group(),
             from = message.from,
             index = meta.index,
             "adopted a peer's snapshot"
         );
-        self.adopt_configuration(members_index, meta.get_conf_state())
-    }
-
-    /// Writes a message's snapshot data to a file, if the group keeps its snapshots.
-    fn store_inline(&self, snapshot: &Snapshot) -> Result<Option<ReceivedSnapshot>, Error> {
-        if self.storage.snapshot_policy() == SnapshotPolicy::OnDemand {
-            return Ok(None);
+        self.lacks_state = true;
+        self.adopting = Some(meta.index);
+        if members_index > member.core.members().newest_index() {
+            adopt_members(member, members_index, meta.get_conf_state())?;
         }
-        let mut receiver = SnapshotReceiver::begin_for_prefix(&self.storage, snapshot.get_metadata())?;
-        receiver.take_all(snapshot.get_data())?;
-        receiver.finish().map(Some)
-    }
-
-    fn submit_adoption(
-        &self,
-        meta: &SnapshotMetadata,
-        members_index: u64,
-        file: Option<&ReceivedSnapshot>,
-    ) -> Result<Ticket, Error> {
-        let log = self.storage.log();
-        let group = self.group;
-        let index = meta.index;
-        for _ in 0..CONFLICT_ATTEMPTS {
-            let mut batch = log.batch();
-            let mut hard = HardState::default();
-            hard.term = self.raft.term;
-            hard.vote = self.raft.vote;
-            hard.commit = self.storage.hard_state().commit.max(index);
-            batch.set_hard_state(group, &hard)?;
-            if members_index > self.configurations.newest_index() {
-                batch.set_conf_state_ahead(group, members_index, meta.get_conf_state())?;
-            }
-            if let Some(file) = file {
-                if index > self.storage.applied().0 {
-                    batch.set_applied(group, index, meta.term)?;
-                }
-                batch.refer_to_snapshot(group, file)?;
-                batch.compact(group, index)?;
-            }
-            match log.submit(batch) {
-                Err(Error::BatchConflict { .. }) => {}
-                submitted => return submitted,
-            }
-        }
-        Err(Error::BatchConflict { group })
-    }
-
-    /// Switches to the snapshot's configuration, unless the node already has a later one.
-    fn adopt_configuration(&mut self, index: u64, members: &ConfState) -> NodeResult<()> {
-        if index <= self.configurations.newest_index() {
-            return Ok(());
-        }
-        let was_member = self.membership() != Membership::None;
-        let config = self.config.to_raft(0);
-        self.configurations.restart(index, members.clone());
-        self.with_raft(|raft| raft.set_configuration(&config, members))?;
-        self.note_removal(was_member);
+        member.core.restore_after(&mut member.raw, ticket, snapshot);
         Ok(())
     }
 
-    /// Lets raft hand out the entries after an adopted snapshot, once that is installed.
-    pub(in crate::raft::drivers::node) fn finish_adoption(&mut self) -> NodeResult<()> {
-        let Some(index) = self.healing.adopting.filter(|_| !self.is_writing_snapshot()) else {
+    /// Records that the state machine was given a snapshot.
+    pub(in crate::raft::drivers::node) fn note_restored(&mut self) {
+        self.lacks_state = self.is_adopting();
+    }
+
+    /// Lets the entries after an adopted snapshot be applied, once that is installed.
+    #[inline]
+    pub(in crate::raft::drivers::node) fn finish_adoption(&mut self, member: &mut Member) -> Result<()> {
+        let Some(index) = self.adopting else { return Ok(()) };
+        if member.core.is_writing_snapshot() {
             return Ok(());
-        };
-        match self.applying.durable {
+        }
+        match member.core.applying().durable {
             Some(durable) if durable < index => return Ok(()),
             // Raft resumes at the first index of the log.
-            Some(_) => self.write_bookkeeping(Some(index)).map_err(|e| self.fail(e))?,
+            Some(_) => member.core.compact(&member.raw, index)?,
             None => {}
         }
-        self.healing.adopting = None;
-        self.with_raft(|raft| raft.resume_applying())
+        self.adopting = None;
+        self.lacks_state = false;
+        Ok(())
     }
+}
+
+/// Raises the commit index to an entry that a peer in `term` knows to be committed, if this log has
+/// the entry. The node first adopts that term, so that it refuses any earlier leader, whose log
+/// might contradict the entry.
+pub(super) fn learn_commit(member: &mut Member, at: Position, term: u64) {
+    let raft = &mut member.raw.raft;
+    let log = &raft.raft_log;
+    if at.index <= log.committed || at.index > log.last_index() || !log.match_term(at.index, at.term) {
+        return;
+    }
+    // A candidate must not continue with a newly committed configuration change unapplied.
+    if term > raft.term || raft.state != StateRole::Follower {
+        raft.become_follower(term.max(raft.term), INVALID_ID);
+    }
+    raft.raft_log.commit_to(at.index);
+}
+
+fn store_inline(member: &Member, snapshot: &Snapshot) -> Result<ReceivedSnapshot> {
+    let mut receiver = SnapshotReceiver::begin_for_prefix(member.storage(), snapshot.get_metadata())?;
+    receiver.take_all(snapshot.get_data())?;
+    receiver.finish()
+}
+
+fn stage_adoption(
+    batch: &mut WriteBatch,
+    member: &Member,
+    meta: &SnapshotMetadata,
+    members_index: u64,
+    file: Option<&ReceivedSnapshot>,
+) -> Result<()> {
+    let group = member.group();
+    let mut hard_state = member.raft().hard_state();
+    hard_state.commit = member.storage().hard_state().commit.max(meta.index);
+    batch.set_hard_state(group, &hard_state)?;
+    if members_index > member.core.members().newest_index() {
+        batch.set_conf_state_ahead(group, members_index, meta.get_conf_state())?;
+    }
+    let Some(file) = file else { return Ok(()) };
+    batch.set_applied(group, meta.index, meta.term)?;
+    batch.refer_to_snapshot(group, file)?;
+    batch.compact(group, meta.index)
+}
+
+/// Replaces a follower's configuration. Raft builds one from a ConfState only when it starts or
+/// discards its log, so a temporary instance builds it.
+fn adopt_members(member: &mut Member, index: u64, members: &ConfState) -> NodeResult<()> {
+    let group = member.group();
+    let storage = MemStorage::new_with_conf_state(members.clone());
+    let mut built = Raft::new(&member.config.raft, storage, &trace::logger(group))
+        .map_err(|e| NodeError::InvalidConfig { group, what: e.to_string() })?;
+    let raft = &mut member.raw.raft;
+    std::mem::swap(raft.mut_prs(), built.mut_prs());
+    raft.post_conf_change();
+    member.core.adopt_members(raft.id, index, members);
+    Ok(())
 }

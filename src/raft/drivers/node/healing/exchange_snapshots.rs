@@ -15,11 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::raft::eraftpb::{Message, MessageType};
 
-use super::RepairMessage;
+use super::adopt_snapshot::learn_commit;
 use super::message::Item;
+use super::{Healing, RepairMessage};
 use crate::groups::Position;
-use crate::raft::drivers::node::error::NodeResult;
-use crate::raft::drivers::node::{Node, trace};
+use crate::raft::drivers::node::member::Member;
+use crate::raft::drivers::node::trace;
+use crate::raft::drivers::ready_loop::guards::message_to;
 use crate::util::size_conversions::in_memory;
 
 /// The requests for snapshots that this node makes and serves.
@@ -65,122 +67,115 @@ fn in_turn(ids: impl IntoIterator<Item = u64>, turn: u64) -> Option<u64> {
     ids.get(in_memory(turn.checked_rem(ids.len() as u64)?)).copied()
 }
 
-impl Node {
+impl Healing {
     /// The entry that a snapshot must cover to unblock the state machine, and the peers that may
     /// have one.
-    fn needed_snapshot(&self) -> Option<(Position, BTreeSet<u64>)> {
-        let log = &self.raft.raft_log;
-        if self.is_adopting() || self.pending_snapshot_index().is_some() {
+    fn needed_snapshot(&self, member: &Member) -> Option<(Position, BTreeSet<u64>)> {
+        let log = &member.raft().raft_log;
+        if self.is_adopting() || member.raw.snap().is_some() {
             return None;
         }
-        if self.raft.lacks_state() {
+        if self.lacks_state {
             let index = log.first_index() - 1;
-            return Some((Position { index, term: log.term(index).ok()? }, self.sources()));
+            return Some((Position { index, term: log.term(index).ok()? }, self.sources(member)));
         }
-        let mut overdue = self.healing.overdue(self.applying.handed_out);
+        let mut overdue = self.overdue(member.core.applying().handed_out);
         let (index, wanted) = overdue.find(|(_, wanted)| !wanted.compacted_by.is_empty())?;
         Some((Position { index: *index, term: wanted.term }, wanted.compacted_by.clone()))
     }
 
     /// Asks the next peer for a snapshot if one is needed, once per election timeout.
-    pub(super) fn seek_snapshot(&mut self) -> NodeResult<()> {
-        let Some((at, holders)) = self.needed_snapshot() else { return Ok(()) };
-        let now = self.healing.ticks;
-        let period = self.config.election_ticks();
+    pub(super) fn seek_snapshot(&mut self, member: &mut Member, progress: Option<u64>) {
+        let Some((at, holders)) = self.needed_snapshot(member) else { return };
+        let now = self.ticks;
+        let period = member.config.election_ticks();
         // A leader serves no client until the snapshot is installed, which may take long.
-        if self.is_leader() && now.is_multiple_of(2 * period) {
-            let voters = self.raft.prs().conf().voters();
+        if member.is_leader() && now.is_multiple_of(2 * period) {
+            let voters = member.raft().prs().conf().voters();
             let successors = holders.iter().copied().filter(|id| voters.contains(*id));
             if let Some(to) = in_turn(successors, now / (2 * period)) {
-                self.with_raft(|raft| raft.transfer_leader(to))?;
+                member.raw.transfer_leader(to);
             }
         }
-        let requests = &mut self.healing.snapshots;
-        if let Some(progress) = self.incoming.progress() {
+        let requests = &mut self.snapshots;
+        if let Some(progress) = progress {
             if progress != requests.progress {
                 requests.progress = progress;
                 requests.progressed_at = now;
             }
-            if now - requests.progressed_at <= self.config.snapshots.deadline {
+            if now - requests.progressed_at <= member.config.transfers.deadline {
                 requests.next_at = now + period;
             }
         }
         if let Some(to) = in_turn(holders, requests.sent).filter(|_| now >= requests.next_at) {
             requests.sent += 1;
             requests.next_at = now + period;
-            let committed_in = if at.index <= self.raft.raft_log.committed { self.raft.term } else { 0 };
+            let committed_in =
+                if at.index <= member.raft().raft_log.committed { member.raft().term } else { 0 };
             let items = vec![(at, Item::SnapshotWanted { committed_in })];
-            self.out.repairs.push(RepairMessage { from: self.config.id, to, items });
+            member.out.repairs.push(RepairMessage { from: member.id(), to, items });
         }
-        Ok(())
     }
 
     /// Accepts a peer's request for a snapshot that covers the entry `at`.
     pub(super) fn note_snapshot_request(
         &mut self,
+        member: &mut Member,
         from: u64,
         at: Position,
         committed_in: u64,
-    ) -> NodeResult<()> {
+    ) {
         // Without a leader, this node might never learn otherwise that it may apply that far.
         if committed_in != 0 {
-            self.learn_commit(at, committed_in)?;
+            learn_commit(member, at, committed_in);
         }
-        let expires_at = self.healing.ticks + self.config.election_ticks();
-        self.healing.snapshots.open.insert(from, OpenRequest { at_least: at.index, expires_at });
-        self.serve_snapshot_requests();
-        Ok(())
+        let expires_at = self.ticks + member.config.election_ticks();
+        self.snapshots.open.insert(from, OpenRequest { at_least: at.index, expires_at });
+        self.serve_snapshot_requests(member);
     }
 
     /// Sends the snapshots that are ready, and asks the application for the others.
-    pub(super) fn serve_snapshot_requests(&mut self) {
-        for (to, OpenRequest { at_least, expires_at }) in std::mem::take(&mut self.healing.snapshots.open) {
-            if self.healing.ticks > expires_at || self.raft.lacks_state() || self.send_snapshot(to, at_least)
-            {
+    pub(super) fn serve_snapshot_requests(&mut self, member: &mut Member) {
+        for (to, OpenRequest { at_least, expires_at }) in std::mem::take(&mut self.snapshots.open) {
+            if self.ticks > expires_at || self.lacks_state || send_snapshot(member, to, at_least) {
                 continue;
             }
-            self.healing.snapshots.open.insert(to, OpenRequest { at_least, expires_at });
-            let index = self.lowest_offer(at_least);
-            if index > self.applying.applied {
-                continue;
-            }
-            if self.applying.durable.is_some() {
-                self.outgoing.awaited = self.outgoing.awaited.max(Some(index));
-            }
-            if self.saves_on_request() && self.applying.durable < Some(index) {
-                self.out.wanted_snapshot = self.out.wanted_snapshot.max(Some(index));
+            self.snapshots.open.insert(to, OpenRequest { at_least, expires_at });
+            // No snapshot below the stored members is offered.
+            let index = at_least.max(member.core.members().newest_index());
+            let applying = member.core.applying();
+            if index <= applying.applied && applying.durable < Some(index) {
+                member.want_snapshot(index);
             }
         }
     }
+}
 
-    /// Outputs a snapshot at or above `at_least` for a peer. Returns `false` if there is none yet.
-    fn send_snapshot(&mut self, to: u64, at_least: u64) -> bool {
-        let found = self.storage.intact_snapshot_for(at_least, to).unwrap_or_else(|e| {
-            trace::event!(
-                warn,
-                group = self.group,
-                to = to,
-                error = e.to_string(),
-                "a snapshot cannot be sent yet"
-            );
-            None
-        });
-        let Some(mut snapshot) = found else { return false };
-        let Some(data) = self.storage.take_snapshot(to, snapshot.get_metadata()) else { return false };
-        // A snapshot that is offered at the start of this log must reach the start of the peer's.
-        let meta = snapshot.mut_metadata();
-        if meta.index < at_least {
-            let Ok(term) = self.raft.raft_log.term(at_least) else { return false };
-            meta.index = at_least;
-            meta.term = term;
-        }
-        let mut message = Message { from: self.config.id, to, ..Message::default() };
-        message.set_msg_type(MessageType::MsgSnapshot);
-        message.log_term = self.raft.term;
-        message.request_snapshot = at_least.max(1);
-        message.set_snapshot(snapshot);
-        self.set_state_index(&mut message, &data);
-        self.out.snapshots.push(self.outgoing.untracked(message, data));
-        true
+/// Outputs a snapshot at or above `at_least` for a peer. Returns `false` if there is none yet.
+fn send_snapshot(member: &mut Member, to: u64, at_least: u64) -> bool {
+    let found = member.storage().intact_snapshot_for(at_least, to).unwrap_or_else(|e| {
+        trace::event!(
+            warn,
+            group = member.group(),
+            to = to,
+            error = e.to_string(),
+            "a snapshot cannot be sent yet"
+        );
+        None
+    });
+    let Some(mut snapshot) = found else { return false };
+    let Some(data) = member.storage().take_snapshot(to, snapshot.get_metadata()) else { return false };
+    // A snapshot that is offered at the start of this log must reach the start of the peer's.
+    let meta = snapshot.mut_metadata();
+    if meta.index < at_least {
+        let Ok(term) = member.raft().raft_log.term(at_least) else { return false };
+        meta.index = at_least;
+        meta.term = term;
     }
+    let mut message = message_to(member.raft(), to, MessageType::MsgSnapshot);
+    message.log_term = std::mem::take(&mut message.term);
+    message.request_snapshot = at_least.max(1);
+    message.set_snapshot(snapshot);
+    member.send_snapshot(message, data);
+    true
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::format::crc32;
 use crate::groups::raft_interface::{Cursor, Put};
 use crate::groups::{ContentProblem, EntryKind, Position};
-use crate::raft::drivers::driving::input::MAX_INDEX_OR_TERM;
+use crate::raft::drivers::ready_loop::input::guard::MAX_INDEX_OR_TERM;
 use crate::raft::store::codec::entry::data_of_payload;
 
 const VERSION: u8 = 1;

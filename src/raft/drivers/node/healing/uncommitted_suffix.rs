@@ -32,11 +32,13 @@
 use std::collections::BTreeMap;
 
 use ::raft::ProgressState;
-use ::raft::eraftpb::{ConfState, EntryType, Message, MessageType};
+use ::raft::eraftpb::{ConfState, Message, MessageType};
 
-use super::read_with_corruption::{configured_through, unapplied};
+use super::{Healing, peers};
 use crate::groups::Position;
-use crate::raft::drivers::node::Node;
+use crate::raft::drivers::node::member::Member;
+use crate::raft::drivers::ready_loop::input::changes::try_change;
+use crate::raft::store::codec::conf_change::decode_change;
 
 /// The election timeouts for which a node may lead despite its corrupt suffix.
 const CATCH_UP_TIMEOUTS: u64 = 4;
@@ -84,104 +86,109 @@ impl VoteRequest {
     }
 }
 
-impl Node {
+impl Healing {
     /// If `m` is a vote request that only this log's uncommitted, corrupt suffix stands against,
     /// makes it claim a log as long as this one. Returns any other message unchanged.
-    pub(super) fn waive_uncommitted_suffix(&mut self, m: Message) -> Message {
+    pub(super) fn waive_uncommitted_suffix(&mut self, member: &Member, m: Message) -> Message {
         let Some(request) = VoteRequest::of(&m) else { return m };
-        if self.healing.wanted.is_empty() {
-            self.healing.candidates.requests.clear();
-        } else if self.raft.prs().conf().voters().contains(m.from) {
-            let known = self.healing.candidates.requests.entry(m.from).or_insert(request);
+        if self.wanted.is_empty() {
+            self.candidates.requests.clear();
+        } else if member.raft().prs().conf().voters().contains(m.from) {
+            let known = self.candidates.requests.entry(m.from).or_insert(request);
             if known.sender_term <= request.sender_term {
                 *known = request;
             }
         }
-        let kept = self.last_to_protect(request);
+        let kept = self.last_to_protect(member, request);
         let has = |request: &VoteRequest, kept: Position| {
             (request.last.term, request.last.index) >= (kept.term, kept.index)
         };
-        if kept.is_some_and(|kept| !self.healing.candidates.requests.values().any(|known| has(known, kept))) {
-            self.allow_catch_up();
+        if kept.is_some_and(|kept| !self.candidates.requests.values().any(|known| has(known, kept))) {
+            self.allow_catch_up(member);
         }
         let is_waived = kept.is_some_and(|kept| has(&request, kept));
-        let log = &self.raft.raft_log;
+        let log = &member.raft().raft_log;
         if is_waived { Message { index: log.last_index(), log_term: log.last_term(), ..m } } else { m }
     }
 
-    fn allow_catch_up(&mut self) {
-        let ticks = CATCH_UP_TIMEOUTS * self.config.election_ticks();
-        self.healing.candidates.catch_up_until = self.healing.ticks + ticks;
+    fn allow_catch_up(&mut self, member: &Member) {
+        let ticks = CATCH_UP_TIMEOUTS * member.config.election_ticks();
+        self.candidates.catch_up_until = self.ticks + ticks;
     }
 
     /// Whether this node may lead despite its corrupt suffix, to send the entries before it.
     pub(super) fn is_catching_up_voters(&self) -> bool {
-        self.healing.ticks < self.healing.candidates.catch_up_until
+        self.ticks < self.candidates.catch_up_until
     }
 
     /// Stepping down would abort the transfer of a snapshot, however often it is repeated.
-    pub(super) fn extend_catch_up(&mut self) {
-        let sends_snapshot = || self.raft.prs().iter().any(|(_, peer)| peer.state == ProgressState::Snapshot);
-        if self.is_catching_up_voters() && self.is_leader() && sends_snapshot() {
-            self.allow_catch_up();
+    pub(super) fn extend_catch_up(&mut self, member: &Member) {
+        let sends_snapshot =
+            || member.raft().prs().iter().any(|(_, peer)| peer.state == ProgressState::Snapshot);
+        if self.is_catching_up_voters() && member.is_leader() && sends_snapshot() {
+            self.allow_catch_up(member);
         }
     }
 
     /// The last entry that may be committed, if it is proven to precede a corrupt entry.
-    fn last_to_protect(&self, request: VoteRequest) -> Option<Position> {
-        let log = &self.raft.raft_log;
-        let (corrupt, wanted) = self.healing.overdue(log.committed).next()?;
-        let has_changed = self.configurations.newest_index() > 0;
-        if self.guard().is_log_unsettled() || (has_changed && !self.peers().is_subset(&wanted.replied)) {
+    fn last_to_protect(&self, member: &Member, request: VoteRequest) -> Option<Position> {
+        let log = &member.raft().raft_log;
+        let (corrupt, wanted) = self.overdue(log.committed).next()?;
+        let has_changed = member.core.members().newest_index() > 0;
+        if member.core.guard(&member.raw).is_log_unsettled()
+            || (has_changed && !peers(member).is_subset(&wanted.replied))
+        {
             return None;
         }
         let bound = |conf: &ConfState| {
             // A joint configuration commits with a majority of both halves, so either one is proof.
             let halves = [&conf.voters, &conf.voters_outgoing];
-            halves.into_iter().filter_map(|voters| self.commit_bound(voters, request)).min()
+            halves.into_iter().filter_map(|voters| self.commit_bound(member, voters, request)).min()
         };
-        let mut index = bound(&self.raft.prs().conf().to_conf_state())?.max(log.committed);
+        let mut index = bound(&member.raft().prs().conf().to_conf_state())?.max(log.committed);
         if index < *corrupt
-            && let NextConfiguration::Known(next) = self.next_configuration(index)?
+            && let NextConfiguration::Known(next) = next_configuration(member, index)?
         {
             index = index.max(bound(&next)?);
             // The longer prefix may have a further change.
-            self.next_configuration(index)?;
+            next_configuration(member, index)?;
         }
         Some(Position { index, term: log.term(index).ok()? }).filter(|_| index < *corrupt)
     }
 
     /// The highest index of this log that a majority of `voters` can have acknowledged, if enough
     /// of them have sent vote requests that count in the election of `request`.
-    fn commit_bound(&self, voters: &[u64], request: VoteRequest) -> Option<u64> {
-        let last_term = self.raft.raft_log.last_term();
+    fn commit_bound(&self, member: &Member, voters: &[u64], request: VoteRequest) -> Option<u64> {
+        let last_term = member.raft().raft_log.last_term();
         let counts = |known: &&VoteRequest| {
             request.is_pre_vote() || (known.sender_term > last_term && known.election <= request.election)
         };
-        let requests = voters.iter().filter_map(|id| self.healing.candidates.requests.get(id)).filter(counts);
-        let mut shared: Vec<u64> = requests.map(|known| self.shared_at_most(known.last)).collect();
+        let requests = voters.iter().filter_map(|id| self.candidates.requests.get(id)).filter(counts);
+        let mut shared: Vec<u64> = requests.map(|known| shared_at_most(member, known.last)).collect();
         shared.sort_unstable();
         shared.get(voters.len().div_ceil(2).checked_sub(1)?).copied()
     }
+}
 
-    /// An upper bound of the prefix that this log shares with one that ends at `last`.
-    fn shared_at_most(&self, last: Position) -> u64 {
-        let log = &self.raft.raft_log;
-        // Terms never decrease along a log, so the other log has no entry of a term above its last.
-        log.find_conflict_by_term(last.index.min(log.last_index()), last.term).0
-    }
+/// An upper bound of the prefix that this log shares with one that ends at `last`.
+fn shared_at_most(member: &Member, last: Position) -> u64 {
+    let log = &member.raft().raft_log;
+    // Terms never decrease along a log, so the other log has no entry of a term above its last.
+    log.find_conflict_by_term(last.index.min(log.last_index()), last.term).0
+}
 
-    /// The configuration after the log's unapplied change up to `index`. `None` if there may be
-    /// several changes, or an unreadable one.
-    fn next_configuration(&self, index: u64) -> Option<NextConfiguration> {
-        let applied = self.raft.raft_log.applied.max(configured_through(&self.storage));
-        let mut changes = unapplied(&self.storage, applied + 1..index.max(applied) + 1).ok()?;
-        changes.retain(|entry| entry.get_entry_type() != EntryType::EntryNormal);
-        match &changes[..] {
-            [] => Some(NextConfiguration::Unchanged),
-            // The stand-in for an unreadable entry has index 0.
-            [change] if change.index > 0 => Some(NextConfiguration::Known(self.configuration_after(change))),
-            _ => None,
+/// The configuration after the log's unapplied change up to `index`. `None` if there may be several
+/// changes, or an unreadable one.
+fn next_configuration(member: &Member, index: u64) -> Option<NextConfiguration> {
+    let raft = member.raft();
+    let applied = raft.raft_log.applied.max(member.storage().configured_through());
+    match &raft.store().changes_among(applied + 1..index.max(applied) + 1).ok()?[..] {
+        [] => Some(NextConfiguration::Unchanged),
+        [change] if change.index > 0 => {
+            // A change that does not fit has no effect.
+            let changed = decode_change(change).ok().and_then(|change| try_change(raft, &change).ok());
+            Some(NextConfiguration::Known(changed.unwrap_or_else(|| raft.prs().conf().to_conf_state())))
         }
+        _ => None,
     }
 }

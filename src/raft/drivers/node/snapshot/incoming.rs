@@ -13,18 +13,15 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
-use ::raft::eraftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
+use ::raft::eraftpb::{ConfState, Message, Snapshot, SnapshotMetadata};
 use parking_lot::Mutex;
 
-use super::retained_entries::state_index;
-use crate::groups::Position;
-use crate::raft::drivers::node::error::{NodeError, NodeResult};
-use crate::raft::drivers::node::healing::exchange_snapshots::is_peer_snapshot;
-use crate::raft::drivers::node::{Node, trace};
-use crate::raft::{ReceivedSnapshot, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource};
+use crate::raft::{
+    GroupStorage, ReceivedSnapshot, Result, SnapshotData, SnapshotPolicy, SnapshotReceiver, SnapshotSource,
+};
 
 /// A snapshot that replaces the whole state machine.
 #[derive(Clone, Debug)]
@@ -45,14 +42,6 @@ pub(in crate::raft::drivers::node) enum Content {
 }
 
 impl IncomingSnapshot {
-    pub(in crate::raft::drivers::node) fn new(
-        snapshot: &Snapshot,
-        content: Option<Content>,
-    ) -> IncomingSnapshot {
-        let content = content.unwrap_or_else(|| Content::Message(snapshot.get_data().to_vec()));
-        IncomingSnapshot { metadata: snapshot.get_metadata().clone(), content }
-    }
-
     /// The index of the last entry that the snapshot covers.
     #[must_use]
     pub fn index(&self) -> u64 {
@@ -114,10 +103,10 @@ impl IncomingSnapshot {
 }
 
 /// A received message whose data are complete.
-struct Complete {
-    message: Message,
-    received: Option<ReceivedSnapshot>,
-    content: Content,
+pub(in crate::raft::drivers::node) struct Complete {
+    pub(in crate::raft::drivers::node) message: Message,
+    pub(in crate::raft::drivers::node) received: Option<ReceivedSnapshot>,
+    pub(in crate::raft::drivers::node) content: Content,
 }
 
 /// Completely received snapshots, queued from any thread for the next `Node::drive`.
@@ -132,28 +121,16 @@ struct Inbox {
 pub(in crate::raft::drivers::node) struct Incoming {
     inbox: Arc<Mutex<Inbox>>,
     /// Whether a transfer has ever begun. Until then, `Node::drive` need not lock the inbox.
-    has_begun: AtomicBool,
+    has_begun: bool,
     /// Counts the transfers begun and their writes. Each open transfer holds a reference.
     progress: Arc<AtomicU64>,
-    /// The data of the snapshot that raft is restoring; `None` if it is inline in the message.
-    restoring: Option<Restoring>,
-    /// The index of the newest snapshot that was discarded during joining because it did not
-    /// include this node; 0 if there was none.
-    pub(in crate::raft::drivers::node) discarded: u64,
-}
-
-/// The data of a snapshot whose message raft has accepted.
-struct Restoring {
-    at: Position,
-    /// See [`state_index`].
-    state_index: u64,
-    received: Option<ReceivedSnapshot>,
-    content: Content,
+    /// The streamed data of the snapshots that were accepted and are not handed out yet, by index.
+    accepted: Vec<(u64, Content)>,
 }
 
 impl Incoming {
-    fn receiving(&self, message: Message, to: Destination) -> SnapshotReceiving {
-        self.has_begun.store(true, Ordering::Relaxed);
+    pub(super) fn receiving(&mut self, message: Message, to: Destination) -> SnapshotReceiving {
+        self.has_begun = true;
         self.progress.fetch_add(1, Ordering::Relaxed);
         let inbox = Arc::clone(&self.inbox);
         let progress = Arc::clone(&self.progress);
@@ -169,41 +146,35 @@ impl Incoming {
         self.inbox.lock().waker = Some(waker.clone());
     }
 
-    /// The file that the data of `snapshot` was streamed into, if any.
-    pub(in crate::raft::drivers::node) fn received(&self, snapshot: &Snapshot) -> Option<&ReceivedSnapshot> {
-        let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
-        restoring.received.as_ref()
+    /// Takes the snapshots whose data has arrived.
+    pub(in crate::raft::drivers::node) fn take_complete(&self) -> Vec<Complete> {
+        if self.has_begun { std::mem::take(&mut self.inbox.lock().complete) } else { Vec::new() }
     }
 
-    /// The index from which the members of `snapshot` hold.
-    pub(in crate::raft::drivers::node) fn members_index(&self, snapshot: &Snapshot) -> u64 {
-        let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot));
-        restoring.map_or(snapshot.get_metadata().index, |restoring| restoring.state_index)
+    pub(in crate::raft::drivers::node) fn note_accepted(&mut self, index: u64, content: Content) {
+        self.accepted.push((index, content));
     }
 
-    /// Takes the location of the data of `snapshot`, if that data was streamed separately.
-    pub(in crate::raft::drivers::node) fn take_content(&mut self, snapshot: &Snapshot) -> Option<Content> {
-        let restoring = self.restoring.take_if(|restoring| restoring.is_of(snapshot))?;
-        Some(restoring.content)
+    /// Joins a snapshot that is handed out with its data.
+    pub(in crate::raft::drivers::node) fn complete(
+        &mut self,
+        mut snapshot: Snapshot,
+        storage: &GroupStorage,
+    ) -> Result<IncomingSnapshot> {
+        let metadata = snapshot.take_metadata();
+        let covered = self.accepted.extract_if(.., |(index, _)| *index <= metadata.index);
+        let streamed = covered.filter(|(index, _)| *index == metadata.index).last();
+        let is_in_file = snapshot.data.is_empty() && storage.snapshot_policy() == SnapshotPolicy::Kept;
+        let content = match streamed {
+            Some((_, content)) => content,
+            None if is_in_file => match storage.snapshot_source()? {
+                Some(source) => Content::File(Box::new(source)),
+                None => Content::Message(Vec::new()),
+            },
+            None => Content::Message(snapshot.data.to_vec()),
+        };
+        Ok(IncomingSnapshot { metadata, content })
     }
-
-    /// Like `take_content`, but keeps the received file registered for the later write to the log.
-    pub(in crate::raft::drivers::node) fn content(&self, snapshot: &Snapshot) -> Option<Content> {
-        let restoring = self.restoring.as_ref().filter(|restoring| restoring.is_of(snapshot))?;
-        Some(restoring.content.clone())
-    }
-}
-
-impl Restoring {
-    fn is_of(&self, snapshot: &Snapshot) -> bool {
-        self.at == position(snapshot)
-    }
-}
-
-/// Index and term of the last entry in a snapshot.
-fn position(snapshot: &Snapshot) -> Position {
-    let meta = snapshot.get_metadata();
-    Position { index: meta.index, term: meta.term }
 }
 
 /// Receives the data of a snapshot on any thread, buffering at most one chunk.
@@ -219,7 +190,7 @@ pub struct SnapshotReceiving {
     progress: Arc<AtomicU64>,
 }
 
-enum Destination {
+pub(super) enum Destination {
     File(Box<SnapshotReceiver>),
     Application(Box<dyn Write + Send>),
 }
@@ -241,7 +212,7 @@ impl SnapshotReceiving {
         self.written
     }
 
-    /// Completes the transfer; the next [`Node::drive`] passes the snapshot to raft. A file beside
+    /// Completes the transfer; the next `Node::drive` passes the snapshot to raft. A file beside
     /// the log is durable when this returns. A writer supplied by the application is flushed.
     ///
     /// # Errors
@@ -284,135 +255,5 @@ impl Write for SnapshotReceiving {
             Destination::File(receiver) => receiver.flush(),
             Destination::Application(writer) => writer.flush(),
         }
-    }
-}
-
-impl Node {
-    /// Starts receiving a snapshot into a file beside the log. `message` is the `MsgSnapshot` from
-    /// the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot); the data is streamed
-    /// separately.
-    ///
-    /// # Errors
-    /// As [`Node::step`]; errors of the store.
-    /// [`Error::SnapshotsOnDemand`](crate::raft::Error::SnapshotsOnDemand) in a group with a
-    /// durable state machine: use [`Node::receive_snapshot_into`].
-    pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
-        let metadata = message.get_snapshot().get_metadata();
-        let receiver = match is_peer_snapshot(&message) {
-            true => SnapshotReceiver::begin_for_prefix(&self.storage, metadata)?,
-            false => match self.storage.snapshot_receiver(metadata) {
-                Err(e @ crate::raft::Error::SnapshotOutOfDate { .. }) => {
-                    self.answer_with_commit_index(&message)?;
-                    return Err(e.into());
-                }
-                receiver => receiver?,
-            },
-        };
-        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
-    }
-
-    /// Tells the sender of an outdated snapshot how far this node is, or it would send that
-    /// snapshot for ever. Raft gives this answer to any append below its commit index.
-    fn answer_with_commit_index(&mut self, snapshot: &Message) -> NodeResult<()> {
-        let mut append = Message::default();
-        append.set_msg_type(MessageType::MsgAppend);
-        append.from = snapshot.from;
-        append.to = snapshot.to;
-        append.term = snapshot.term;
-        self.step(append)
-    }
-
-    /// Like [`Node::receive_snapshot`], for a group with a durable state machine. The data goes to
-    /// `writer`, which must stage it until [`Apply::Snapshot`](crate::raft::node::Apply) tells the
-    /// application to install it.
-    ///
-    /// # Errors
-    /// As [`Node::step`]; [`Error::SnapshotsAreKept`](crate::raft::Error::SnapshotsAreKept).
-    pub fn receive_snapshot_into(
-        &mut self,
-        message: Message,
-        writer: Box<dyn Write + Send>,
-    ) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
-        if self.storage.snapshot_policy() == SnapshotPolicy::Kept {
-            return Err(crate::raft::Error::SnapshotsAreKept { group: self.group }.into());
-        }
-        Ok(self.incoming.receiving(message, Destination::Application(writer)))
-    }
-
-    /// Like [`Node::receive_snapshot_into`], with a file beside the log as the writer.
-    /// [`IncomingSnapshot::reader`] reads the file, which is removed after the installation.
-    ///
-    /// # Errors
-    /// As [`Node::step`]; errors of the store.
-    #[doc(hidden)]
-    pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
-        self.check_incoming(&message)?;
-        let receiver =
-            SnapshotReceiver::begin_unchecked(&self.storage, message.get_snapshot().get_metadata())?;
-        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
-    }
-
-    /// Checks the message of a snapshot whose data is about to be received.
-    fn check_incoming(&self, message: &Message) -> NodeResult<()> {
-        self.alive()?;
-        #[cfg(not(feature = "raft-protobuf"))]
-        self.guard().check_types(message).map_err(NodeError::of_refusal)?;
-        if message.get_msg_type() != MessageType::MsgSnapshot {
-            return Err(NodeError::Refused {
-                group: self.group,
-                from: message.from,
-                kind: message.get_msg_type(),
-                why: "only a snapshot message can have its data streamed separately",
-            });
-        }
-        self.check_message(message)
-    }
-
-    /// Passes completely received snapshots to raft. One that has become stale is dropped, like any
-    /// rejected message.
-    pub(in crate::raft::drivers::node) fn step_received(&mut self) -> NodeResult<()> {
-        if !*self.incoming.has_begun.get_mut() {
-            debug_assert!(self.incoming.inbox.lock().complete.is_empty());
-            return Ok(());
-        }
-        let complete = std::mem::take(&mut self.incoming.inbox.lock().complete);
-        for Complete { message, received, content } in complete {
-            let from = message.from;
-            let at = position(message.get_snapshot());
-            if is_peer_snapshot(&message) {
-                let checked = self.check_message(&message);
-                if let Err(e) =
-                    checked.and_then(|()| self.adopt_snapshot(&message, Some((received, content))))
-                {
-                    trace::event!(
-                        warn,
-                        group = self.group,
-                        index = at.index,
-                        error = e.to_string(),
-                        "repair failed"
-                    );
-                }
-                continue;
-            }
-            let state_index = if self.config.retains_entries { state_index(&message) } else { at.index };
-            // The data has arrived beside the message.
-            let stepped = self.validate(&message).and_then(|()| self.step_validated(message));
-            let restoring = self.raft.raft_log.unstable_snapshot().as_ref().map(position);
-            let accepted = restoring == Some(at);
-            if accepted {
-                self.incoming.restoring = Some(Restoring { at, state_index, received, content });
-            }
-            trace::event!(
-                info,
-                group = self.group,
-                from = from,
-                index = at.index,
-                accepted = accepted && stepped.is_ok(),
-                "snapshot received"
-            );
-        }
-        self.failure().map_or(Ok(()), Err)
     }
 }

@@ -1,16 +1,43 @@
-//! Saving snapshots of the state machine, and compacting the log.
+//! A node's calls that save, compact and receive snapshots.
+//!
+//! # A group whose entries are its data
+//!
+//! Such a group keeps entries far below its snapshot, and a new member needs them all. So the
+//! snapshot that was saved at index S is offered as if it were at the start of the sender's log.
+//! Raft then sends the entries after that start as it sends any others.
+//!
+//! ```text
+//!   the sender's log      T │ T+1 ................ S ......... last
+//!   the message             │ index T, with the members and the data of S
+//!   the receiver          T │ T+1 ...... K            its log ends at K for now
+//! ```
+//!
+//! The receiver's state machine ignores the entries up to S, and its node ignores the configuration
+//! changes among them, because the stored ConfState has the index S. A new member thus never sees
+//! a configuration without itself.
+//!
+//! This is safe for three reasons:
+//!
+//! 1. *The log is a true prefix.* The receiver acknowledges only entries that it has, so commits
+//!    and its votes are those of any lagging member.
+//! 2. *The members of S are committed.* A majority of them includes a node with the entry that led
+//!    to them, so they elect no node that lacks a committed entry. A node whose log ends before S
+//!    lacks one, and does not even campaign.
+//! 3. *The receiver passes nothing on before it has reached S.* A snapshot is offered only if its
+//!    file is at or above the ConfState's index, and none can be saved below that index.
 
 pub(super) mod incoming;
-pub(super) mod install;
 pub(super) mod outgoing;
-pub(super) mod retained_entries;
 
-use ::raft::eraftpb::ConfState;
+use std::io::Write;
 
+use ::raft::eraftpb::{ConfState, Message, MessageType};
+
+use self::incoming::{Destination, SnapshotReceiving};
 use super::Node;
 use super::error::{NodeError, NodeResult};
-use super::raw_node::Raw;
-use crate::raft::{GroupStorage, SnapshotPolicy, SnapshotSink};
+use super::healing::exchange_snapshots::is_peer_snapshot;
+use crate::raft::{Error, GroupStorage, SnapshotPolicy, SnapshotReceiver, SnapshotSink};
 
 /// Saves one snapshot of the state machine, on any thread, because writing it must not delay ticks.
 ///
@@ -77,52 +104,38 @@ impl Node {
     /// [`NodeError::BadIndex`] for an index that is not applied, that is below the newest snapshot
     /// or the start of the log, or whose configuration is no longer known.
     pub fn snapshot_writer(&mut self, index: u64) -> NodeResult<SnapshotWriter> {
-        self.alive()?;
-        let recovered = self.storage.recovered();
-        let applied = self.applying.applied;
-        let refuse = |why: String| NodeError::BadIndex { group: self.group, what: "snapshot", index, why };
+        self.check_log()?;
+        let storage = self.storage().clone();
+        let applied = self.member.core.applying().applied;
+        let refuse =
+            |why: String| Err(NodeError::BadIndex { group: storage.id(), what: "snapshot", index, why });
         if index > applied || index == 0 {
-            return Err(refuse(format!("the state machine has applied 1 to {applied}; choose one of these")));
+            return refuse(format!("the state machine has applied 1 to {applied}; choose one of these"));
         }
-        if self.raft.lacks_state() || applied < self.healing.already_applied {
-            return Err(refuse(
+        if self.healing.lacks_state() || applied < self.healing.already_applied() {
+            return refuse(
                 "the state machine is not at that index; wait until the repair has finished".to_owned(),
+            );
+        }
+        if let Some(coming) = self.member.raw.snap().map(|snapshot| snapshot.get_metadata().index) {
+            return refuse(format!(
+                "a leader's snapshot at {coming} is being received; choose an index above it when it is applied"
             ));
         }
-        if let Some(coming) = self.pending_snapshot_index() {
-            return Err(refuse(format!(
-                "a leader's snapshot at {coming} is being received; choose an index above it when it is applied"
-            )));
-        }
-        if let Some((newest, _)) = recovered.snapshot.filter(|(newest, _)| *newest >= index)
-            && self.storage.as_group().corrupt_file().is_none()
+        if let Some((newest, _)) = storage.recovered().snapshot
+            && newest >= index
+            && storage.as_group().corrupt_file().is_none()
         {
-            return Err(refuse(format!(
+            return refuse(format!(
                 "the newest snapshot is at {newest}; keep that one, or choose an index above it"
-            )));
+            ));
         }
-        let lowest = recovered.first_index.saturating_sub(1).max(self.configurations.known_from());
-        if index < lowest {
-            return Err(refuse(format!(
-                "the entries it needs are kept from {lowest} on; choose an index from there on"
-            )));
-        }
-        let conf_state = match self.configurations.at(index) {
-            Some(state) => state.clone(),
+        match self.member.core.record_applied(index)? {
+            Some(conf_state) => Ok(SnapshotWriter { storage, index, conf_state }),
             None => {
-                return Err(refuse("its configuration is no longer known; choose a higher index".to_owned()));
+                refuse("its entry or its configuration is no longer known; choose a higher index".to_owned())
             }
-        };
-        // The store accepts a snapshot only at an index that it knows to be applied.
-        if self.storage.applied().0 < index {
-            self.write_bookkeeping(None)?;
         }
-        Ok(SnapshotWriter { storage: self.storage.clone(), index, conf_state })
-    }
-
-    /// Whether the application saves a snapshot, or syncs its state machine, when the output asks.
-    pub(super) fn saves_on_request(&self) -> bool {
-        self.config.syncs_on_request || self.storage.snapshot_policy() == SnapshotPolicy::Kept
     }
 
     /// Saves a snapshot of the state machine as of `index` on this thread. It is durable when this
@@ -140,80 +153,96 @@ impl Node {
     /// ([`NodeConfig::hold_for_snapshots`](super::NodeConfig::hold_for_snapshots)). Peers that need
     /// removed entries get a snapshot.
     ///
-    /// # Example
-    ///
-    /// ```
-    /// # use raft::eraftpb::ConfState;
-    /// use std::time::Duration;
-    /// use seawall::raft::{Node, NodeConfig, RaftOptions};
-    ///
-    /// /// Entries to keep before the snapshot. A member that lags further is sent the snapshot.
-    /// const BEHIND: u64 = 100;
-    ///
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// # let log = RaftOptions::new().node_id(1).open(dir.path())?;
-    /// # let storage = log.create_group(7, ConfState::from((vec![1], vec![])))?;
-    /// # let mut node = Node::new(NodeConfig::new(1), storage)?;
-    /// # node.campaign()?;
-    /// let mut count = 0u64;                                     // the state machine counts commands
-    /// let mut snapshot_at = 0;
-    /// # let mut proposed = 0;
-    /// # while count < 500 {
-    /// let out = node.wait_durable()?;
-    /// for apply in out.apply {
-    ///     count += apply.commands().count() as u64;
-    ///     let applied = apply.last().0;
-    ///     node.report_applied(applied)?;
-    ///     if applied >= snapshot_at + 2 * BEHIND {
-    ///         node.save_snapshot(applied, count.to_le_bytes())?; // waits for the disk
-    ///         node.compact(applied - BEHIND)?;
-    ///         snapshot_at = applied;
-    ///     }
-    /// }
-    /// # while node.is_leader() && proposed < 500 { drop(node.propose(b"x".to_vec(), Duration::from_secs(5))?); proposed += 1; }
-    /// # }
-    /// # assert!(snapshot_at > 0);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
     /// # Errors
     /// [`NodeError::BadIndex`] for an index that is not applied or that no durable snapshot covers;
     /// with a durable state machine, for an index that was not reported as durably applied.
     pub fn compact(&mut self, index: u64) -> NodeResult<u64> {
-        self.alive()?;
-        let applied = self.applying.applied;
-        let refuse = |why: String| NodeError::BadIndex { group: self.group, what: "compaction", index, why };
-        if index > applied {
-            return Err(refuse(format!(
-                "the state machine has applied up to {applied}; apply first, or compact less"
-            )));
-        }
-        let recovered = self.storage.recovered();
-        let covered = match self.storage.snapshot_policy() {
-            SnapshotPolicy::OnDemand => {
-                let durable = self.applying.durable.unwrap_or(0);
-                if index > durable {
-                    return Err(refuse(format!(
-                        "the state machine has durably applied up to {durable}; report more as durable first, or compact less"
-                    )));
-                }
-                durable
+        self.check_log()?;
+        let applying = *self.member.core.applying();
+        let snapshot = self.storage().recovered().snapshot.map_or(0, |(index, _)| index);
+        let why = match applying.durable {
+            _ if index > applying.applied => {
+                format!(
+                    "the state machine has applied up to {}; apply first, or compact less",
+                    applying.applied
+                )
             }
-            SnapshotPolicy::Kept => recovered.snapshot.map_or(0, |(index, _)| index),
+            Some(durable) if index > durable => format!(
+                "the state machine has durably applied up to {durable}; report more as durable first, or compact less"
+            ),
+            None if index > snapshot => {
+                format!("the newest durable snapshot is at {snapshot}; save one first, or compact less")
+            }
+            _ => return Ok(self.member.compact(index)?),
         };
-        if index > covered {
-            return Err(refuse(format!(
-                "the newest durable snapshot is at {covered}; save one first, or compact less"
-            )));
+        Err(NodeError::BadIndex { group: self.group(), what: "compaction", index, why })
+    }
+
+    /// Starts receiving a snapshot into a file beside the log. `message` is the `MsgSnapshot` from
+    /// the sender's [`OutgoingSnapshot`](crate::raft::node::OutgoingSnapshot); the data is streamed
+    /// separately.
+    ///
+    /// # Errors
+    /// As [`Node::step`]; errors of the store.
+    /// [`Error::SnapshotsOnDemand`] in a group with a
+    /// durable state machine: use [`Node::receive_snapshot_into`].
+    pub fn receive_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
+        let metadata = message.get_snapshot().get_metadata();
+        let receiver = if is_peer_snapshot(&message) {
+            SnapshotReceiver::begin_for_prefix(self.storage(), metadata)
+        } else {
+            self.storage().snapshot_receiver(metadata)
+        };
+        if let Err(Error::SnapshotOutOfDate { .. }) = receiver {
+            // Raft answers any append below its commit index with that index. The sender would
+            // otherwise repeat its snapshot for ever.
+            let mut append =
+                Message { from: message.from, to: message.to, term: message.term, ..Message::default() };
+            append.set_msg_type(MessageType::MsgAppend);
+            self.step(append)?;
         }
-        let index = self.compactable(index);
-        if index < recovered.first_index || self.is_installing() || self.pending_snapshot_index().is_some() {
-            return Ok(recovered.first_index.saturating_sub(1));
+        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver?))))
+    }
+
+    /// Like [`Node::receive_snapshot`], for a group with a durable state machine. The data goes to
+    /// `writer`, which must stage it until [`Apply::Snapshot`](crate::raft::node::Apply) tells the
+    /// application to install it.
+    ///
+    /// # Errors
+    /// As [`Node::step`]; [`Error::SnapshotsAreKept`].
+    pub fn receive_snapshot_into(
+        &mut self,
+        message: Message,
+        writer: Box<dyn Write + Send>,
+    ) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
+        if self.storage().snapshot_policy() == SnapshotPolicy::Kept {
+            return Err(Error::SnapshotsAreKept { group: self.group() }.into());
         }
-        self.write_bookkeeping(Some(index))?;
-        // Let raft see the new first index.
-        self.with_raft(Raw::refresh)?;
-        self.configurations.forget_below(covered);
-        Ok(index)
+        Ok(self.incoming.receiving(message, Destination::Application(writer)))
+    }
+
+    /// Like [`Node::receive_snapshot_into`], with a file beside the log as the writer.
+    /// `IncomingSnapshot::reader` reads the file, which is removed after the installation.
+    ///
+    /// # Errors
+    /// As [`Node::step`]; errors of the store.
+    #[doc(hidden)]
+    pub fn stage_snapshot(&mut self, message: Message) -> NodeResult<SnapshotReceiving> {
+        self.check_incoming(&message)?;
+        let receiver =
+            SnapshotReceiver::begin_unchecked(self.storage(), message.get_snapshot().get_metadata())?;
+        Ok(self.incoming.receiving(message, Destination::File(Box::new(receiver))))
+    }
+
+    /// Checks the message of a snapshot whose data is about to be received.
+    fn check_incoming(&mut self, message: &Message) -> NodeResult<()> {
+        self.check_message(message)?;
+        if message.get_msg_type() == MessageType::MsgSnapshot {
+            return Ok(());
+        }
+        let why = "only a snapshot message can have its data streamed separately";
+        Err(NodeError::Refused { group: self.group(), from: message.from, kind: message.get_msg_type(), why })
     }
 }

@@ -51,8 +51,7 @@ impl LoopDriver {
                 ReadyLoop::run_all(&mut WithApplyThread, drivers.iter_mut().map(|driver| &mut **driver), 0);
             return finish_run(drivers, &failures, pace);
         }
-        let parts = drivers.iter_mut().map(|driver| driver.member.parts());
-        ReadyLoop::submit_all(parts.map(|parts| (parts.ready_loop, parts.raw)));
+        drivers.iter_mut().for_each(|driver| driver.submit_once());
         // The work may stay in the loop until after further input.
         drivers.retain_mut(|driver| pace == Pace::Wait || driver.rng.below(4) > 0);
         drivers.into_iter().map(|driver| driver.drive(pace)).collect()

@@ -88,8 +88,7 @@ impl LoopDriver {
     }
 
     pub fn submit_once(&mut self) {
-        let Parts { raw, ready_loop, .. } = self.member.parts();
-        ReadyLoop::submit_all([(ready_loop, raw)]);
+        self.take_pieces(1, Pace::NeverWait);
     }
 
     pub fn take_all_without_waiting(&mut self) -> Handout {
@@ -354,7 +353,10 @@ impl LoopDriver {
     }
 
     fn step_message(&mut self, message: Message) -> Result<()> {
-        if self.plan.calls_raw_node {
+        // A snapshot without data stops a loop whose `step` has not admitted it.
+        let lacks_data =
+            message.get_msg_type() == MessageType::MsgSnapshot && message.get_snapshot().data.is_empty();
+        if self.plan.calls_raw_node && !lacks_data {
             drop(self.member.parts().raw.step(message));
             return Ok(());
         }
@@ -430,7 +432,7 @@ impl Driver for LoopDriver {
             slowest_next: peers.map(|(_, peer)| peer.next_idx).min(),
             is_installing: raft.snap().is_some(),
             has_failed: self.has_failed,
-            has_lost_data: false,
+            has_lost_data: stored.forgotten.is_some(),
         }
     }
 

@@ -1,0 +1,121 @@
+//! The application's keys that wait for a `ReadyLoop`'s next write.
+//!
+//! **Invariant.** Once the application has taken the loop's work, its keys are in the log, or else
+//! [`RaftLog::sync`] writes them. A loop that must not block cannot write under backpressure.
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::batch::WriteBatch;
+use super::log::RaftLog;
+use super::storage::GroupStorage;
+use crate::Flush;
+use crate::groups::KeyScope;
+use crate::raft::error::{Error, Result};
+
+#[derive(Debug)]
+struct KeyWrite {
+    scope: KeyScope,
+    key: Vec<u8>,
+    /// `None` deletes the key.
+    value: Option<Vec<u8>>,
+}
+
+impl KeyWrite {
+    fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
+        match &self.value {
+            Some(value) => batch.put(self.scope, &self.key, value),
+            None => batch.delete(self.scope, &self.key),
+        }
+    }
+}
+
+type Writes = Mutex<Vec<KeyWrite>>;
+
+/// The keys of one loop. They fit into one batch.
+#[derive(Default)]
+pub(in crate::raft) struct WaitingKeys {
+    writes: Option<Arc<Writes>>,
+    size_in_log: u64,
+}
+
+/// The keys that the loops of a log could not write for lack of buffer space.
+#[derive(Debug, Default)]
+pub(super) struct PostponedKeys(Mutex<Vec<Weak<Writes>>>);
+
+impl WaitingKeys {
+    /// Adds a write, unless the log would refuse it.
+    pub(in crate::raft) fn add(
+        &mut self,
+        storage: &GroupStorage,
+        scope: KeyScope,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<()> {
+        let write = KeyWrite { scope, key: key.to_vec(), value: value.map(<[u8]>::to_vec) };
+        let mut trial = storage.log().batch();
+        write.stage(&mut trial)?;
+        let size = self.size_in_log + trial.size_in_log();
+        let max = storage.shared().wal().max_batch_size();
+        if size > max {
+            return Err(crate::Error::BatchTooLarge { size, max }.into());
+        }
+        self.writes.get_or_insert_default().lock().push(write);
+        self.size_in_log = size;
+        Ok(())
+    }
+
+    #[inline]
+    pub(in crate::raft) fn is_empty(&self) -> bool {
+        self.writes.is_none()
+    }
+
+    pub(in crate::raft) fn size_in_log(&self) -> u64 {
+        self.size_in_log
+    }
+
+    pub(in crate::raft) fn stage(&self, batch: &mut WriteBatch) -> Result<()> {
+        let Some(writes) = &self.writes else { return Ok(()) };
+        writes.lock().iter().try_for_each(|write| write.stage(batch))
+    }
+
+    /// Forgets the keys, because they are submitted.
+    #[inline]
+    pub(in crate::raft) fn clear(&mut self) {
+        if let Some(writes) = self.writes.take() {
+            // A sync that has found them must not write them after the loop's later keys.
+            writes.lock().clear();
+            self.size_in_log = 0;
+        }
+    }
+
+    /// Lets [`RaftLog::sync`] write the keys, if it comes before the loop's next attempt.
+    pub(in crate::raft) fn postpone(&self, storage: &GroupStorage) {
+        if let Some(writes) = &self.writes
+            && Arc::weak_count(writes) == 0
+        {
+            let mut postponed = storage.shared().postponed_keys().0.lock();
+            postponed.retain(|earlier| earlier.strong_count() > 0);
+            postponed.push(Arc::downgrade(writes));
+        }
+    }
+}
+
+impl PostponedKeys {
+    pub(super) fn submit(&self, log: &RaftLog) -> Result<()> {
+        let postponed: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        for writes in postponed {
+            let mut writes = writes.lock();
+            let mut batch = log.batch();
+            let staged = writes.iter().try_for_each(|write| write.stage(&mut batch));
+            match staged.and_then(|()| log.submit_with(batch, Flush::WithNext)) {
+                Ok(_) => writes.clear(),
+                // The keys' own loop fails with that error.
+                Err(Error::NoSuchGroup { .. }) => {}
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+}
