@@ -4,7 +4,8 @@
 //! compares disk calls and allocated bytes, which do not depend on the machine's load, and prints
 //! times too. It is a separate test binary because it counts allocations.
 //!
-//! Two more tests show that commits on a full disk and idle purges do not grow with the log at all.
+//! Further tests show that commits on a full disk, idle purges and the memory of a replay do not
+//! grow with the log at all.
 //!
 //! As a benchmark: `SEAWALL_GROWTH=100 cargo test --release --test growth -- --nocapture`.
 #![cfg(any(feature = "raft-protobuf", feature = "raft-prost"))]
@@ -19,14 +20,19 @@ use parking_lot::Mutex;
 use seawall::groups::{EntryKind, GroupOptions, KeyScope, Position, State};
 use seawall::io::sim::SimDisk;
 use seawall::io::{Disk, RealDisk};
-use seawall::raft::{RaftLog, RaftOptions, RaftView, verify_on};
+use seawall::raft::raft::eraftpb::Entry;
+use seawall::raft::raft::{Config, RawNode};
+use seawall::raft::{
+    GroupHandler, Node, NodeConfig, RaftLog, RaftOptions, RaftView, ReadyLoop, SafeStorage, Work, slog,
+    verify_on,
+};
 use seawall::repair::{Choice, Plan};
 use seawall::{LogView, Options};
-use seawall_test_support::counting_allocator::{Counting, allocated_in_total};
+use seawall_test_support::counting_allocator::{Counting, allocated_in_total, peak_of};
 use seawall_test_support::encryption::with_keys;
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::process::Limit;
-use seawall_test_support::raft::{conf, entries, write_applied};
+use seawall_test_support::raft::{conf, entries, hard, write_applied};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -304,4 +310,81 @@ fn a_purge_with_nothing_to_do_visits_no_key() {
         drop(log);
         log = simulated(&disk, 1 << 20);
     }
+}
+
+/// A log whose groups each have this many committed entries of `len` bytes.
+fn log_to_replay(dir: &Path, groups: u64, count: u64, len: usize) -> RaftLog {
+    let log = RaftOptions::new().node_id(1).open_on(disk(dir)).unwrap();
+    for group in 1..=groups {
+        let mut batch = log.batch();
+        batch.create_group(group, &conf(&[1])).unwrap();
+        let command = |index| Entry { index, term: 1, data: vec![7; len].into(), ..Entry::default() };
+        batch.append(group, &Vec::from_iter((1..=count).map(command))).unwrap();
+        batch.set_hard_state(group, &hard(1, 1, count)).unwrap();
+        log.commit(batch).unwrap();
+    }
+    log
+}
+
+/// Counts the entries that it applies.
+struct Replay(u64);
+
+impl GroupHandler for Replay {
+    type Member = (RawNode<SafeStorage>, ReadyLoop);
+    type Error = std::convert::Infallible;
+
+    fn parts((raw, ready_loop): &mut Self::Member) -> (&mut ReadyLoop, &mut RawNode<SafeStorage>) {
+        (ready_loop, raw)
+    }
+
+    fn handle(&mut self, _: &mut Self::Member, work: Work) -> Result<(), Self::Error> {
+        if let Work::Apply(entries) = work {
+            self.0 += entries.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn snapshot(&mut self, _: &mut Self::Member) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+/// The peak memory of an election and a replay in every group, with raft's default configuration.
+fn peak_of_replay(groups: u64, count: u64, len: usize) -> usize {
+    let dir = tempfile::tempdir().unwrap();
+    let log = log_to_replay(dir.path(), groups, count, len);
+    let logger = slog::Logger::root(slog::Discard, slog::o!());
+    let start = |group| ReadyLoop::start(&Config::new(1), log.group(group).unwrap(), &logger).unwrap();
+    let mut members: Vec<_> = (1..=groups).map(start).collect();
+    let mut replay = Replay(0);
+    let peak = peak_of(|| {
+        members.iter_mut().for_each(|(raw, ready_loop)| ready_loop.campaign(raw).unwrap());
+        assert!(ReadyLoop::run_all(&mut replay, &mut members, 0).is_empty());
+    });
+    assert_eq!(replay.0, groups * (count + 1));
+    peak
+}
+
+#[test]
+fn a_replay_holds_one_piece_of_work_at_a_time() {
+    let _alone = ALONE.lock();
+    let peaks = [peak_of_replay(1, 400_000, 1), peak_of_replay(100, 100, 4000)];
+    assert!(peaks[0] < 32 << 20 && peaks[1] < 4 << 20, "{peaks:?}");
+}
+
+#[test]
+fn a_node_campaigns_without_holding_its_replay() {
+    let _alone = ALONE.lock();
+    let dir = tempfile::tempdir().unwrap();
+    let log = log_to_replay(dir.path(), 1, 400_000, 1);
+    let mut node = Node::new(NodeConfig::new(1), log.group(1).unwrap()).unwrap();
+    let peak = peak_of(|| {
+        node.campaign().unwrap();
+        while node.status().applied <= 400_000 {
+            for apply in node.wait_durable().unwrap().apply {
+                node.report_applied(apply.last().0).unwrap();
+            }
+        }
+    });
+    assert!(peak < 80 << 20, "{peak}");
 }

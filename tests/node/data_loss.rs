@@ -170,7 +170,7 @@ fn w16_state_is_durable_before_next_message() {
         assert!(three.node().drive().unwrap().is_empty());
     }
     three.gate.open();
-    assert_eq!(three.node().wait_durable().unwrap().messages.len(), 3);
+    assert_eq!(three.next_output().messages.len(), 3);
     three.restart();
     assert_eq!(three.node().status().forgotten.map(|f| f.index), Some(5));
 }

@@ -409,7 +409,7 @@ fn received_snapshot_waits_for_sync() {
     }
     assert!(matches!(two.node().campaign(), Err(NodeError::NotNow { .. })));
     two.gate.open();
-    let out = two.node().wait_durable().unwrap();
+    let out = two.next_output();
     assert_eq!(kinds(&out.messages), [MessageType::MsgAppendResponse]);
     assert_eq!(out.messages[0].index, 20);
     assert!(matches!(out.apply.as_slice(), [Apply::Snapshot(s)] if s.data().unwrap() == data));

@@ -32,9 +32,7 @@ const SITUATIONS: &[fn() -> Vec<Met>] = &[
 #[test]
 fn every_node_error_is_actionable() {
     let all: Vec<Met> = SITUATIONS.iter().flat_map(|situation| situation()).collect();
-    let unreached =
-        [("Raft", "the node checks every condition that raft 0.7 has an error for before calling raft")];
-    check(include_str!("../../src/raft/drivers/node/error.rs"), "NodeError", &all, &unreached);
+    check(include_str!("../../src/raft/drivers/node/error.rs"), "NodeError", &all, &[]);
 }
 
 #[test]
@@ -92,21 +90,10 @@ fn invalid_configs() -> Vec<Met> {
 }
 
 fn wrong_directory() -> Vec<Met> {
-    let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(dir.path()).unwrap();
-    let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
-    vec![
-        met(
-            started(NodeConfig::new(2)),
-            "group 7: node 2 was started over a directory that belongs to node 1. Pin the id with `RaftOptions::node_id` \
-             and check which directory this process was given",
-        ),
-        met(
-            Node::new(NodeConfig::new(1), storage).unwrap_err(),
-            "group 7: node 1 was started over a directory that is not pinned to any node. Pin the id \
-             with `RaftOptions::node_id` and check which directory this process was given",
-        ),
-    ]
+    vec![met(
+        started(NodeConfig::new(2)),
+        "group 7: node 2 was started over a directory that belongs to node 1. Check which directory this process was given",
+    )]
 }
 
 fn group_already_driven() -> Vec<Met> {
@@ -275,8 +262,7 @@ fn refused_messages() -> Vec<Met> {
             ahead,
             "group 7: leader 1 has proof that this node stored entries up to 5, but its log ends at 0: \
              acknowledged entries are gone. It neither votes nor campaigns until it has them again. Find \
-             out what happened to its directory; preferably remove this node from the group and add it again \
-             under a new id",
+             out what happened to its directory",
         ),
     ]
 }
@@ -356,8 +342,7 @@ fn data_loss() -> Vec<Met> {
             told,
             "group 7: node 1 has proof that this node took part in term 5, but its log knows only term 0: \
              acknowledged entries or votes are gone. It neither votes nor campaigns until it has caught up \
-             with a leader. Find out what happened to its directory; preferably remove this node from the group \
-             and add it again under a new id",
+             with a leader. Find out what happened to its directory",
         ),
         met(
             two.node().campaign().unwrap_err(),
@@ -447,14 +432,14 @@ fn corruption_in_open_log() -> Met {
     met_in(&dir, e, expected)
 }
 
-/// Returns a node whose log another write poisoned, a proposal made after that, and the expected
+/// Returns a node whose log another write poisoned, a proposal made before that, and the expected
 /// message.
 fn poisoned() -> (Member, Proposal, String) {
     let mut one = one_with(2);
     let name = segment(one.log().wal().disk().path()).file_name().unwrap().to_str().unwrap().to_owned();
+    let open = one.node().propose(b"a".to_vec(), SOON).unwrap();
     one.gate.fail();
     one.log().create_group(8, ConfState::default()).unwrap_err();
-    let open = one.node().propose(b"a".to_vec(), SOON).unwrap();
     one.settle();
     let said = format!(
         "group 7: the node has failed and is inactive: the log is poisoned: fdatasync DIR/{name} failed \

@@ -216,7 +216,7 @@ fn w17_corrupt_entry_fails_sending_leader() {
 }
 
 #[test]
-fn w17_missing_snapshot_fails_only_the_leader() {
+fn a_leader_replaces_its_missing_snapshot() {
     let mut group = Group::new(&[1, 2, 3]);
     group.elect(1);
     group.cut = [3].into();
@@ -232,20 +232,10 @@ fn w17_missing_snapshot_fails_only_the_leader() {
         std::fs::remove_file(file.unwrap().path()).unwrap();
     }
     group.cut.clear();
-    let mut ticks = 0;
-    while !group.node(1).status().failed {
-        group.tick();
-        ticks += 1;
-        assert!(ticks < 50, "{}", group.node(1).status());
-    }
-    let NodeError::Failed { cause, .. } = group.node(1).tick().unwrap_err() else { panic!("not failed") };
-    assert!(matches!(&*cause, NodeError::Storage(Error::Log(_))), "{cause}");
-    group.member(1).stop();
-    group.elect(2);
-    drop(group.propose(2, b"on"));
-    group.settle();
-    assert_eq!(group.commands(3).len(), 11);
-    assert_eq!(group.commands(3), group.commands(2));
+    group.member(1).saves_wanted_snapshots = true;
+    group.run(20);
+    assert_eq!(group.commands(3).len(), 10);
+    assert_eq!(group.commands(3), group.commands(1));
 }
 
 #[test]
@@ -392,13 +382,9 @@ fn w17_compaction_before_replay_fails_node() {
         put(&mut node, &[n]);
     }
     let applied = node.status().applied;
-    node.save_snapshot(applied, b"state").unwrap();
     drop(node);
-    let config = config().applied(0, 0).max_apply_size(1);
-    let mut node = Node::new(config, log.group(GROUP).unwrap()).unwrap();
-    let mut batch = log.batch();
-    batch.compact(GROUP, applied).unwrap();
-    log.commit(batch).unwrap();
+    let mut node = Node::new(config(), log.group(GROUP).unwrap()).unwrap();
+    node.storage().checkpoint(applied, &members(&[1]), b"state", 0).unwrap();
     let driven = settle(&mut node);
     let cause = cause(&mut node, driven);
     assert!(matches!(cause, NodeError::Storage(Error::BelowFirst { index: 1, .. })), "{cause}");
@@ -547,8 +533,10 @@ fn w17_three_faulty_groups_among_a_thousand() {
     // Node 2 has an empty log.
     let mut no = message(MessageType::MsgAppendResponse, node.status().term, node.status().last - 1);
     no.reject = true;
-    let mut failed = vec![(SNAPSHOT, node.step(no).unwrap_err())];
-    failed.extend(settle_all(&mut nodes));
+    node.step(no).unwrap();
+    node.tick().unwrap();
+    assert_eq!(node.drive().unwrap().wanted_snapshot, Some(at.0));
+    let mut failed = settle_all(&mut nodes);
     failed.sort_by_key(|(group, _)| *group);
     let causes: Vec<(u64, &NodeError)> = failed
         .iter()
@@ -563,7 +551,6 @@ fn w17_three_faulty_groups_among_a_thousand() {
             causes.as_slice(),
             [
                 (ENTRY, NodeError::Storage(Error::Log(Log::Corruption(_)))),
-                (SNAPSHOT, NodeError::Storage(Error::Log(_))),
                 (REMOVED, NodeError::Storage(Error::NoSuchGroup { .. })),
             ]
         ),
@@ -571,7 +558,7 @@ fn w17_three_faulty_groups_among_a_thousand() {
     );
 
     // The other groups are unaffected.
-    nodes.retain(|node| !node.status().failed);
+    nodes.retain(|node| !node.status().failed && node.group() != SNAPSHOT);
     assert_eq!(nodes.len(), 997);
     for node in &mut nodes {
         node.campaign().unwrap();

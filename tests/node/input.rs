@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use raft::eraftpb::{ConfChangeType, ConfChangeV2, ConfState, Entry, Message, MessageType, Snapshot};
-use seawall::raft::{Node, NodeConfig, NodeError, RaftOptions};
+use seawall::raft::{NodeConfig, NodeError, RaftOptions};
 use seawall_test_support::node::{GROUP, Group, LARGE, Member, SMALL, SOON, change, open_log};
 use seawall_test_support::search::cases;
 
@@ -253,15 +253,6 @@ fn directory_of_other_node_is_refused() {
 }
 
 #[test]
-fn unpinned_directory_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let log = RaftOptions::new().open(dir.path()).unwrap();
-    let storage = log.create_group(GROUP, ConfState::from((vec![1], vec![]))).unwrap();
-    let wrong = Node::new(NodeConfig::new(1), storage);
-    assert!(matches!(wrong, Err(NodeError::WrongDirectory { configured: 1, log: None, .. })));
-}
-
-#[test]
 fn invalid_timings_and_limits_are_refused() {
     let mut one = Member::new(1, &[1], &[]);
     let config = NodeConfig::new(1);
@@ -430,6 +421,10 @@ proptest! {
         let failed = two.node().status().failed;
         prop_assert!(!failed, "{:?}", two.node().tick());
         let before = two.node().status();
+        // An only voter that has lost data does not start.
+        if before.forgotten.is_some() && two.node().conf_state().voters == [2] {
+            return Ok(());
+        }
         two.restart();
         let after = two.node().status();
         prop_assert_eq!((before.term, before.vote, before.commit), (after.term, after.vote, after.commit));

@@ -133,7 +133,8 @@ fn leader_reports_wanted_snapshot() {
         group.node(1).drive().unwrap().wanted_snapshot
     };
     // The request repeats until a snapshot is saved, even in an idle group.
-    assert_eq!([wanted(&mut group), wanted(&mut group)], [Some(1), Some(1)]);
+    let change = group.node(1).conf_state_index();
+    assert_eq!([wanted(&mut group), wanted(&mut group)], [Some(change); 2]);
     assert_eq!(group.node(1).drive().unwrap().wanted_snapshot, None);
     save(&mut group);
     assert_eq!(wanted(&mut group), None);

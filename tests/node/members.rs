@@ -1,5 +1,4 @@
-//! A leader reveals that a change of the members is committed only once it would still know that
-//! after a power failure.
+//! A node is told of its removal only when it may be deleted.
 
 use std::sync::Arc;
 
@@ -9,9 +8,6 @@ use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{Node, NodeConfig, Output, RaftOptions, Role};
 use seawall_test_support::node::{GROUP, SOON, change};
 use seawall_test_support::raft::conf;
-
-/// The index of the change.
-const REMOVAL: u64 = 2;
 
 fn start(id: u64, disk: &SimDisk) -> Node {
     let log = RaftOptions::new()
@@ -46,29 +42,40 @@ fn exchange(leader: &mut Node, follower: &mut Node, mut check: impl FnMut(&Outpu
     }
 }
 
-/// The removed member deletes its group, so the leader must not need its vote.
+/// The first leader restarts before the commit. The other member wins, and commits its own removal.
 #[test]
-fn a_leader_that_has_revealed_the_removal_of_its_only_peer_is_elected_after_a_power_failure() {
+fn removed_is_reported_only_when_the_survivor_can_do_without_the_node() {
     let disk = SimDisk::new();
-    let mut leader = start(1, &disk);
-    let mut follower = start(2, &SimDisk::new());
-    leader.campaign().unwrap();
-    exchange(&mut leader, &mut follower, |_| {});
-    let _proposal = leader.propose_conf_change(change(2, ConfChangeType::RemoveNode), SOON).unwrap();
-    let mut revelations = 0;
-    exchange(&mut leader, &mut follower, |output| {
-        if output.apply.is_empty() && output.messages.iter().all(|message| message.commit < REMOVAL) {
-            return;
+    let mut survivor = start(1, &disk);
+    let mut removed = start(2, &SimDisk::new());
+    survivor.campaign().unwrap();
+    exchange(&mut survivor, &mut removed, |_| {});
+    let _proposal = survivor.propose_conf_change(change(2, ConfChangeType::RemoveNode), SOON).unwrap();
+    settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
+    settle(&mut removed, |_| {});
+    let mut survivor = start(1, &disk.crash(CrashStyle::LoseAll));
+    removed.campaign().unwrap();
+    let mut is_deleted = false;
+    loop {
+        let messages = settle(&mut removed, |output| is_deleted |= output.removed);
+        if removed.conf_state().voters == [1] {
+            break;
         }
-        revelations += 1;
-        let mut restarted = start(1, &disk.crash(CrashStyle::LoseAll));
-        settle(&mut restarted, |_| {});
-        restarted.campaign().unwrap();
-        settle(&mut restarted, |_| {});
-        assert_eq!(restarted.status().role, Role::Leader, "after {output:?}");
-    });
-    assert!(revelations > 0);
-    assert_eq!(follower.conf_state().voters, [1]);
+        messages.into_iter().for_each(|message| survivor.step(message).unwrap());
+        settle(&mut survivor, |_| {}).into_iter().for_each(|message| removed.step(message).unwrap());
+    }
+
+    for _ in 0..200 {
+        survivor.tick().unwrap();
+        if is_deleted {
+            settle(&mut survivor, |_| {});
+        } else {
+            removed.tick().unwrap();
+            exchange(&mut removed, &mut survivor, |output| is_deleted |= output.removed);
+        }
+    }
+    assert!(is_deleted);
+    assert_eq!(survivor.status().role, Role::Leader);
 }
 
 #[test]

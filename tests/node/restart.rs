@@ -49,18 +49,17 @@ fn applied_beyond_log_is_refused() {
 }
 
 #[test]
-fn applied_below_log_is_refused() {
+fn a_state_machine_below_the_log_gets_the_snapshot() {
     let mut one = one_with(5);
+    let before = one.commands.clone();
     let data = one.snapshot_data();
-    one.node().save_snapshot(4, data).unwrap();
+    one.node().save_snapshot(5, data).unwrap();
     one.node().compact(3).unwrap();
     one.settle();
-    let wrong = one.start(NodeConfig::new(1).applied(2, 1));
-    assert!(
-        matches!(wrong, Err(NodeError::Storage(Error::AppliedOutOfRange { index: 2, lowest: 3, .. }))),
-        "{wrong:?}"
-    );
-    one.start(NodeConfig::new(1).applied(3, 1)).unwrap();
+    one.start(NodeConfig::new(1).applied(2, 1)).unwrap();
+    assert_eq!(one.node().status().applied, 2);
+    one.settle();
+    assert_eq!(one.commands, before);
 }
 
 #[test]
@@ -131,16 +130,23 @@ fn in_memory_state_machine_replays_from_snapshot() {
 }
 
 #[test]
-fn defaults_to_stored_applied_index() {
-    let mut one = one_with(5);
-    // Reports are stored with the next write.
-    let _open = one.node().propose(b"x".to_vec(), SOON).unwrap();
-    one.settle();
-    one.start(NodeConfig::new(1)).unwrap();
-    let applied = one.node().status().applied;
-    assert!((5..=6).contains(&applied), "{applied}");
-    one.settle();
-    assert_eq!(one.node().status().applied, 6);
+fn by_default_a_state_machine_in_memory_misses_nothing_after_a_restart() {
+    for has_snapshot in [false, true] {
+        let mut one = one_with(3);
+        if has_snapshot {
+            let data = one.snapshot_data();
+            one.node().save_snapshot(3, data).unwrap();
+            one.node().compact(3).unwrap();
+        }
+        for command in [b"x", b"y", b"z"] {
+            let _open = one.node().propose(command.to_vec(), SOON).unwrap();
+            one.settle();
+        }
+        let before = std::mem::take(&mut one.commands);
+        one.start(NodeConfig::new(1)).unwrap();
+        one.settle();
+        assert_eq!(one.commands, before);
+    }
 }
 
 #[test]

@@ -135,7 +135,7 @@ fn unreadable_snapshot_requests_new_one() {
             group.node(1).report_snapshot(3, false).unwrap();
         }
         group.node(1).tick().unwrap();
-        assert_eq!(group.node(1).drive().unwrap().wanted_snapshot, Some(index + 1));
+        assert_eq!(group.node(1).drive().unwrap().wanted_snapshot, Some(index));
         save(&mut group, index + 1);
         let mut snapshot = snapshot_for_3(&mut group);
         assert_eq!(snapshot.index(), index + 1);
@@ -152,7 +152,9 @@ fn aborted_transfer_is_retried() {
     drop(receiving);
     group.settle();
     assert!(group.node(3).status().last < index);
-    let not_one = group.node(3).receive_snapshot(Message::default()).unwrap_err();
+    let mut heartbeat = snapshot.message().clone();
+    heartbeat.set_msg_type(MessageType::MsgHeartbeat);
+    let not_one = group.node(3).receive_snapshot(heartbeat).unwrap_err();
     assert!(matches!(not_one, NodeError::Refused { .. }), "{not_one}");
     // Dropping the sender with bytes left counts as a failure at the next tick, and the snapshot is
     // resent.
@@ -269,7 +271,8 @@ fn unreachable_member_does_not_hold_compaction() {
 
 #[test]
 fn compaction_hold_is_bounded() {
-    for (ticks, bytes) in [(20, u64::MAX), (u64::MAX, 300)] {
+    // Each entry counts with its size in the log, 115 bytes.
+    for (ticks, bytes) in [(20, u64::MAX), (u64::MAX, 575)] {
         let (mut group, index) = left_behind(10);
         let config = NodeConfig::new(1).hold_for_snapshots(ticks, bytes).snapshot_deadline(1000);
         group.member(1).config = config;

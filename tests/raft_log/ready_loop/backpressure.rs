@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use raft::Config;
 use raft::eraftpb::{ConfChangeType, ConfState, EntryType, MessageType};
 use seawall::io::sim::{CrashStyle, SimDisk};
-use seawall::raft::{RaftLog, RaftOptions, ReadyLoop};
+use seawall::raft::{RaftLog, RaftOptions};
 use seawall::{Batch, Options};
 use seawall_test_support::gated_disk::{DEADLINE, Gate, HangingDisk};
 use seawall_test_support::raft::{conf, entry};
@@ -251,4 +251,28 @@ fn the_waker_is_woken_when_new_members_are_durable() {
         assert!(opened.elapsed() < DEADLINE, "the end of the sync woke nobody");
         std::thread::sleep(Duration::from_millis(1));
     }
+}
+
+#[test]
+fn a_sync_makes_a_key_durable_that_has_waited_for_buffer_space() {
+    let disk = SimDisk::new();
+    let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
+    let wal = Options::new().segment_size(SEGMENT).max_staged_size(8 << 10);
+    let log = RaftOptions::new().wal(wal).open_on(hanging).unwrap();
+    let mut member = Member::on(2, &log, &conf(&[1, 2]));
+    member.ready_loop.set_waker(&mut member.raw, &Waker::from(Arc::new(Wakes::default())));
+    stall_with_a_full_buffer(&log, &gate);
+    member.ready_loop.put(GROUP, b"key", b"first").unwrap();
+    member.run_without_waiting();
+    let was_written = log.get(GROUP, b"key").unwrap().is_some();
+    gate.open();
+    assert!(!was_written);
+    log.sync().unwrap();
+    let left = options(false).open_on(Arc::new(disk.crash(CrashStyle::LoseAll))).unwrap();
+    assert_eq!(left.get(GROUP, b"key").unwrap().as_deref(), Some(&b"first"[..]));
+
+    member.ready_loop.put(GROUP, b"key", b"second").unwrap();
+    member.run();
+    log.sync().unwrap();
+    assert_eq!(log.get(GROUP, b"key").unwrap().as_deref(), Some(&b"second"[..]));
 }

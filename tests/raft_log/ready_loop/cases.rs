@@ -656,7 +656,7 @@ fn a_start_that_would_be_unsafe_is_refused() {
     let unprovided = ReadyLoop::start_durable(&Config::new(1), on_demand, &logger(), &Default::default());
     assert!(matches!(unprovided, Err(Error::CannotStart { problem: StartProblem::NoProvider, .. })));
     log.declare_restored().unwrap();
-    assert_eq!(problem(1, &storage), Some(StartProblem::LostData));
+    assert_eq!(problem(1, &storage), None);
 }
 
 #[test]

@@ -260,7 +260,8 @@ fn take(member: &mut Member, step: Step) -> seawall::raft::Result<()> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: cases(100, 1000), ..ProptestConfig::default() })]
 
-    /// Only proof of a data loss stops the loop. Otherwise it can restart from its log.
+    /// No input stops the loop. It can restart from its log, unless it is an only voter that has lost
+    /// data.
     #[test]
     fn arbitrary_input_never_panics(
         fields in any_fields(),
@@ -276,8 +277,10 @@ proptest! {
         }
         let mut member = Member::start(&config, storage.clone());
         let outcome = steps.into_iter().try_for_each(|step| take(&mut member, step));
-        match outcome.and_then(|()| member.try_run()) {
-            outcome => outcome.unwrap(),
+        outcome.and_then(|()| member.try_run()).unwrap();
+        let stored = storage.recovered();
+        if stored.forgotten.is_some() && stored.conf_state.voters == [2] {
+            return Ok(());
         }
         let before = member.raw.raft.hard_state();
         drop(member);

@@ -118,7 +118,12 @@ impl Member {
     }
 
     pub fn send_to(&mut self, other: &mut Member) {
-        self.outbox.drain(..).for_each(|message| other.raw.step(message).unwrap());
+        for message in self.outbox.drain(..) {
+            match message.get_msg_type() {
+                MessageType::MsgSnapshot => other.step(message).unwrap(),
+                _ => other.raw.step(message).unwrap(),
+            }
+        }
     }
 }
 

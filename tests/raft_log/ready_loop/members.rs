@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use raft::StateRole;
 use raft::eraftpb::ConfChangeType::{self, AddLearnerNode, RemoveNode};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeV2, ConfState};
+use raft::{Config, StateRole};
 use seawall::io::sim::{CrashStyle, SimDisk};
 use seawall::raft::{ChangeOutcome, Refusal, ScanOrder, Work};
 use seawall_test_support::golden;
+use seawall_test_support::node::change;
 use seawall_test_support::raft::conf;
 
 use super::member::{Member, settle};
@@ -129,7 +130,9 @@ fn a_change_that_raft_would_drop_is_refused() {
     leader.campaign().unwrap();
     settle(&mut [&mut leader, &mut follower]);
     assert!(matches!(propose_checked(&mut follower, &[(AddLearnerNode, 3)]), Err(Refusal::NotNow { .. })));
-    for invalid in [&[][..], &[(AddLearnerNode, 0)], &[(RemoveNode, 1)], &[(AddLearnerNode, 1)]] {
+    for invalid in
+        [&[][..], &[(AddLearnerNode, 0)], &[(RemoveNode, 1)], &[(AddLearnerNode, 1)], &[(RemoveNode, 9)]]
+    {
         assert!(
             matches!(propose_checked(&mut leader, invalid), Err(Refusal::InvalidChange { .. })),
             "{invalid:?}"
@@ -139,4 +142,92 @@ fn a_change_that_raft_would_drop_is_refused() {
     assert!(matches!(propose_checked(&mut leader, &[(AddLearnerNode, 4)]), Err(Refusal::NotNow { .. })));
     settle(&mut [&mut leader, &mut follower]);
     assert_eq!((follower.ready_loop.applied(), follower.storage().conf_state().learners), (2, vec![3]));
+}
+
+#[test]
+fn a_change_that_was_dropped_at_the_limit_of_uncommitted_entries_blocks_no_later_one() {
+    for is_called_directly in [false, true] {
+        let storage = Member::new(1, &conf(&[1])).storage();
+        let config = Config { max_uncommitted_size: 100, max_size_per_msg: 100, ..Config::new(1) };
+        let mut leader = Member::start(&config, storage);
+        leader.lead();
+        leader.propose(b"", &[1; 100]).unwrap();
+        if is_called_directly {
+            leader.raw.propose_conf_change(vec![], change(2, AddLearnerNode)).unwrap_err();
+        } else {
+            let refusal = propose_checked(&mut leader, &[(AddLearnerNode, 2)]).unwrap_err();
+            assert!(matches!(refusal, Refusal::ProposalDropped { .. }), "{refusal}");
+        }
+        leader.run();
+        propose_checked(&mut leader, &[(AddLearnerNode, 2)]).unwrap();
+        leader.run();
+        assert_eq!(leader.storage().conf_state().learners, [2]);
+    }
+}
+
+/// Ticks the members, and delivers their messages.
+fn pass(members: &mut [&mut Member], ticks: usize) {
+    for _ in 0..ticks {
+        for member in members.iter_mut() {
+            member.raw.tick();
+        }
+        for _ in 0..4 {
+            let mut messages = Vec::new();
+            for member in members.iter_mut() {
+                member.run();
+                messages.append(&mut member.outbox);
+            }
+            for message in messages {
+                let receiver = members.iter_mut().find(|member| member.raw.raft.id == message.to);
+                receiver.into_iter().for_each(|receiver| drop(receiver.step(message.clone())));
+            }
+        }
+    }
+}
+
+/// The first leader restarts before the commit. The other member wins, and commits its own removal.
+#[test]
+fn a_member_learns_of_its_removal_only_when_the_survivor_can_do_without_it() {
+    const REMOVAL: u64 = 2;
+    let start = |id, disk: &SimDisk| {
+        let log = options(false).open_on(Arc::new(disk.clone())).unwrap();
+        let storage = log.group(GROUP).unwrap_or_else(|| log.create_group(GROUP, conf(&[1, 2])).unwrap());
+        Member::start(&Config { pre_vote: true, check_quorum: true, ..Config::new(id) }, storage)
+    };
+    for restarts in [false, true] {
+        let disks = [SimDisk::new(), SimDisk::new()];
+        let mut survivor = start(1, &disks[0]);
+        let mut removed = start(2, &disks[1]);
+        survivor.campaign().unwrap();
+        settle(&mut [&mut survivor, &mut removed]);
+        propose_checked(&mut survivor, &[(RemoveNode, 2)]).unwrap();
+        survivor.run();
+        survivor.send_to(&mut removed);
+        removed.run();
+        removed.outbox.clear();
+        let mut survivor = start(1, &disks[0].crash(CrashStyle::LoseAll));
+        removed.campaign().unwrap();
+        while removed.raw.raft.promotable() {
+            removed.send_to(&mut survivor);
+            survivor.run();
+            survivor.send_to(&mut removed);
+            removed.run();
+        }
+        removed.outbox.clear();
+        if restarts {
+            removed = start(2, &disks[1].crash(CrashStyle::LoseAll));
+        }
+
+        // The application deletes the member as soon as it has applied the removal.
+        for _ in 0..1000 {
+            removed.run();
+            if removed.ready_loop.applied() >= REMOVAL {
+                break;
+            }
+            pass(&mut [&mut survivor, &mut removed], 1);
+        }
+        assert!(removed.ready_loop.applied() >= REMOVAL);
+        pass(&mut [&mut survivor], 100);
+        assert_eq!(survivor.raw.raft.state, StateRole::Leader);
+    }
 }

@@ -1,6 +1,8 @@
 //! `ReadyLoop::run_all` syncs once on its caller's thread, waits for no snapshot file, and isolates
 //! failures.
 
+use std::cell::RefCell;
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::task::Waker;
@@ -13,7 +15,9 @@ use raft::{Config, RawNode};
 use seawall::Options;
 use seawall::io::Disk;
 use seawall::io::sim::{Call, CrashStyle, Fault, FaultPlan, SimDisk, Trigger};
-use seawall::raft::{Error, GroupFailure, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work};
+use seawall::raft::{
+    CheckpointBatch, Error, GroupFailure, GroupHandler, RaftLog, RaftOptions, ReadyLoop, SafeStorage, Work,
+};
 use seawall_test_support::gated_disk::{DEADLINE, HangingDisk};
 use seawall_test_support::intercepted_disk::{InterceptedDisk, Interceptor, Op};
 use seawall_test_support::raft::{conf, snapshot};
@@ -245,6 +249,56 @@ fn a_failure_names_its_group_and_stops_no_other() {
         "{failures:?}"
     );
     assert_eq!(Vec::from_iter(members.iter().map(|member| member.state.len())), [1, 0, 1, 0, 1]);
+}
+
+/// The state that lacks a command must not reach a snapshot, from which it would spread.
+#[test]
+fn a_failed_apply_stops_the_loop() {
+    let mut server = Server::default();
+    let mut members = server.lead(&open(Arc::new(SimDisk::new())), 1, &conf(&[1]));
+    members[0].ready_loop.checkpoint_every(1);
+    members[0].propose(b"", b"poison").unwrap();
+    assert_eq!(ReadyLoop::run_all(&mut server, &mut members, 0).len(), 1);
+
+    let failures = ReadyLoop::run_all(&mut server, &mut members, 0);
+    assert_eq!(server.snapshots, 0);
+    assert!(matches!(
+        failures[..],
+        [GroupFailure::Stopped { error: Error::NotApplied { index: 2, .. }, .. }]
+    ));
+    let Member { raw, ready_loop, .. } = &mut members[0];
+    ready_loop.propose(raw, vec![], b"x".to_vec()).unwrap_err();
+    ready_loop.checkpoint(raw, 2, b"", 0).unwrap_err();
+    ready_loop.checkpoint_in(&mut CheckpointBatch::new(), 2, vec![], 0).unwrap_err();
+    ready_loop.snapshot_sink(2).unwrap_err();
+}
+
+#[test]
+fn a_key_is_written_while_a_leaders_snapshot_waits_for_the_disk() {
+    let disk = SimDisk::new();
+    let (hanging, gate) = HangingDisk::new(Arc::new(disk.clone()));
+    let log = open(hanging);
+    let mut members = create(&log, 1, 2, &ConfState::default());
+    gate.close("fsync", ".snap");
+    let mut message = from_leader(MessageType::MsgSnapshot);
+    message.set_snapshot(snapshot(10, 1, &[1, 2]));
+    members[0].step(message).unwrap();
+    members[0].ready_loop.put(1, b"key", b"value").unwrap();
+    Server::default().run(&mut members);
+    log.sync().unwrap();
+    let left = disk.crash(CrashStyle::LoseAll);
+    gate.open();
+    assert_eq!(open(Arc::new(left)).get(1, b"key").unwrap().as_deref(), Some(&b"value"[..]));
+}
+
+#[test]
+fn a_server_passes_only_the_groups_with_input() {
+    let mut server = Server::default();
+    let members = server.lead(&open(Arc::new(SimDisk::new())), 5, &conf(&[1]));
+    let by_id: HashMap<u64, RefCell<Member>> = (1..).zip(members.into_iter().map(RefCell::new)).collect();
+    by_id.values().for_each(|member| member.borrow_mut().propose(b"", b"x").unwrap());
+    assert!(ReadyLoop::run_all(&mut server, [2, 4].map(|id| by_id[&id].borrow_mut()), 0).is_empty());
+    assert_eq!(Vec::from_iter((1..=5).map(|id| by_id[&id].borrow().state.len())), [0, 1, 0, 1, 0]);
 }
 
 #[test]

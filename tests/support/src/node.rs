@@ -315,6 +315,16 @@ impl Member {
         }
     }
 
+    /// Waits for the node's writes until one of them releases something.
+    pub fn next_output(&mut self) -> Output {
+        loop {
+            let out = self.node().wait_durable().unwrap();
+            if !out.is_empty() || self.node().in_flight() == 0 {
+                return out;
+            }
+        }
+    }
+
     pub fn snapshot_data(&self) -> Vec<u8> {
         encode(&self.commands)
     }

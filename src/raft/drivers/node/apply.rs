@@ -65,7 +65,9 @@ struct Outstanding {
 impl Backlog {
     pub(super) fn push(&mut self, apply: &Apply) {
         let bytes = match apply {
-            Apply::Entries(entries) => entries.iter().map(|e| e.data.len() as u64).sum(),
+            Apply::Entries(entries) => {
+                entries.iter().map(|e| (size_of::<Entry>() + e.data.len() + e.context.len()) as u64).sum()
+            }
             Apply::Snapshot(snapshot) => snapshot.in_memory(),
         };
         self.bytes += bytes;

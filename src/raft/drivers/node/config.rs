@@ -291,7 +291,7 @@ impl NodeConfig {
         self
     }
 
-    /// Maximum bytes of committed entries handed to the state machine and not yet reported as
+    /// Maximum memory of the committed entries that were handed out and not yet reported as
     /// applied. Beyond it, further entries stay in the log.
     pub fn max_unapplied_size(mut self, bytes: u64) -> Self {
         self.max_unapplied_size = bytes;

@@ -319,8 +319,8 @@ impl NodeError {
                 NodeError::Refused { group, from, kind: MessageType::MsgSnapshot, why }
             }
             Refusal::ProposalDropped { group } => {
-                let why = "leadership is being transferred, or too many bytes are waiting to be committed \
-                           (`NodeConfig::max_uncommitted_size`); propose it again later, at the leader of that time";
+                let why = "too many bytes are waiting to be committed (`NodeConfig::max_uncommitted_size`); propose it \
+                           again later";
                 NodeError::Dropped { group, why }
             }
             Refusal::InvalidChange { group, why } => NodeError::ConfChangeRefused { group, why },

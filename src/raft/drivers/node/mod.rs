@@ -231,6 +231,10 @@ impl Node {
     fn refused(&mut self, refusal: Refusal) -> NodeError {
         match refusal {
             Refusal::Stopped(cause) => return self.fail(cause.into()),
+            Refusal::ProposalDropped { group } if self.member.raft().lead_transferee.is_some() => {
+                let why = "leadership is being transferred; propose it again afterwards, at the leader at that time";
+                return NodeError::Dropped { group, why };
+            }
             Refusal::Diverged { index, .. } if self.diverged.is_none() => {
                 self.diverged = Some(index);
                 trace::event!(error, group = self.group(), error = refusal.to_string(), "log diverged");
@@ -289,15 +293,10 @@ fn watch_members(member: &mut Member) -> Result<(), Error> {
     let Some(awaited) = member.raft().prs().iter().filter_map(|(_, peer)| awaits(peer)).max() else {
         return Ok(());
     };
-    let applying = *member.core.applying();
     // A member discards a snapshot that does not list it.
-    let mut index = awaited.max(member.core.members().newest_index());
-    // Only a snapshot at a higher index can replace one that is unreadable but not corrupt.
-    if let Some(unreadable) = member.core.transfers().unreadable().filter(|index| *index < applying.applied) {
-        index = index.max(unreadable + 1);
-    }
+    let index = awaited.max(member.core.members().newest_index());
     let storage = member.storage();
-    let newest = storage.recovered().snapshot.map(|(newest, _)| newest).or(applying.durable);
+    let newest = storage.recovered().snapshot.map(|(newest, _)| newest).or(member.core.applying().durable);
     if newest < Some(index) || storage.corrupt_snapshot().is_some() {
         member.want_snapshot(index);
     }

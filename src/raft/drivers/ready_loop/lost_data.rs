@@ -226,6 +226,12 @@ pub(super) fn step_marked(
     match m.get_msg_type() {
         // To a candidate, this member appears to be down.
         _ if is_about_votes(&m) => return Ok(()),
+        // By default raft tells a leader of its later term only by a campaign.
+        MessageType::MsgAppend | MessageType::MsgHeartbeat if m.term < raft.term => {
+            let answer = message_to(raft, m.from, MessageType::MsgAppendResponse);
+            raft.msgs.push(answer);
+            return Ok(());
+        }
         MessageType::MsgAppend => {
             // Raft ignores an entire append that starts below the commit index, and this leader's
             // probes might all start there.

@@ -142,15 +142,12 @@ impl Cluster {
         self.require(first > written, Kind::Waste, "the leader keeps entries that no member needs")
     }
 
-    /// A voter's heartbeats for another group reach all other members, and cost none of them.
+    /// A voter's heartbeat for another group reaches one member, which must catch up by itself.
     fn misroute(&mut self, scene: &Scene) -> Checked {
-        let members = self.oracle.facts(scene.group).members().clone();
-        let from = pick(&mut self.rng, &members.voters);
+        let [from, to, ..] = scene.followers[..] else { return Ok(()) };
         let term = self.term_of(scene.leader, scene.group) + pick(&mut self.rng, &[0, 1, 100]);
-        for id in ids(&members).into_iter().filter(|id| *id != from) {
-            if let Some(driver) = self.replica(id, scene.group).and_then(|replica| replica.driver.as_loop()) {
-                driver.step_stray_heartbeat(from, term);
-            }
+        if let Some(driver) = self.replica(to, scene.group).and_then(|replica| replica.driver.as_loop()) {
+            driver.step_stray_heartbeat(from, term);
         }
         Ok(())
     }

@@ -51,8 +51,6 @@ pub(in crate::raft) struct Lost {
 #[derive(Debug, Default)]
 pub(in crate::raft) struct Transfers {
     by_receiver: BTreeMap<u64, Transfer>,
-    /// The highest index of a snapshot whose data could not be read.
-    unreadable: Option<u64>,
     ticks: u64,
     /// The commit index at the previous tick.
     committed: u64,
@@ -137,10 +135,6 @@ impl Transfers {
         Some(self.by_receiver.get(&to)?.sent.as_ref()?.progress.bytes.load(Ordering::Relaxed))
     }
 
-    pub(in crate::raft) fn unreadable(&self) -> Option<u64> {
-        self.unreadable
-    }
-
     /// The entry after which compaction must keep all, for the receivers that are within `limits`.
     /// A receiver whose entries are gone already, because they end at `compacted`, does not count.
     pub(in crate::raft) fn keeps_from(&self, limits: HoldLimits, compacted: u64) -> Option<u64> {
@@ -181,10 +175,6 @@ impl Transfers {
         let mut lost = Vec::new();
         self.by_receiver.retain(|&to, transfer| {
             debug_assert!(transfer.progressed_at <= now && transfer.bytes_before <= self.bytes);
-            if transfer.sent.as_ref().is_some_and(|sent| sent.progress.is_unreadable.load(Ordering::Relaxed))
-            {
-                self.unreadable = self.unreadable.max(Some(transfer.index));
-            }
             let Some(member) = members.get(to) else { return false };
             if member.state == ProgressState::Snapshot {
                 let Some(why) = transfer.why_lost(now) else { return true };
