@@ -90,15 +90,19 @@ async fn one_directory_serves_both() {
     store.purge(id(3, 1, 0)).await.unwrap();
     drop((store, log));
 
-    let before = seen_before(dir.path()).await;
+    let mut before = seen_before(dir.path()).await;
+    // Only under 0.9 does a newly opened store return its vote as not committed.
+    assert_eq!(before[1]["committed"], false);
+    before[1]["committed"] = json!(true);
     assert_eq!(before[0], json!(entries()[1..]));
     // In 0.10, the feature `single-term-leader` became a choice of type.
     let terms = json!(CommittedLeaderId::<u64>::new(1, 2)).is_u64();
-    let after = match terms {
+    let mut after = match terms {
         true => continue_writing::<after::Terms>(dir.path(), &before).await,
         false => continue_writing::<after::Nodes>(dir.path(), &before).await,
     };
     assert_eq!(after[0].as_array().unwrap().len(), 4);
     assert_eq!(after[1]["leader_id"]["term"], 4);
+    after[1]["committed"] = json!(false);
     assert_eq!(seen_before(dir.path()).await, after);
 }

@@ -4,7 +4,7 @@
 //! `cargo bench -p seawall-openraft --bench many_groups -- --groups 5000 --seconds 3 --rounds 3`
 //!
 //! Each group has one voter, so there is no network traffic. The first column is the log alone,
-//! with the calls that openraft would make. The last is with `LogOptions::sync_committed`.
+//! with the calls that openraft would make.
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -20,7 +20,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::type_config::alias::EntryOf;
 use openraft::{Config, LogId, SnapshotPolicy, Vote};
-use seawall_openraft::{GroupStore, Log, LogOptions};
+use seawall_openraft::{GroupStore, Log};
 use seawall_test_support::counting_allocator;
 
 use support::network::{Member, Network};
@@ -47,19 +47,16 @@ fn main() -> Result<(), Failure> {
     let groups = argument("--groups", 5000);
     let span = Duration::from_secs(argument("--seconds", 3));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let mut columns: [Vec<Figures>; 3] = Default::default();
+    let mut columns: [Vec<Figures>; 2] = Default::default();
     for _ in 0..argument("--rounds", 3) {
         columns[0].push(runtime.block_on(log_alone(groups, span))?);
-        for (column, sync_committed) in columns[1..].iter_mut().zip([false, true]) {
-            let options = LogOptions::new().sync_committed(sync_committed);
-            column.push(runtime.block_on(with_openraft(options, groups, span))?);
-        }
+        columns[1].push(runtime.block_on(with_openraft(groups, span))?);
     }
     println!("{groups} groups");
-    println!("{:<22}          {:>12} {:>12} {:>16}", "", "log alone", "openraft", "sync_committed");
+    println!("{:<22}          {:>12} {:>12}", "", "log alone", "openraft");
     for (row, (name, unit)) in ROWS.iter().enumerate() {
-        let [alone, lazy, synced] = columns.each_ref().map(|rounds| median(rounds.iter().map(|r| r[row])));
-        println!("{name:<22} {unit:<8} {alone:>12.3} {lazy:>12.3} {synced:>16.3}");
+        let [alone, openraft] = columns.each_ref().map(|rounds| median(rounds.iter().map(|r| r[row])));
+        println!("{name:<22} {unit:<8} {alone:>12.3} {openraft:>12.3}");
     }
     Ok(())
 }
@@ -125,12 +122,12 @@ async fn log_alone(groups: u64, span: Duration) -> Result<Figures, Failure> {
     Ok(figures)
 }
 
-async fn with_openraft(options: LogOptions, groups: u64, span: Duration) -> Result<Figures, Failure> {
+async fn with_openraft(groups: u64, span: Duration) -> Result<Figures, Failure> {
     let config = Config { snapshot_policy: SnapshotPolicy::Never, ..Config::default() };
     let config = Arc::new(config.validate()?);
     let network = Network::default();
     let dir = tempfile::tempdir()?;
-    let log = options.open_async(dir.path()).await?;
+    let log = Log::open_async(dir.path()).await?;
     let heap = counting_allocator::allocated();
     let begun = Instant::now();
     let begin = (0..groups).map(async |id| {

@@ -27,8 +27,6 @@ pub struct LogOptions {
 pub(crate) struct StoreOptions {
     /// Maximum bytes of entries read at once.
     pub(crate) read_bytes: u64,
-    /// Whether a committed log id is durable before the entries up to it are applied.
-    pub(crate) sync_committed: bool,
 }
 
 impl Default for LogOptions {
@@ -37,7 +35,7 @@ impl Default for LogOptions {
             node_id: None,
             wal: Options::new(),
             groups: GroupOptions::new().purge_in_background(PURGE),
-            stores: StoreOptions { read_bytes: READ, sync_committed: false },
+            stores: StoreOptions { read_bytes: READ },
         }
     }
 }
@@ -81,19 +79,6 @@ impl LogOptions {
     #[must_use]
     pub fn max_read_size(mut self, bytes: u64) -> Self {
         self.stores.read_bytes = bytes;
-        self
-    }
-
-    /// Whether `save_committed` waits until the committed log id is durable (`false` by default).
-    /// openraft applies the entries up to that id only afterwards.
-    ///
-    /// With this option, an in-memory state machine restarts with every write that was ever read
-    /// from it. Without the option, the last milliseconds of writes may be missing just after a
-    /// restart. `ensure_linearizable` waits for those writes, except on a restarted leader that
-    /// resumes without an election, as in openraft 0.9. The option costs a second fsync per write.
-    #[must_use]
-    pub fn sync_committed(mut self, yes: bool) -> Self {
-        self.stores.sync_committed = yes;
         self
     }
 

@@ -137,12 +137,11 @@ impl RawLog {
         self.submit_durably(batch).await
     }
 
-    /// Saves the last committed log id. If `durably`, it is durable when this returns, and so are
-    /// the entries up to it.
-    pub(crate) async fn save_committed(&self, committed: &Encoded, durably: bool) -> Result<()> {
+    /// Saves the last committed log id, which becomes durable with the next synced write.
+    pub(crate) async fn save_committed(&self, committed: &Encoded) -> Result<()> {
         let mut batch = self.log.batch();
         batch.set(self.id(), COMMITTED, committed.at, &committed.bytes)?;
-        if durably { self.submit_durably(batch).await } else { self.submit_lazily(batch).await }
+        self.submit_lazily(batch).await
     }
 
     /// Durably saves the vote and committed log id of a copied group, and marks the group as

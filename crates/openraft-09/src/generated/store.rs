@@ -9,6 +9,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::lock::Mutex as AsyncMutex;
 use parking_lot::Mutex;
@@ -91,6 +92,8 @@ struct Writer {
     lock: AsyncMutex<()>,
     /// Set if the log stores the state machine's snapshots.
     purge_gate: Mutex<Option<Arc<PurgeGate>>>,
+    /// Whether the stored vote was saved through this store, and not before it was opened.
+    has_saved_vote: AtomicBool,
     log: Log,
     _lease: WriterLease,
 }
@@ -191,6 +194,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         let writer = Writer {
             lock: AsyncMutex::new(()),
             purge_gate: Mutex::new(None),
+            has_saved_vote: AtomicBool::new(false),
             log: log.clone(),
             _lease: lease,
         };
@@ -241,7 +245,14 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
         {
             return Err(Error::Dropped { group, mark: mark.clone() });
         }
-        self.reader.raw.save_vote(&self.encode_vote(vote)?).await
+        self.reader.raw.save_vote(&self.encode_vote(vote)?).await?;
+        self.writer.has_saved_vote.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    #[allow(dead_code)] // Only openraft 0.9 needs it.
+    pub(crate) fn has_saved_vote(&self) -> bool {
+        self.writer.has_saved_vote.load(Ordering::Acquire)
     }
 
     /// Whether a group that a repair has dropped, and that was created again, may save this vote.
@@ -283,7 +294,7 @@ impl<C: RaftTypeConfig, K: Codec> GroupStore<C, K> {
             None => Encoded { at: Position::default(), bytes: Vec::new() },
         };
         let _writing = self.writer.lock.lock().await;
-        self.reader.raw.save_committed(&committed, self.reader.options.sync_committed).await
+        self.reader.raw.save_committed(&committed).await
     }
 
     pub(crate) fn committed(&self) -> Result<Option<LogIdOf<C>>> {

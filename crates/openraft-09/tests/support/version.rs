@@ -59,6 +59,11 @@ pub async fn read_vote(store: &mut GroupStore<Nodes>) -> Result<Option<Vote>, Fa
     Ok(store.read_vote().await?)
 }
 
+/// A stored vote, as a newly opened store returns it.
+pub fn at_start(vote: Vote) -> Vote {
+    Vote { committed: false, ..vote }
+}
+
 /// Loads the initial state, as `Raft::new` does.
 pub async fn start(store: &mut GroupStore<Nodes>, machine: &mut Machine) -> Result<(), Failure> {
     StorageHelper::<Nodes, _, _>::new(store, machine).get_initial_state().await?;

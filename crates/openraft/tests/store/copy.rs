@@ -9,14 +9,14 @@ use seawall::io::sim::{CrashStyle, FaultPlan, SimDisk};
 use seawall_openraft::{Error, GroupStore, Log, LogOptions};
 
 use crate::support::Nodes;
-use crate::support::version::{Entry, Id, Vote, append, entry, id, read_vote};
+use crate::support::version::{Entry, Id, Vote, append, at_start, entry, id, read_vote};
 
 /// A group's entries, vote, and committed, purged and last log ids.
 pub type Group = (Vec<Entry>, Option<Vote>, Option<Id>, Option<Id>, Option<Id>);
 
 pub async fn read(store: &mut GroupStore<Nodes>) -> Group {
     let entries = store.get_log_reader().await.try_get_log_entries(..).await.unwrap();
-    let vote = read_vote(store).await.unwrap();
+    let vote = read_vote(store).await.unwrap().map(at_start);
     let committed = store.read_committed().await.unwrap();
     let state = store.get_log_state().await.unwrap();
     (entries, vote, committed, state.last_purged_log_id, state.last_log_id)

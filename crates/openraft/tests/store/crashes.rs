@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
+use seawall::groups::Field;
 use seawall::io::Disk;
 use seawall::io::sim::Rng;
 use seawall::{Options, Wal};
-use seawall_openraft::{Error, GroupStore, Log, LogOptions};
+use seawall_openraft::{Codec as _, Error, GroupStore, Log, LogOptions, MessagePack};
 use seawall_test_support::common::skip_sync::SkippedSync;
 use seawall_test_support::crash::controls::SkipSync;
 use seawall_test_support::crash::run::search;
@@ -23,7 +24,7 @@ use seawall_test_support::crash::{Kind, NotOpened, Step, Subject, Wrong};
 
 use crate::support::Nodes;
 use crate::support::version::{
-    Callback, Entry, Failure, Id, Vote, append, entry, id, read_vote, truncate_after,
+    Callback, Entry, Failure, Id, Vote, append, at_start, entry, id, read_vote, truncate_after,
 };
 
 const FORM: Form = Form { steps: 25, faults: 4, ..Form::QUICK };
@@ -85,13 +86,21 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("a call is pending in a log without threads")
 }
 
+/// The vote in the log, which openraft 0.9 does not get to see unchanged after a restart.
+fn stored_vote(log: &Log, group: u64) -> Result<Option<Vote>, Failure> {
+    let state = log.group_log().group(group).ok_or("the group is missing")?.state()?;
+    Ok(state.get(Field::ALL[0]).map(|(_, bytes)| MessagePack::decode(bytes)).transpose()?)
+}
+
 fn observe(open: &Open) -> Result<Groups, Failure> {
     let mut seen = Groups::new();
     for (id, store) in &mut *open.stores.lock().unwrap() {
         let mut reader = now(store.get_log_reader());
         let state = now(store.get_log_state())?;
+        let vote = stored_vote(&open.log, *id)?;
+        assert_eq!(now(read_vote(store))?.map(at_start), vote.map(at_start));
         let group = Group {
-            vote: now(read_vote(store))?,
+            vote,
             committed: now(store.read_committed())?,
             purged: state.last_purged_log_id,
             entries: now(reader.try_get_log_entries(..))?,

@@ -54,6 +54,11 @@ pub async fn read_vote(store: &mut GroupStore<Nodes>) -> Result<Option<Vote>, Fa
     Ok(store.get_log_reader().await.read_vote().await?)
 }
 
+/// A stored vote, as a newly opened store returns it.
+pub fn at_start(vote: Vote) -> Vote {
+    vote
+}
+
 /// Loads the initial state, as `Raft::new` does.
 pub async fn start(store: &mut GroupStore<Nodes>, machine: &mut Machine<Nodes>) -> Result<(), Failure> {
     StorageHelper::new(store, machine).with_id(1).get_initial_state().await?;
